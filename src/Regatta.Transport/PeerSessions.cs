@@ -76,7 +76,7 @@ internal sealed class PeerSessions(
             PeerTls? tls = null;
             if (options.Certificates is { } store)
             {
-                tls = await PeerTls.StartAsync(socket, store.Current, host, any.Token).ConfigureAwait(false);
+                tls = await PeerTls.StartAsync(socket, store.Current, options.SiteName, host, any.Token).ConfigureAwait(false);
                 secured(tls);
             }
 

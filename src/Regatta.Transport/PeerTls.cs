@@ -1,3 +1,4 @@
+using System.Collections.Immutable;
 using System.Net.Security;
 using System.Security.Authentication;
 using System.Security.Cryptography.X509Certificates;
@@ -22,10 +23,11 @@ internal sealed class PeerTls : IAsyncDisposable
     public X509Certificate2 Remote => (X509Certificate2)_stream.RemoteCertificate!;
 
     /// <param name="certificates">This node's.</param>
+    /// <param name="site">The name of this node's site.</param>
     /// <param name="dialled">The dialled host, which the peer's certificate must name; null if the peer dialled.</param>
     /// <exception cref="AuthenticationException">One side refuses the other's certificate, or the other does not use TLS.</exception>
     public static async Task<PeerTls> StartAsync(
-        PeerSocket socket, Certificates certificates, string? dialled, CancellationToken cancellationToken)
+        PeerSocket socket, Certificates certificates, string site, string? dialled, CancellationToken cancellationToken)
     {
         SslStream stream = new(socket.Stream, leaveInnerStreamOpen: true);
         string? refused = null;
@@ -44,6 +46,9 @@ internal sealed class PeerTls : IAsyncDisposable
             if (certificates.Certificate is { } own && CertificateNames.JoinedSite(remote) != CertificateNames.JoinedSite(own))
                 throw new AuthenticationException($"the certificate of {CertificateNames.Subject(remote)} is for another site: "
                     + "all nodes of a site need join tokens for the same name, or none");
+            if (certificates.Certificate is { } mine && !IsOfSameSite(remote, mine, site))
+                throw new AuthenticationException($"the certificate of {CertificateNames.Subject(remote)} does not name the site '{site}': "
+                    + $"give all nodes certificates with that organization (`regatta certs create --site {site}`)");
         }
         catch (Exception e) when ((refused ?? TlsFailure.Describe(e)) is { } reason)
         {
@@ -62,4 +67,17 @@ internal sealed class PeerTls : IAsyncDisposable
     }
 
     public ValueTask DisposeAsync() => _stream.DisposeAsync();
+
+    /// <summary>
+    /// The CA may certify other servers for the same hosts. So a certificate must name the site, or else have this node's organizations.
+    /// A wildcard proves no host, so then the whole subject must be the same, as it is when all nodes share one certificate.
+    /// </summary>
+    private static bool IsOfSameSite(X509Certificate2 remote, X509Certificate2 own, string site)
+    {
+        ImmutableArray<string> organizations = CertificateNames.Organizations(remote);
+        bool hasWildcard = remote.Extensions.OfType<X509SubjectAlternativeNameExtension>()
+            .Any(static names => names.EnumerateDnsNames().Any(static name => name.Contains('*', StringComparison.Ordinal)));
+        return organizations.Contains(site)
+            || (hasWildcard ? remote.Subject == own.Subject : organizations.ToHashSet().SetEquals(CertificateNames.Organizations(own)));
+    }
 }
