@@ -314,7 +314,7 @@ let private messages =
         "10 release bool"
         "11 hotfix bool"
         "12 reject bool" ]
-      "regatta.v1ext.AccessChanged", [ "1 revision uint64" ]
+      "regatta.v1ext.AccessChanged", [ "1 revision uint64"; "2 notes repeated string" ]
       "regatta.v1ext.ListAccessRequest", []
       "regatta.v1ext.ListAccessResponse", [ "1 rules repeated regatta.v1ext.AccessRule"; "2 tokens repeated string" ]
       "regatta.v1ext.CreateTokenRequest", [ "1 who string" ]

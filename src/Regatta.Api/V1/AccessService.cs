@@ -14,7 +14,7 @@ namespace Regatta.Api.V1;
 internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites, SiteInviter inviter) : Access.AccessBase
 {
     public override Task<AccessChanged> Grant(WireRule request, ServerCallContext context) =>
-        ChangedAsync(admin.GrantAsync(GrpcCall.Of(context), Read(request)));
+        admin.GrantAsync(GrpcCall.Of(context), Read(request));
 
     public override Task<AccessChanged> Revoke(WireRule request, ServerCallContext context) =>
         ChangedAsync(admin.RevokeAsync(GrpcCall.Of(context), Read(request)));

@@ -61,6 +61,8 @@ internal static class AccessCommands
             AccessChanged changed =
                 needsRights ? await run.Client.Access.GrantAsync(rule, token) : await run.Client.Access.RevokeAsync(rule, token);
             await run.PrintFieldsAsync(("revision", changed.Revision));
+            foreach (string note in changed.Notes)
+                run.Warn(note);
         });
     }
 

@@ -90,6 +90,9 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     /// <summary>Whether one of a backup's rules is a placement. Quotation marks within JSON strings are escaped.</summary>
     public static bool IsPlacement(string stored) => stored.Contains("\"only\":[", StringComparison.Ordinal);
 
+    /// <summary>The write that adds or replaces a rule.</summary>
+    public static TxnOp.Put Put(AccessRule rule) => new(KeyOf(rule), Encode(rule), WantPrevious: false);
+
     /// <summary>The write that sets a placement.</summary>
     public static TxnOp.Put Put(Placement placement) => new(
         KeyOfPlacement(placement.Sites), Encode(new PlacementRecord(CurrentFormat, placement.Sites, placement.Tables)),

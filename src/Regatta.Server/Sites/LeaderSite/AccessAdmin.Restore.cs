@@ -39,7 +39,7 @@ internal sealed partial class AccessAdmin
 
         TxnOp[] puts =
         [
-            .. rules.Select(static rule => new TxnOp.Put(AccessRecords.KeyOf(rule), AccessRecords.Encode(rule), WantPrevious: false)),
+            .. rules.Select(AccessRecords.Put),
             .. placements,
             .. copy.Tokens.Select(token => new TxnOp.Put(
                 AccessRecords.KeyOfToken(token.Key), AccessRecords.EncodeToken(token.Value, time.GetUtcNow()), WantPrevious: false)),

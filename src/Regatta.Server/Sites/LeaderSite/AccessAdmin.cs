@@ -8,6 +8,7 @@ using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Tables;
+using AccessChanged = Regatta.Protocol.V1Ext.AccessChanged;
 
 namespace Regatta.Server.Sites.LeaderSite;
 
@@ -31,20 +32,22 @@ internal sealed partial class AccessAdmin(
 
     private static readonly ServerError NoName = ServerError.Invalid("who must be the name of an identity");
 
-    public Task<long> GrantAsync(Call call, AccessRule rule)
+    public async Task<AccessChanged> GrantAsync(Call call, AccessRule rule)
     {
         access.AuthorizeAccessChange(call, rule.ToString());
         if (rule.Problem() is { } problem)
             throw ServerError.Invalid(problem).ToException();
-        return ChangeAsync(
+        string[] notes = [];
+        long revision = await ChangeAsync(
             policy =>
             {
                 ThrowIfLockedOut([.. policy.Rules.Where(other => !IsSame(other, rule)), rule], call);
+                notes = [.. NotesOn(RulesForFollowers(policy, [AccessRecords.Put(rule)]))];
                 // Anybody could have created tokens for any name before the first rule.
-                TxnOp[] deletions = policy.IsOpen ? Deletions(policy, static _ => true, call) : [];
-                return [new TxnOp.Put(AccessRecords.KeyOf(rule), AccessRecords.Encode(rule), WantPrevious: false), .. deletions];
+                return [AccessRecords.Put(rule), .. policy.IsOpen ? Deletions(policy, static _ => true, call) : []];
             },
             call);
+        return new AccessChanged { Revision = (ulong)revision, Notes = { notes } };
     }
 
     public Task<long> RevokeAsync(Call call, AccessRule rule)
@@ -178,6 +181,7 @@ internal sealed partial class AccessAdmin(
             TxnOp[] wanted = changes(policy);
             if (wanted.Length == 0)
                 return catalogue.Group.Reader.Revision;
+            wanted = [.. wanted, .. RulesForFollowers(policy, wanted).Select(AccessRecords.Put)];
             ThrowIfHandoverIsAtRisk(policy, wanted);
             Compare unchanged = new(KeyRange.Single(AccessRecords.VersionKey), CompareOperator.Equal, CompareTarget.ModRevision, default,
                 version.Found ? version.Header.ModRevision : 0);

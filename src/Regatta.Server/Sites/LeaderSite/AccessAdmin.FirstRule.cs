@@ -1,0 +1,44 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Server.Access;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Sites.LeaderSite;
+
+// The first rule would cut the follower sites off. They would never get it, and stay open to everybody. So they keep the right to follow.
+internal sealed partial class AccessAdmin
+{
+    private static IEnumerable<string> NotesOn(AccessRule[] kept)
+    {
+        foreach (AccessRule rule in kept)
+        {
+            yield return $"{rule.Who} follows this site, and was granted 'follow'. To let it forward writes: "
+                + $"`regatta access grant {rule.Who} '*' follow,forward`. If it is not yours: `regatta access revoke {rule.Who} '*'`";
+        }
+
+        if (kept.Length > 0)
+            yield return "no site may be promoted now: grant follow,forward,promote to this site, and to one that you trust as much";
+    }
+
+    /// <summary>The rules that the known sites need if these changes add the first rule; otherwise none.</summary>
+    private AccessRule[] RulesForFollowers(AccessPolicy before, TxnOp[] changes)
+    {
+        if (!before.IsOpen || changes.Aggregate(before, AccessRecords.Apply) is not { IsOpen: false } after)
+            return [];
+        return
+        [
+            .. catalogue.AllSiteNodes()
+                .Where(node => node.Site != leadership.Site && node.Who is { Length: > 0 }
+                    && !after.Grants(SitePlacements.IdentityOf(node), AccessRights.Follow))
+                .Select(WhoIs).Distinct()
+                .Select(static who => new AccessRule(who, AccessRule.AllTables, ByteString.Empty, AccessRights.Follow))
+                .Where(static rule => rule is { Who: not AccessRule.Everybody } && rule.Problem() is null)
+                .Select(rule => after.Rules.FirstOrDefault(other => IsSame(other, rule)) is { } same
+                    ? same with { Rights = same.Rights | rule.Rights }
+                    : rule),
+        ];
+
+        static string WhoIs(SiteNodeRecord node) =>
+            node.Groups?.Contains(node.SiteName) == true ? AccessRule.GroupPrefix + node.SiteName : node.Who!;
+    }
+}
