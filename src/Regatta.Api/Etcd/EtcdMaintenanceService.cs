@@ -71,13 +71,18 @@ internal sealed class EtcdMaintenanceService(EtcdTable table, TableMaintenance m
 }
 
 /// <summary>Implements etcd's Cluster gRPC service: lists the nodes of this site as members.</summary>
-internal sealed class EtcdClusterService(EtcdTable table, TableMaintenance maintenance, SiteNodes site) : Cluster.ClusterBase
+internal sealed class EtcdClusterService(EtcdTable table, TableMaintenance maintenance, SiteNodes site, Authorizer access)
+    : Cluster.ClusterBase
 {
-    public override async Task<MemberListResponse> MemberList(MemberListRequest request, ServerCallContext context) => new()
+    public override async Task<MemberListResponse> MemberList(MemberListRequest request, ServerCallContext context)
     {
-        Header = table.Header(await maintenance.HeaderAsync(GrpcCall.Of(context), table.Name)),
-        Members = { await Task.WhenAll(site.Members.Select(node => DescribeAsync(node, context.CancellationToken))) },
-    };
+        access.AuthorizeListing(GrpcCall.Of(context));
+        return new()
+        {
+            Header = table.Header(await maintenance.HeaderAsync(GrpcCall.Of(context), table.Name)),
+            Members = { await Task.WhenAll(site.Members.Select(node => DescribeAsync(node, context.CancellationToken))) },
+        };
+    }
 
     private async Task<Member> DescribeAsync(long node, CancellationToken cancellationToken)
     {

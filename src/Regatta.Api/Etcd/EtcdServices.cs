@@ -40,7 +40,7 @@ internal sealed class EtcdServices(
         port.Add<EtcdLockService>(binder => Protocol.Etcd.Lock.BindService(binder, new EtcdLockService(table, queue, kv)));
         port.Add<EtcdElectionService>(binder => Election.BindService(binder, new EtcdElectionService(table, queue)));
         port.Add<EtcdWatchService>(binder => Watch.BindService(binder, watch));
-        port.Add<EtcdClusterService>(binder => Cluster.BindService(binder, new EtcdClusterService(table, maintenance, nodes)));
+        port.Add<EtcdClusterService>(binder => Cluster.BindService(binder, new EtcdClusterService(table, maintenance, nodes, access)));
         port.Add<EtcdMaintenanceService>(binder => Maintenance.BindService(binder, new EtcdMaintenanceService(table, maintenance, copies)));
         port.Add<EtcdAuthService>(binder => Auth.BindService(binder, new EtcdAuthService(table, maintenance, access)));
         port.Add<HealthService>(binder => Health.BindService(binder, health));

@@ -5,6 +5,7 @@ using Microsoft.Extensions.Logging;
 using Regatta.Api.Messages;
 using Regatta.Api.Transport;
 using Regatta.Server;
+using Regatta.Server.Access;
 using Regatta.Server.Options;
 using Regatta.Server.Sites.Reports;
 
@@ -19,7 +20,13 @@ namespace Regatta.Api.Http;
 /// </param>
 /// <param name="Metrics">Answers /metrics.</param>
 /// <param name="Kv">Answers /v1/.</param>
-internal sealed record RestHandlers(Readiness Readiness, Func<string> Stalest, RequestDelegate Metrics, JsonApi Json, RequestDelegate Kv);
+internal sealed record RestHandlers(
+    Readiness Readiness, Func<string> Stalest, RequestDelegate Metrics, JsonApi Json, RequestDelegate Kv, Authorizer Access)
+{
+    /// <summary>Why the caller may not see names, addresses and sizes; null: it may.</summary>
+    public ServerError? ObjectionToListing(HttpContext http) => Access.ObjectionToListing(
+        GrpcCall.BearerTokenOf(http.Request.Headers), http.Features.Get<ClientConnection>()!.Certified(http.Connection.ClientCertificate));
+}
 
 /// <summary>
 /// Builds the HTTP/1.1 server for operators and their tools: health checks and metrics as plain text, the web console, and the JSON API.
@@ -44,10 +51,11 @@ internal static class RestServer
         }).Build();
         application.MapGet("/healthz", (RequestDelegate)(context => Answer(context, StatusCodes.Status200OK, "ok\n")));
         application.MapGet("/readyz", (RequestDelegate)(context => handlers() is { } started
-            ? Ready(context, started.Readiness, started.Stalest())
+            ? Ready(context, started)
             : Answer(context, StatusCodes.Status503ServiceUnavailable, Lines([notStarted()]))));
-        application.MapGet(
-            "/metrics", (RequestDelegate)(context => handlers()?.Metrics(context) ?? Answer(context, StatusCodes.Status200OK, "")));
+        application.MapGet("/metrics", (RequestDelegate)(context => handlers() is { } started
+            ? Metrics(context, started)
+            : Answer(context, StatusCodes.Status200OK, "")));
         application.MapPost("/{service}/{method}", (RequestDelegate)(context => hosts.Refusal(context) is { } refusal
             ? ConnectProtocol.Instance.RefuseAsync(context, refusal.ToRpcException())
             : handlers()?.Json.ServeAsync(context) ?? ConnectProtocol.Instance.RefuseAsync(context, Starting.ToRpcException())));
@@ -55,12 +63,24 @@ internal static class RestServer
         return new WebServer("rest.address", address, application);
     }
 
-    private static Task Ready(HttpContext context, Readiness readiness, string stalest)
+    private static Task Ready(HttpContext context, RestHandlers node)
     {
-        IReadOnlyList<string> reasons = readiness.Reasons(withDisk: context.Request.Query["exclude"] != "disk");
+        IReadOnlyList<string> reasons = node.Readiness.Reasons(withDisk: context.Request.Query["exclude"] != "disk");
+        bool isStranger = node.ObjectionToListing(context) is not null;
         return reasons.Count == 0
-            ? Answer(context, StatusCodes.Status200OK, Lines(["ready", .. readiness.Warnings()]) + stalest)
-            : Answer(context, StatusCodes.Status503ServiceUnavailable, Lines(reasons));
+            ? Answer(
+                context, StatusCodes.Status200OK, isStranger ? "ready\n" : Lines(["ready", .. node.Readiness.Warnings()]) + node.Stalest())
+            : Answer(
+                context, StatusCodes.Status503ServiceUnavailable,
+                Lines(isStranger ? ["not ready; send a token or a client certificate to see why"] : reasons));
+    }
+
+    private static Task Metrics(HttpContext context, RestHandlers node)
+    {
+        if (node.ObjectionToListing(context) is not { } objection)
+            return node.Metrics(context);
+        context.Response.Headers.WWWAuthenticate = "Bearer";
+        return Answer(context, StatusCodes.Status401Unauthorized, Lines([objection.Message]));
     }
 
     private static string Lines(IEnumerable<string> lines) => string.Concat(lines.Select(static line => line + "\n"));

@@ -51,12 +51,8 @@ internal sealed class GrpcCall : Call
     public override IReadOnlyList<Caller> Sites => field ??= Site is { } last ? [.. SiteMetadata.ReadSites(Headers), last] : [];
 
     /// <summary>etcd's clients send it as <c>token</c>, or as <c>authorization</c> without a scheme.</summary>
-    public override string? BearerToken => (string?)Headers.Authorization switch
-    {
-        { } header when header.StartsWith(BearerScheme, StringComparison.OrdinalIgnoreCase) => header[BearerScheme.Length..],
-        var header when _port.HasEtcdRules && ((string?)Headers["token"] ?? header) is { Length: > 0 } token => token,
-        _ => null,
-    };
+    public override string? BearerToken => BearerTokenOf(Headers)
+        ?? (_port.HasEtcdRules && ((string?)Headers["token"] ?? Headers.Authorization) is { Length: > 0 } token ? token : null);
 
     /// <summary>The second name is that of etcd's JSON gateway.</summary>
     public override bool RequiresLeader => Headers["hasleader"] == "true" || Headers["grpc-metadata-hasleader"] == "true";
@@ -93,6 +89,12 @@ internal sealed class GrpcCall : Call
     }
 
     private IHeaderDictionary Headers => _http.Request.Headers;
+
+    /// <summary>The token in <c>authorization: Bearer TOKEN</c>; null: there is none.</summary>
+    public static string? BearerTokenOf(IHeaderDictionary headers) =>
+        (string?)headers.Authorization is { } header && header.StartsWith(BearerScheme, StringComparison.OrdinalIgnoreCase)
+            ? header[BearerScheme.Length..]
+            : null;
 
     public static GrpcCall Of(ServerCallContext context) => (GrpcCall)CallMemory.Of(context.GetHttpContext()).Call!;
 

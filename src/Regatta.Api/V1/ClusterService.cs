@@ -3,6 +3,7 @@ using Google.Protobuf.WellKnownTypes;
 using Grpc.Core;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1;
+using Regatta.Server.Access;
 using Regatta.Server.Operations.Health;
 using Regatta.Server.Options;
 using Regatta.Server.Sites.Members;
@@ -14,11 +15,15 @@ namespace Regatta.Api.V1;
 internal sealed record OptionValue(string Name, string Type, string Text);
 
 /// <summary>Implements the gRPC service regatta.v1.Cluster: the member list of the site, and the status of this node.</summary>
-internal sealed class ClusterService(SiteNodes nodes, NodeStatus status, ServerOptions options, Func<IEnumerable<OptionValue>> config)
+internal sealed class ClusterService(
+    SiteNodes nodes, NodeStatus status, Authorizer access, ServerOptions options, Func<IEnumerable<OptionValue>> config)
     : Cluster.ClusterBase
 {
-    public override async Task<MemberListResponse> MemberList(MemberListRequest request, ServerCallContext context) =>
-        new() { Cluster = options.ClusterName, Members = { await nodes.DescribeAllAsync(context.CancellationToken) } };
+    public override async Task<MemberListResponse> MemberList(MemberListRequest request, ServerCallContext context)
+    {
+        access.AuthorizeListing(GrpcCall.Of(context));
+        return new() { Cluster = options.ClusterName, Members = { await nodes.DescribeAllAsync(context.CancellationToken) } };
+    }
 
     public override Task<StatusResponse> Status(StatusRequest request, ServerCallContext context)
     {

@@ -4,6 +4,7 @@ using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
 using Regatta.Replication.Watch;
 using Regatta.Server;
+using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Operations.Admin;
 using Regatta.Server.Operations.Health;
@@ -19,7 +20,7 @@ namespace Regatta.Api.V1;
 /// </summary>
 internal sealed class SiteService(
     TableMaintenance maintenance, Promotion promotion, NodeChanges changes, SiteReports reports, HealthCheck health, NodeStatus status,
-    RevisionSites revisions, RecentMetrics metrics)
+    RevisionSites revisions, RecentMetrics metrics, Authorizer access)
     : Site.SiteBase
 {
     public override async Task<MoveLeaderResponse> MoveLeader(MoveLeaderRequest request, ServerCallContext context) => new()
@@ -52,11 +53,17 @@ internal sealed class SiteService(
         return new ChangeNodeResponse { Nodes = { changes.List() } };
     }
 
-    public override Task<NodesResponse> Nodes(NodesRequest request, ServerCallContext context) =>
-        Task.FromResult(new NodesResponse { Nodes = { changes.List() } });
+    public override Task<NodesResponse> Nodes(NodesRequest request, ServerCallContext context)
+    {
+        access.AuthorizeListing(GrpcCall.Of(context));
+        return Task.FromResult(new NodesResponse { Nodes = { changes.List() } });
+    }
 
-    public override Task<SitesResponse> Sites(SitesRequest request, ServerCallContext context) =>
-        reports.AllAsync(context.CancellationToken);
+    public override Task<SitesResponse> Sites(SitesRequest request, ServerCallContext context)
+    {
+        access.AuthorizeListing(GrpcCall.Of(context));
+        return reports.AllAsync(context.CancellationToken);
+    }
 
     public override Task<HealthResponse> Health(HealthRequest request, ServerCallContext context) =>
         health.RunAsync(GrpcCall.Of(context), request.Sites);
@@ -67,8 +74,11 @@ internal sealed class SiteService(
     public override Task<RevisionSitesResponse> RevisionSites(RevisionSitesRequest request, ServerCallContext context) =>
         revisions.FindAsync(GrpcCall.Of(context), request);
 
-    public override Task<RecentMetricsResponse> RecentMetrics(RecentMetricsRequest request, ServerCallContext context) =>
-        Task.FromResult(metrics.Read());
+    public override Task<RecentMetricsResponse> RecentMetrics(RecentMetricsRequest request, ServerCallContext context)
+    {
+        access.AuthorizeListing(GrpcCall.Of(context));
+        return Task.FromResult(metrics.Read());
+    }
 
     public override async Task Surplus(
         SurplusRequest request, IServerStreamWriter<SurplusResponse> responseStream, ServerCallContext context)

@@ -175,7 +175,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
         SiteLeadership leadership = parts.Get<SiteLeadership>();
         return new RestHandlers(
             parts.Get<Readiness>(), () => leadership.Leads ? "" : staleness.Stalest(), parts.Get<MetricsEndpoint>().ServeAsync, json,
-            parts.Create<KvApi>(ports.V1, needsName, _hosts).Handler());
+            parts.Create<KvApi>(ports.V1, needsName, _hosts).Handler(), parts.Get<Authorizer>());
     }
 
     // The configuration counts at the first start only. An operator who changes it later expects something else.

@@ -55,9 +55,17 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
             ? new ServerError(ErrorKind.RightMissing,
                 $"{caller} may not {access}; `regatta access list` shows the rules, "
                     + "and an administrator can add one with `regatta access grant`")
-            : new ServerError(caller.Problem is null ? ErrorKind.IdentityMissing : ErrorKind.IdentityRefused, caller.Problem
-                ?? $"this site has access rules: identify yourself with a client certificate or a token to {access}");
+            : Unidentified(caller, access.ToString());
     }
+
+    /// <summary>
+    /// Why the caller may not see the names, addresses and sizes of tables, nodes and sites; null: it may. Any identity will do, and none
+    /// is needed if a rule gives everybody a right of clients.
+    /// </summary>
+    public ServerError? ObjectionToListing(Caller caller) => Rules.IsEmpty || caller.IsKnown
+        || Rules.Any(static rule => rule.Who == AccessRule.Everybody && (rule.Rights & ~AccessRights.OfSites) != 0)
+            ? null
+            : Unidentified(caller, "see its tables, nodes and sites");
 
     /// <summary>
     /// Why somebody must not change the rules to these; null: they may. Who changes rules can change them afterwards, too: so a mistyped
@@ -73,4 +81,9 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
                         + "and let another administrator revoke it"
                     : "afterwards you could not change the rules: identify yourself with a client certificate or a token (`regatta access "
                         + "token create YOU`), and grant that name admin on '*' first");
+
+    private static ServerError Unidentified(Caller caller, string purpose) => caller.Problem is { } problem
+        ? new ServerError(ErrorKind.IdentityRefused, problem)
+        : new ServerError(
+            ErrorKind.IdentityMissing, $"this site has access rules: identify yourself with a client certificate or a token to {purpose}");
 }

@@ -73,6 +73,21 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     /// <exception cref="ServerException">The rules do not allow the call.</exception>
     public void Authorize(Call call, params IEnumerable<RequiredAccess> required) => Authorize(call, required, subject: null);
 
+    /// <summary>Authorizes a call that needs no right, but shows names, addresses or sizes.</summary>
+    /// <exception cref="ServerException">The caller has no identity.</exception>
+    public void AuthorizeListing(Call call)
+    {
+        if (control.Policy.ObjectionToListing(CallerOf(call)) is not { } refusal)
+            return;
+        audit?.AddRefused(Entry(call, [], subject: null).With(refusal));
+        throw refusal.ToException();
+    }
+
+    /// <summary>The same for a page, which is no call; null: it may be shown.</summary>
+    /// <param name="certified">Whom the client's certificate names.</param>
+    public ServerError? ObjectionToListing(string? token, Caller certified) =>
+        control.Policy.ObjectionToListing(token is null ? certified : control.OwnerOf(token));
+
     /// <summary>Authorizes a change of the rules or tokens.</summary>
     /// <param name="subject">The rule, or whose tokens, for the audit log.</param>
     public void AuthorizeAccessChange(Call call, string subject) => Authorize(call, [RequiredAccess.SiteAdmin], subject);

@@ -56,6 +56,7 @@ internal sealed class QuotaAdmin(
     /// <summary>The quotas of the tables that the caller may read, and its own rate. A reader of all tables gets all rates.</summary>
     public async Task<QuotaList> ListAsync(Call call)
     {
+        access.AuthorizeListing(call);
         served.ThrowUnlessListed();
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.BarrierAsync(deadline);

@@ -42,6 +42,7 @@ internal sealed class TableAdmin(
     /// <summary>Sorted by name.</summary>
     public async Task<ImmutableArray<CatalogueTable>> ListAsync(Call call)
     {
+        access.AuthorizeListing(call);
         access.CheckTablesToken(call);
         served.ThrowUnlessListed();
         using CallDeadline deadline = deadlines.Start(call);

@@ -42,6 +42,7 @@ internal sealed class TableMaintenance(
     /// <summary>Open to everybody.</summary>
     public async Task<TableHealth> HealthAsync(Call call, ByteString name)
     {
+        access.AuthorizeListing(call);
         ServedTable table = await OpenAsync(call, name);
         GroupStatus status = table.Group.Status;
         return new TableHealth(alias.Newest(table), status.CommitIndex, status.Applied.Index, status.StoreBytes, status.Fault);
@@ -110,6 +111,7 @@ internal sealed class TableMaintenance(
     /// <summary>How this site follows the leader site. Open to everybody.</summary>
     public async Task<FollowingResponse> FollowingAsync(Call call)
     {
+        access.AuthorizeListing(call);
         tables.ThrowIfClosed();
         using CallDeadline deadline = deadlines.Start(call);
         try

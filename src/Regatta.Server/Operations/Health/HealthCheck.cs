@@ -9,13 +9,14 @@ using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
 namespace Regatta.Server.Operations.Health;
 
-/// <summary>Answers <c>regatta status</c>. Any caller may ask; what it has no right to see counts as unchecked. Thread-safe.</summary>
+/// <summary>Answers <c>regatta status</c>. Any identity may ask; what it may not see counts as unchecked. Thread-safe.</summary>
 internal sealed class HealthCheck(
     Authorizer access, SiteCheck check, SiteReports reports, LatestReports latest, NodeStatus status, ServedTables served)
 {
     /// <param name="sites">Patterns for the other sites that count. Empty: all.</param>
     public async Task<HealthResponse> RunAsync(Call call, IList<string> sites)
     {
+        access.AuthorizeListing(call);
         served.ThrowIfClosed();
         bool seesAll = access.Allows(call, RequiredAccess.ReadAll(Access.AccessRule.AllTables));
         TimeSpan began = latest.Now;
