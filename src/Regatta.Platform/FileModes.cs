@@ -15,6 +15,21 @@ public static class FileModes
         return new FileStream(path, options);
     }
 
+    /// <summary>Takes all access to a directory from users outside its group. No effect if it belongs to another user.</summary>
+    public static void DenyOthers(string path)
+    {
+        const UnixFileMode Others = UnixFileMode.OtherRead | UnixFileMode.OtherWrite | UnixFileMode.OtherExecute;
+        try
+        {
+            if (!OperatingSystem.IsWindows() && File.GetUnixFileMode(path) is var mode && (mode & Others) != 0)
+                File.SetUnixFileMode(path, mode & ~Others);
+        }
+        catch (UnauthorizedAccessException)
+        {
+            // For example, the root of a volume.
+        }
+    }
+
     /// <param name="path">A file or a directory.</param>
     public static void Set(string path, UnixFileMode mode)
     {

@@ -1,6 +1,7 @@
 using System.Collections.Immutable;
 using System.Globalization;
 using Regatta.Core;
+using Regatta.Platform;
 using Regatta.Storage.Files;
 using Regatta.Storage.Stores;
 
@@ -349,6 +350,8 @@ public sealed class NodeDirectory : IDisposable
         DurableFile.CreateDirectory(TablesPath);
         if (Directory.Exists(ScratchPath)) Directory.Delete(ScratchPath, recursive: true);
         Directory.CreateDirectory(ScratchPath);
+        foreach (string path in (string[])[Root, LogPath, TablesPath, ScratchPath])
+            FileModes.DenyOthers(path);
         TableDirectory.CompleteInterrupted(TablesPath);
     }
 }
