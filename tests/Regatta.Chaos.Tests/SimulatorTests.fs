@@ -10,7 +10,7 @@ open Regatta.Testing.Nodes
 
 let private limit = TimeSpan.FromMinutes 9.0
 
-/// The output of a run that has only known findings.
+/// The output of a run without findings.
 let private simulate (arguments: string list) =
     let build = Path.GetRelativePath(Path.Combine(Build.repository, "tests/Regatta.Chaos.Tests"), AppContext.BaseDirectory)
 
@@ -45,8 +45,8 @@ let private followsSpecification () =
 
 let private shrinks () =
     use scratch = new Scratch()
-    let output = simulate [ "--seed"; "41"; "--output"; scratch.Path ]
-    Expect.isMatch output @"shrunk from \d+ steps to [1-3]:" "the steps; if this seed has no finding any more, choose another"
+    let output = simulate [ "--seed"; "41"; "--until"; "rolled back"; "--output"; scratch.Path ]
+    Expect.isMatch output @"shrunk from \d+ steps to [1-3]:" "the steps; if this seed does not roll back any more, choose another"
     Expect.stringContains (File.ReadAllText(scratch.Sub "seed-41.html")) "RollBack" "the report"
     let replayed = simulate (List.ofArray (Regex.Match(output, "--seed .* --logs").Value.Split ' '))
     Expect.equal (traces replayed) (traces output).Tail "the printed command repeats the shrunk run"
@@ -54,6 +54,6 @@ let private shrinks () =
 let tests =
     testList
         "simulator"
-        [ testCase "random seeds have only known findings, and the same traces in another process" repeats
-          Tier.medium (testCase "a finding is shrunk to a few steps, and shown in a report" shrinks)
+        [ testCase "random seeds have no findings, and the same traces in another process" repeats
+          Tier.medium (testCase "a run is shrunk to a few steps, and shown in a report" shrinks)
           Tier.medium (testCase "the changes of roles are a behaviour of tla/SiteEpochs" followsSpecification) ]

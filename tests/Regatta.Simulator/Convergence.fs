@@ -99,7 +99,7 @@ let settle (fleet: Fleet) (oracle: Oracle) (operator: Operator) =
             do! fleet.Sleep 0.001
         | Some(site, text) ->
             let! _ = fleet.Run(site, "status --all")
-            fleet.Journal.Finds("convergence", text, oracle.Circumstances)
+            fleet.Journal.Finds("convergence", text)
 
         return problem.IsNone
     }

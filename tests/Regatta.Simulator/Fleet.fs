@@ -165,7 +165,7 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
             do! fleet.Sleep 0.1
 
             // Most clients use the administrator's token, also at sites that cannot act as an administrator.
-            let everything = "access grant root * admin,read,write,release,hotfix,reject"
+            let everything = "access grant admin * admin,read,write,release,hotfix,reject"
 
             for line in (if plan.UsesTls then everything :: List.map fleet.Grant sites else []) do
                 let! granted = fleet.Run(sites.Head, line)

@@ -6,12 +6,7 @@ open Microsoft.Extensions.Logging
 open Regatta.Chaos.Operators
 open Regatta.Testing.Simulation
 
-/// A circumstance of a finding, by which known ones are told from new ones.
-type Circumstance =
-    /// A site has promoted itself although it was forgotten, or had lost its rights.
-    | RefusalIgnored
-
-type Finding = { Check: string; Text: string; Circumstances: Circumstance list }
+type Finding = { Check: string; Text: string }
 
 /// A step as it happened. Times are virtual seconds.
 type Performed = { Kind: string; Site: string; From: float; mutable Until: float; Note: string }
@@ -23,10 +18,10 @@ type Journal(world: World, isVerbose: bool) =
     let seconds () = world.Scheduler.Now.TotalSeconds
     let say (line: string) = if isVerbose then Console.WriteLine $"%9.4f{seconds ()} {line}"
 
-    let finds check (text: string) circumstances =
-        if not (findings.Exists(fun known -> known.Check = check && known.Circumstances = circumstances)) then
+    let finds check (text: string) =
+        if not (findings.Exists(fun known -> known.Check = check)) then
             say $"FINDING {check}: {text}"
-            findings.Add { Check = check; Text = text; Circumstances = circumstances }
+            findings.Add { Check = check; Text = text }
 
     do
         world.Logged.Add(fun message ->
@@ -36,7 +31,7 @@ type Journal(world: World, isVerbose: bool) =
             match message.Exception with
             | NonNull cause when cause.GetBaseException().GetType().Name = "JoinException" -> reached.Add "join refused" |> ignore
             | NonNull cause when message.Level >= LogLevel.Error ->
-                finds "internal error" $"{message.Node.Name} logs {message.Name}: {cause.GetType().Name}: {cause.Message}" []
+                finds "internal error" $"{message.Node.Name} logs {message.Name}: {cause.GetType().Name}: {cause.Message}"
             | _ -> ())
 
     member val History = History(fun () -> world.Scheduler.Now.Ticks / 10L)
@@ -47,12 +42,12 @@ type Journal(world: World, isVerbose: bool) =
 
     member _.Seconds = seconds ()
 
-    /// The first one of each check and circumstances.
+    /// The first one of each check.
     member _.Findings = List.ofSeq findings
 
     /// The names of the log's events, and what `Reaches` has added.
     member _.Reached: IReadOnlySet<string> = reached
 
     member _.Say line = say line
-    member _.Finds(check, text, ?circumstances) = finds check text (defaultArg circumstances [])
+    member _.Finds(check, text) = finds check text
     member _.Reaches(state: string) = reached.Add state |> ignore

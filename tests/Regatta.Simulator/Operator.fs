@@ -339,8 +339,10 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
                 do! run (leader ()) $"table create {table}"
 
             for site in List.ofSeq (Seq.distinct (Seq.append fleet.Refused limited)) do
-                do! run (leader ()) $"site unset {site.Name} --yes"
-                do! run (leader ()) (fleet.Grant site)
+                // A former leader site gives way only to a site that it trusts.
+                for at in (if oracle.IsContested then oracle.Leaders else [ leader () ]) do
+                    do! run at $"site unset {site.Name} --yes"
+                    do! run at (fleet.Grant site)
 
             if history.Entries |> List.exists _.Event.IsSplit then do! renewIfAsked ()
 

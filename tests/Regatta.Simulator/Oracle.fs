@@ -69,7 +69,8 @@ type Oracle(fleet: Fleet) =
 
     let isNear site other = 4.0 * roundTrip site other < 1.0
 
-    let circumstances () = [ if journal.Reached.Contains "refusal ignored" then RefusalIgnored ]
+    /// An operator has forced a site that the others have forgotten or distrust. They are right to ignore its epoch.
+    let isContested () = journal.Reached.Contains "refused site forced"
 
     /// Since when the site could have asked the leader site without a break.
     let couldAskSince (site: Site) =
@@ -87,16 +88,12 @@ type Oracle(fleet: Fleet) =
 
     let begins (site: Site) (entry: AppliedEntry) (epoch: SiteEpoch) =
         journal.Reaches(if epoch.IsForced then "forced epoch" else "planned epoch")
-        if epoch.IsForced && fleet.Refused.Contains site then journal.Reaches "refusal ignored"
+        if epoch.IsForced && fleet.Refused.Contains site && forcing.Contains site then journal.Reaches "refused site forced"
         preceding[epoch] <- latest
         if entry.Before.Epoch <> latest then journal.Reaches "rival epochs"
 
         if epoch.IsForced && not (forcing.Contains site) && site <> leaders.Head && couldKnow site entry then
-            journal.Finds(
-                "takeover",
-                $"{site.Name} takes over by itself, although {leaders.Head.Name} leads and answers",
-                circumstances ()
-            )
+            journal.Finds("takeover", $"{site.Name} takes over by itself, although {leaders.Head.Name} leads and answers")
 
         if epoch.CompareTo latest > 0 then
             latest <- epoch
@@ -115,11 +112,11 @@ type Oracle(fleet: Fleet) =
             writtenAt[entry.Store.Applied.Chain] <- journal.Seconds
             journal.Reaches "write at a replaced leader site"
 
-            if couldKnow node.Site entry then
+            if couldKnow node.Site entry && not (isContested ()) then
                 let text =
                     $"{node.Name} writes to {entry.Table.Name} in epoch {epoch.Number}, although {leaders.Head.Name} leads and answers"
 
-                journal.Finds("two leader sites", text, circumstances ())
+                journal.Finds("two leader sites", text)
 
     /// A site that has heard of a forced epoch must not take writes that this epoch has given up.
     let checkSpread (node: Node) (entry: AppliedEntry) =
@@ -178,7 +175,8 @@ type Oracle(fleet: Fleet) =
     /// Whether a call on a new connection takes less than a second.
     member _.IsNear(site, other) = isNear site other
 
-    member _.Circumstances = circumstances ()
+    /// Whether an operator has forced the promotion of a site that the others refuse.
+    member _.IsContested = isContested ()
 
     /// Whether one site has been able to ask the other without a break since a time.
     member _.CouldAsk(site: Site, other: Site, from: float) =

@@ -4,18 +4,11 @@ open System
 open System.CommandLine
 open System.IO
 
-let private label (finding: Finding) =
-    match KnownFindings.nameOf finding with
-    | Some name -> $"known ({name})"
-    | None -> "FAILED"
-
-let private isNew finding = (KnownFindings.nameOf finding).IsNone
-
 let private summarize (run: Run.Result) =
     printfn $"seed {run.Plan.Seed}: %.0f{run.Journal.Seconds} s, trace %016x{run.Fingerprint}"
 
     for finding in run.Journal.Findings do
-        printfn $"seed {run.Plan.Seed}: {label finding}: {finding.Check}: {finding.Text}"
+        printfn $"seed {run.Plan.Seed}: FAILED: {finding.Check}: {finding.Text}"
 
 let private explain (run: Run.Result) (output: string) =
     Plan.describe run.Plan |> List.iter (printfn "  %s")
@@ -27,20 +20,20 @@ let private explain (run: Run.Result) (output: string) =
     Report.write page run
     printfn $"report: {page}\nlogs:   {Report.command run.Plan} --logs"
 
-/// Replays a seed. Unless its logs are wanted, a finding is shrunk and shown in a report.
-let private one (plan: Plan) verbosity output =
+/// Replays a seed. Unless its logs are wanted, a run that shows `until`, or has a finding, is shrunk and shown in a report.
+let private one (plan: Plan) verbosity (until: string) output =
     let run = Run.play verbosity plan
     summarize run
 
-    match run.Journal.Findings |> List.sortByDescending isNew with
-    | finding :: _ when verbosity = Run.Quiet ->
-        let shrunk = Run.shrink finding run
+    match until :: List.map _.Check run.Journal.Findings |> List.tryFind (fun name -> Run.shows name run) with
+    | Some name when verbosity = Run.Quiet ->
+        let shrunk = Run.shrink name run
         printfn $"shrunk from {plan.Steps.Length} steps to {shrunk.Plan.Steps.Length}:"
         summarize shrunk
         explain shrunk output
     | _ -> Plan.describe plan |> List.iter (printfn "  %s")
 
-    not (List.exists isNew run.Journal.Findings)
+    run.Journal.Findings.IsEmpty
 
 /// States that make the checks mean something. A run of at least `enoughSeeds` fails if it never reaches one of them.
 let private rareStates =
@@ -72,10 +65,10 @@ let private many (plans: Plan seq) verbosity (until: string) (epochsFile: string
     for plan in plans |> Seq.takeWhile (fun _ -> not hasFound.Value) do
         let run = Run.play verbosity plan
         summarize run
-        hasFound.Value <- run.Journal.Findings |> List.exists (fun finding -> isNew finding && finding.Check = until)
+        hasFound.Value <- Run.shows until run
         played <- played + 1
         seconds <- seconds + run.Journal.Seconds
-        states.AddRange(Seq.append run.Journal.Reached (run.Journal.Findings |> List.map label |> List.distinct))
+        states.AddRange(Seq.append run.Journal.Reached [ if not run.Journal.Findings.IsEmpty then "FAILED" ])
         epochs.AddRange run.Journal.Epochs
 
     if epochsFile <> "" then EpochTrace.Write(epochsFile, epochs)
@@ -104,7 +97,7 @@ let main arguments =
     let logs = add "--logs" "Print the steps, the commands and the nodes' logs." false
     let trace = add "--trace" "Also print every call and every applied entry." false
     let output = add "--output" "The directory for reports." "chaos-report/sim"
-    let until = add "--until" "With --seeds: stop at the first new finding of this check." ""
+    let until = add "--until" "A check or a state. Stop at the first seed that fails or reaches it, or shrink one seed to that." ""
     let epochs = add "--epochs" "With --seeds: a file NAME.tla for the changes of roles, which tla/SiteEpochsTrace checks." ""
     let tree = add "--tree" "Instead of seeds, measure a tree of so many sites." 0
 
@@ -125,7 +118,7 @@ let main arguments =
             elif seeds parsed > 1 then
                 many (Seq.init (seeds parsed) ((+) plan.Seed >> planOf)) verbosity (until parsed) (epochs parsed)
             else
-                one { plan with Steps = List.filter isChosen plan.Steps } verbosity (output parsed)
+                one { plan with Steps = List.filter isChosen plan.Steps } verbosity (until parsed) (output parsed)
 
         if passes then 0 else 1)
 

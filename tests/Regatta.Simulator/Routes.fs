@@ -41,7 +41,7 @@ type Routes(fleet: Fleet, oracle: Oracle) =
         if
             oracle.CouldAsk(site, leader, journal.Seconds - float bound)
             && oracle.IsNear(site, leader)
-            && oracle.Circumstances.IsEmpty
+            && not oracle.IsContested
             && not (journal.Reached.Contains "rolled back")
             && not (fleet.Refused.Contains site)
             && (fleet.TableToGiveUp leader).IsNone

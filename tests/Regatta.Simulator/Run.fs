@@ -65,12 +65,13 @@ let play (verbosity: Verbosity) (plan: Plan) =
 
     { Plan = plan; Journal = journal; Fingerprint = world.Scheduler.Fingerprint }
 
-/// Leaves out steps for as long as the same check fails in the same circumstances.
-let rec shrink (finding: Finding) (failed: Result) =
-    let isSame (other: Finding) = other.Check = finding.Check && KnownFindings.nameOf other = KnownFindings.nameOf finding
+/// Whether a check has failed in the run, or a state was reached.
+let shows (name: string) (run: Result) = run.Journal.Reached.Contains name || run.Journal.Findings |> List.exists (_.Check >> (=) name)
 
-    Regatta.Spec.Shrink.list (fun _ -> Seq.empty) failed.Plan.Steps
+/// Leaves out steps for as long as the run `shows` the name.
+let rec shrink (name: string) (run: Result) =
+    Regatta.Spec.Shrink.list (fun _ -> Seq.empty) run.Plan.Steps
     |> Seq.distinct
-    |> Seq.map (fun steps -> play Quiet { failed.Plan with Steps = steps })
-    |> Seq.tryFind (fun smaller -> List.exists isSame smaller.Journal.Findings)
-    |> Option.fold (fun _ smaller -> shrink finding smaller) failed
+    |> Seq.map (fun steps -> play Quiet { run.Plan with Steps = steps })
+    |> Seq.tryFind (shows name)
+    |> Option.fold (fun _ smaller -> shrink name smaller) run

@@ -74,7 +74,7 @@ type Team(fleet: Fleet, oracle: Oracle) =
     let expect check (problem: unit -> Task<string option>) : Task =
         task {
             let! remaining = fleet.Await(bound, problem)
-            remaining |> Option.iter (fun text -> journal.Finds(check, text, oracle.Circumstances))
+            remaining |> Option.iter (fun text -> journal.Finds(check, text))
         }
 
     let unreported () =
