@@ -1,14 +1,19 @@
-/// A site that may only follow supplies nothing at a forced promotion, and no error suggests that it should.
+/// A site that may only follow changes nothing elsewhere, also at a forced promotion, and no error suggests that it should.
 module Regatta.Recovery.Tests.EdgeTrustTests
 
 open System.Text.RegularExpressions
 open Expecto
+open Google.Protobuf
+open Grpc.Core
+open Regatta.Protocol
+open Regatta.Protocol.Replication
 open Regatta.Recovery.Tests.SiteRightsTests
+open Regatta.Server.Access
 open Regatta.Testing
 open Regatta.Testing.Sites
 
 /// A CA with certificates for an administrator and three sites.
-type private Authority(issued: IssuedCertificates) =
+type Authority(issued: IssuedCertificates) =
     do
         issued.Found "ca"
         issued.Issue("ca", "root", [])
@@ -17,12 +22,13 @@ type private Authority(issued: IssuedCertificates) =
             issued.Issue("ca", name, [ "127.0.0.1" ])
 
     member _.Tls(name: string) = tls (issued.Files(Some name, "ca"))
+    member _.Dial(name: string, port: int) = dial port (Some(issued.Store(Some name, "ca")))
     member _.Root (node: Node) (line: string) = runAs (issued.Files(Some "root", "ca")) node line
 
 let private limit = [ "site set edge --tables default --yes" ]
 
 /// A leader site, a standby site and an edge site, which all have tea=3.
-let private threeSites (fleet: Fleet) (edgeName: string) (setUp: string list) =
+let threeSites (fleet: Fleet) (edgeName: string) (setUp: string list) =
     task {
         let ca = Authority(fleet.Certificates "certificates")
         let! home = fleet.Leader(named "home" @ ca.Tls "home")
@@ -129,12 +135,16 @@ let private trusted =
 let private hint =
     simulated "the grant that a refused write suggests lets a limited edge write, and keeps its limit" (fun fleet ->
         task {
-            let! ca, home, _, edge = threeSites fleet "edge" ("table create secret" :: limit)
-            let! refused = ca.Root edge "kv put tea 4"
+            let! ca, home, _, edge = threeSites fleet "edge" ([ "table create secret"; "access grant shop * read,write" ] @ limit)
+            let! token = ca.Root home "access token create shop" |> output
+            do! untilPrints "3" (fun () -> ca.Root edge $"kv get tea --token={token}")
+            let! refused = ca.Root edge $"kv put tea 4 --token={token}"
             let grant = Regex.Match(refused.Errors, "access grant [^`]*").Value.Replace("'", "")
             Expect.equal grant "access grant edge * follow,forward" "the suggestion"
             do! ca.Root home grant |> succeeds
-            do! ca.Root edge "kv put tea 4" |> succeeds
+            do! ca.Root edge $"kv put tea 4 --token={token}" |> succeeds
+            let! asRoot = ca.Root edge "kv put tea 5"
+            Expect.stringContains asRoot.Errors "only as an administrator" "a write in the name of an administrator"
             let! secret = ca.Root edge "kv get -t secret key"
             Expect.stringContains secret.Errors "is not at this site" "another table"
         })
@@ -151,9 +161,65 @@ let private revoked =
             do! ca.Root standby "site promote --force --yes --skip-sites home" |> succeeds
         })
 
+let private harmless (site: string, setUp) =
+    simulated $"the key of {site} ends no lease, marks no rule, and reports for no other site" (fun fleet ->
+        task {
+            let! ca, home, standby, edge = threeSites fleet "edge" ("kv put leased 1 --ttl 1h" :: setUp)
+            do! untilPrints "3 sites" (fun () -> ca.Root home "status")
+            do! edge.Stop()
+            do! standby.Stop()
+            use stolen = ca.Dial("edge", home.Ports.Replication)
+            use client = ca.Dial("root", home.Ports.Clients)
+            let metadata, sites = Replication.Metadata.MetadataClient stolen.Current.Invoker, V1Ext.Site.SiteClient client.Current.Invoker
+            let! tables = metadata.GetAsync(MetadataRequest(), patiently ())
+            let! known = sites.SitesAsync(V1Ext.SitesRequest(), patiently ())
+            let! granted = ca.Root home "access grant shop default read -o simple" |> output
+            let rules = Array.last (granted.Split ' ')
+
+            let breaking = BreakRequest(Table = bytes "default", HistoryId = tables.HistoryId, Above = 1UL)
+            do! metadata.BreakAsync(breaking, patiently ()).ResponseAsync |> expectStatus StatusCode.FailedPrecondition "a break"
+            do! ca.Root home "kv get leased" |> succeeds
+
+            let rule = AccessRule("shop", "default", ByteString.Empty, AccessRights.Read)
+            let revoking = RevokeRequest(HistoryId = tables.HistoryId)
+            revoking.Revocations.Add(Revocation(Key = ByteString.CopyFrom(AccessRecords.KeyOf rule), Revision = uint64 rules))
+            let! revoked = metadata.RevokeAsync(revoking, patiently ())
+            Expect.equal (revoked.Ignored, revoked.Revision) (1u, uint64 rules) "ignored revocations, and the catalogue's revision"
+
+            let victim = known.Sites |> Seq.find (fun one -> one.Name = "standby")
+            let fresh () = ByteString.CopyFrom(System.Guid.NewGuid().ToByteArray())
+
+            for id, name in [ victim.Id, "standby"; victim.Id, "edge"; fresh (), "standby"; fresh (), "ghost" ] do
+                let delta = ReportDelta()
+                delta.Reports.Add(V1Ext.SiteReport(Id = id, Name = name, Endpoint = "forged", AgeMs = 0UL))
+                let node = SiteNode(Site = id, NodeId = 9UL, SiteName = name)
+                let! _ = metadata.MeetAsync(Meeting(HistoryId = tables.HistoryId, Node = node), patiently ())
+                let! receipt = metadata.SendReportsAsync(ReportBatch(Delta = delta), patiently ())
+                let! _ = metadata.SendReportsAsync(ReportBatch(Delta = delta, NotBefore = receipt.Answered), patiently ())
+                ()
+
+            let! after = sites.SitesAsync(V1Ext.SitesRequest(), patiently ())
+            let listed (all: V1Ext.SitesResponse) = [ for one in all.Sites -> one.Id, one.Name, one.Endpoint ]
+            Expect.equal (listed after) (listed known) "the sites"
+        })
+
+let private firstRule =
+    simulated "the first rule reaches the follower sites, and the command says what they may do" (fun fleet ->
+        task {
+            let ca = Authority(fleet.Certificates "certificates")
+            let! home = fleet.Leader(named "home" @ ca.Tls "home")
+            let! edge = fleet.Follower(home, named "edge" @ ca.Tls "edge" @ [ "--replication.enabled=false" ])
+            do! untilPrints "Healthy: 2 sites" (fun () -> ca.Root home "status")
+            let! granted = ca.Root home "access grant root * admin"
+            Expect.stringContains granted.Errors "access grant edge '*' follow,forward`" "the proposal"
+            Expect.stringContains granted.Errors "no site may be promoted" "the warning"
+            do! ca.Root home "kv put tea 3 --wait-for edge" |> succeeds
+            do! untilPrints "root" (fun () -> ca.Root edge "access list")
+        })
+
 let private edges = [ "an edge", []; "a limited edge", limit ]
 
 let tests =
-    List.map promoted edges @ List.map recovered edges @ [ surplus; trusted; hint; revoked ]
+    List.collect (fun edge -> [ promoted edge; recovered edge; harmless edge ]) edges @ [ surplus; trusted; hint; revoked; firstRule ]
     |> List.map Tier.medium
     |> testList "trust in edges"

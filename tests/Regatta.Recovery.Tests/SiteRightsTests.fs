@@ -95,7 +95,7 @@ let private rights =
 
             do! metadata.AppointAsync(appoint, patiently ()).ResponseAsync |> expectStatus StatusCode.PermissionDenied "a handover"
             let farAhead = BreakRequest(HistoryId = tables.HistoryId, Table = bytes "default", Above = 4_000_000_000_000_000UL)
-            do! metadata.BreakAsync(farAhead, patiently ()).ResponseAsync |> expectStatus StatusCode.PermissionDenied "a large jump"
+            do! metadata.BreakAsync(farAhead, patiently ()).ResponseAsync |> expectStatus StatusCode.FailedPrecondition "a large jump"
             let impostor = fleet.Certificates "impostor"
             impostor.Found "ca"
             impostor.Issue("ca", "standby", [ "127.0.0.1" ])

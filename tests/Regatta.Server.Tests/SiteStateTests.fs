@@ -21,12 +21,14 @@ let private apply applied : Input = fun state -> state.EventOf applied
 let private hearAt (addresses: Uri list) heard = just (SiteEvent.Hear(heard, ImmutableArray.CreateRange addresses))
 let private hear heard = hearAt [] heard
 let private restart: Input = fun state -> SiteEvent.Restart state.Own
+let private judge doubt = just (SiteEvent.Judge doubt)
 let private follow followed = just (SiteEvent.Follow(followed, true, true))
 
 /// The last state, and the effects of the last input.
 let private run (initial: SiteState) (inputs: Input list) =
     let step (state: SiteState, _) (input: Input) = state.Step(input state).ToTuple()
-    List.fold step (initial, SiteEffects.None) (restart :: inputs)
+    let started, effects = step (initial, SiteEffects.None) restart
+    List.fold step (fst (step (started, effects) (judge null)), effects) inputs
 
 let private after initial inputs = fst (run initial inputs)
 let private founder = SiteState(me, true, Nullable())
@@ -46,7 +48,7 @@ let private roles =
       "its successor is replaced", founder, [ apply handedOver; hear later ], SiteRole.Follower, later
       "the leader site hears of a successor", founder, [ hear later ], SiteRole.Follower, later
       "the founder pulls another site's epoch", founder, [ apply foreign ], SiteRole.Follower, foreign
-      "a restart forgets what was heard", founder, [ hear later; restart ], SiteRole.Leader, first
+      "it restarts, until it hears the stored announcement", founder, [ hear later; restart ], SiteRole.Leader, first
       "a restart keeps the catalogue's epoch", founder, [ apply foreign; restart ], SiteRole.Follower, foreign
       "a site only hears that it is appointed", follower, [ hear appointed ], SiteRole.Follower, appointed
       "a site pulls its appointment", follower, [ hear appointed; apply appointed ], SiteRole.Leader, appointed
@@ -81,6 +83,10 @@ let private tables =
     let accepts, begins, waits = (true, false), (false, true), (false, false)
 
     [ "the founder accepts writes", founder, [], complete first, accepts
+      "a site that has started accepts no writes", founder, [ restart ], complete first, waits
+      "a site with a doubt accepts no writes", founder, [ restart; judge "refused" ], complete first, waits
+      "an epoch from the log does not end a doubt", follower, [ restart; apply forced ], complete forced, waits
+      "a doubt that has ended does not return", founder, [ judge "refused" ], complete first, accepts
       "the founder begins a recreated table", founder, [], incomplete first, begins
       "a replaced founder accepts no writes", founder, [ hear later ], complete first, waits
       "a follower site begins no table", follower, [], incomplete first, waits

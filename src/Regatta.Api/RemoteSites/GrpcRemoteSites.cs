@@ -78,8 +78,10 @@ internal sealed partial class GrpcRemoteSites(
                 static e => e.StatusCode is StatusCode.Unavailable or StatusCode.DeadlineExceeded, cancellationToken);
             return true;
         }
-        catch (LeaderSiteException e) when (e.InnerException is RpcException { StatusCode: StatusCode.NotFound })
+        catch (LeaderSiteException e)
+            when (e.InnerException is RpcException { StatusCode: StatusCode.NotFound or StatusCode.PermissionDenied })
         {
+            // A table that this site may not follow is none that it could continue.
             throw new LeaderSiteException(LeaderSiteFailure.NoTable, e.Message, e);
         }
     }

@@ -119,7 +119,7 @@ internal sealed partial class RingTables(
             await DeleteAsync(draft, deadline, decision.HasRemovableDraft ? decision.RemovableDraft : null);
         // The table is about to use all revision numbers again. A ring may still take one more command.
         long used = staged.NamedAfter(table).Select(static ring => ring.Group.Reader.Revision).Append(decision.Mark).Max();
-        await breaks.EnsureAboveAsync(table, (ulong)(used + Staging.Stride), deadline);
+        await breaks.EnsureAboveAsync(table, (ulong)(used + Staging.Stride), mayBreak: true, deadline);
         using StagedView view = StagedTables.Open(table);
         if (view.ReadDecision()?.Mark == decision.Mark)
             ThrowIfFailed(await table.Group.ProposeAsync(RingCommands.Unstage(view), deadline.Token), deadline);

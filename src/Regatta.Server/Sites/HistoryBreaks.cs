@@ -17,12 +17,10 @@ internal sealed partial class HistoryBreaks(
 {
     private const ulong LargestBump = 10_000_000_000_000;
 
-
     private static readonly ServerError TooHigh = ServerError.Invalid(
         $"bump_revision must be at most {LargestBump}, and revisions must stay below {HistoryBreak.HighestRequested}");
 
-    private static readonly ServerError NotTrusted = new(
-        ErrorKind.PermissionDenied,
+    private static readonly ServerError NotTrusted = ServerError.Precondition(
         "the table needs a history break above the revisions that the calling site gives up, and that site is not trusted to ask for one. "
             + "If it is honest, run `regatta site promote --force --bump-revision 1` at the leader site");
 
