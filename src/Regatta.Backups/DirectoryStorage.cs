@@ -45,6 +45,7 @@ internal sealed class DirectoryStorage(string root, TimeProvider time) : IBackup
         {
             using (FileStream file = new(part, FileMode.CreateNew, FileAccess.Write, FileShare.None))
             {
+                FileModes.DenyOthers(part);
                 await write(file);
                 await file.FlushAsync(cancellationToken);
                 DurableFile.Sync(file.SafeFileHandle, part);

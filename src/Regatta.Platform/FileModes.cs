@@ -15,7 +15,7 @@ public static class FileModes
         return new FileStream(path, options);
     }
 
-    /// <summary>Takes all access to a directory from users outside its group. No effect if it belongs to another user.</summary>
+    /// <summary>Takes all access to a file or directory from users outside its group. No effect if it belongs to another user.</summary>
     public static void DenyOthers(string path)
     {
         const UnixFileMode Others = UnixFileMode.OtherRead | UnixFileMode.OtherWrite | UnixFileMode.OtherExecute;

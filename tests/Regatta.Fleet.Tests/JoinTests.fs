@@ -145,6 +145,32 @@ let private renewal =
             do! prints "hello" (fun () -> tls.Run(edge, "kv get greeting"))
         })
 
+let private expiredAtPromotion =
+    drill "a node starts if its certificate has expired around a promotion, and keeps none that a wrong clock has issued" (fun fleet ->
+        task {
+            let tls, short = Secured fleet, [ "--tls.join-lifetime"; "8s" ]
+            let! home = tls.Leader short
+            let! standby = fleet.Follower(home, named "standby" @ tls.Options @ short)
+            do! prints "standby" (fun () -> tls.Run(home, "site list"))
+            let! edge = tls.Join(home, "edge")
+            let files = nonNull (Regatta.Server.Sites.Joining.JoinedFiles.Find edge.Data)
+            let isExpired (valid: Regatta.Server.Sites.Joining.Validity) = valid.NotAfter < DateTimeOffset.UtcNow
+            do! until "the node knows both sites" (fun () -> Task.FromResult(files.Issuers.Length = 2))
+            do! edge.Stop()
+            do! home.Stop()
+            do! tls.Run(standby, "site promote --force --yes") |> succeeds
+            do! standby.Stop()
+            standby.ClockSkew <- TimeSpan.FromHours 2.
+            standby.Launch()
+            do! until "the certificate has expired" (fun () -> Task.FromResult(isExpired (files.Validity())))
+            edge.Launch()
+            do! fleet.Logs "correct its clock"
+            do! standby.Stop()
+            standby.ClockSkew <- TimeSpan.Zero
+            standby.Launch()
+            do! edge.Ready()
+        })
+
 let private relay =
     drill "a joined site follows a joined relay" (fun fleet ->
         task {
@@ -162,4 +188,4 @@ let private relay =
             do! prints "hello" (fun () -> tls.Run(edge, "kv get greeting"))
         })
 
-let all = testList "join tokens" (refusals :: List.map Tier.medium [ twoCommands; race; threeNodes; renewal; relay ])
+let all = testList "join tokens" (refusals :: List.map Tier.medium [ twoCommands; race; threeNodes; renewal; expiredAtPromotion; relay ])

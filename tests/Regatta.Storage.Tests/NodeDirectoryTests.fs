@@ -52,6 +52,13 @@ let private directories =
               use directory = NodeDirectory.Open(scratch.Path "data", NodeRole.Follower, 2L, Nullable history)
               Expect.equal (directory.Identity.Role, directory.Identity.History) (NodeRole.Follower, history) "identity")
 
+          test "other users cannot enter it, even if they could before" (fun scratch ->
+              Regatta.Testing.Needs.unix "permissions"
+              let path, others = scratch.Path "data", UnixFileMode.OtherRead ||| UnixFileMode.OtherExecute
+              File.SetUnixFileMode(Directory.CreateDirectory(path).FullName, File.GetUnixFileMode path ||| others)
+              use _directory = open' path
+              Expect.equal (File.GetUnixFileMode path &&& others) UnixFileMode.None "the rights of others")
+
           test "another role, node or history is refused with a message" (fun scratch ->
               let path = scratch.Path "data"
               let identity = using (open' path) _.Identity

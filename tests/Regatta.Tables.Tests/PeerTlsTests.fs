@@ -65,6 +65,12 @@ let private refused: (string * (IssuedCertificates -> int64 -> CertificateStore 
       "dials with a client's certificate",
       first (fun issued -> certificate issued "ours" [] 0.0),
       "Its certificate is for no host, and not for node-1"
+      "dials with a web server's wildcard certificate",
+      first (fun issued -> certificate issued "ours" [ "node-1"; "*.example" ] 0.0),
+      "does not name the site"
+      "listens with a web server's wildcard certificate",
+      second (fun issued -> certificate issued "ours" [ "node-2"; "*.example" ] 0.0),
+      "does not name the site"
       "listens without TLS", second (fun _ -> None), "It uses TLS, and this node does not"
       "listens with another node's certificate",
       second (fun issued -> certificate issued "ours" [ "node-3" ] 0.0),
