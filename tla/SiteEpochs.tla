@@ -16,7 +16,7 @@ CONSTANTS
 VARIABLES
     catalogue,  \* site -> its changes, of which only the beginnings of epochs matter here
     table,      \* site -> the changes of one table: writes and beginnings of epochs
-    heard,      \* site -> the latest epoch that it has heard of; not durable
+    heard,      \* site -> the latest epoch that it has heard of; may be lost, although nodes try to store it
     surplus,    \* site -> the writes that it had to give up
     answered,   \* the writes that clients were told of
     disasters

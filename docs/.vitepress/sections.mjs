@@ -57,6 +57,7 @@ export const sections = {
     'docs/reference/metrics.md': 'Metrics',
     'docs/reference/etcd-test-suites.md': 'etcd and Kubernetes test suites',
     'docs/reference/glossary.md': 'Glossary',
+    'SECURITY.md': 'Threat model',
     'CHANGELOG.md': 'Changelog',
   },
   'Design': {

@@ -63,4 +63,6 @@ podSpec: {}
 # A ServiceMonitor for the Prometheus Operator.
 serviceMonitor:
   enabled: false
+  # With access rules: a Secret whose key `token` has a token from `regatta access token create`.
+  tokenSecret: ""
   labels: {}

@@ -17,6 +17,10 @@ spec:
   endpoints:
     - port: rest
       path: /metrics
+      {{- with .Values.serviceMonitor.tokenSecret }}
+      authorization:
+        credentials: { name: {{ . | quote }}, key: token }
+      {{- end }}
       # The alerts and dashboards of docs/monitoring select by these labels.
       relabelings:
         - { targetLabel: job, replacement: regatta }
