@@ -155,6 +155,25 @@ let private afterBreaks =
             do! lab |> EvidenceTests.abortedFor "1 rejected (shop: no)"
         })
 
+let private whileInterrupted =
+    simulated "an interrupted release is rejected, and taken back" (fun fleet ->
+        task {
+            let! leader = fleet.Leader(named "hq")
+            let! lab = fleet.Follower(leader, named "lab")
+            do! leader.Init(twoRings ())
+            do! leader.Release("pay", "bad")
+            do! lab.Gets("default", "pay=bad")
+            do! untilPrints "Healthy" (fun () -> lab.Run "status")
+            do! lab.Run "site promote" |> succeeds
+            do! lab |> statusSays "interrupted"
+            let! read = V1.KV.KVClient(lab.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "pay"), patiently ())
+            let answer = AcknowledgeRequest(Table = "default", Application = "shop", Rejected = true, Reason = "no")
+            answer.Revision <- int64 read.Header.Revision
+            let! _ = lab.Releases.AcknowledgeAsync(answer, patiently ())
+            do! lab |> statusSays "1 rejected"
+            do! lab.Gets("default@canary", "")
+        })
+
 let private deadCheck =
     simulated "a check of an earlier ring that cannot be reached holds the release, and the status shows it" (fun fleet ->
         task {
@@ -190,4 +209,6 @@ let private siteDown =
             do! node.Has("default@world", "pay=200")
         })
 
-let tests = testList "proof" [ retry; diluted; poller; denied; durable; afterBreaks; deadCheck; siteDown ] |> Tier.medium
+let tests =
+    testList "proof" [ retry; diluted; poller; denied; durable; afterBreaks; whileInterrupted; deadCheck; siteDown ]
+    |> Tier.medium

@@ -1,6 +1,7 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
 using Regatta.RaftLog;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
@@ -98,7 +99,7 @@ internal sealed partial class ReleaseController(
             return;
         if (decision.IsOverdue(time.GetUtcNow()) && !decision.IsReportedStuck)
             decision = await CommitAsync(table, decision, Bake.ReasonOf(decision.Judgement), static next => next.ReportStuck(), deadline);
-        if (decision.Ring.Length > 0
+        if ((decision.Ring.Length > 0 || (decision.Phase == ReleasePhase.Interrupted && Verdicts.Reached(decision).Any()))
             && await judge.JudgeAsync(decision, stopping) is { Step: not BakeStep.None } bake
             && (bake.Step != BakeStep.Pass || rings.Agrees(table, decision, decision.Rings.First(ring => ring.Name == decision.Ring))))
         {

@@ -45,6 +45,8 @@ internal sealed record Bake(Judgement Judgement, KeptEvidence Kept, BakeStep Ste
         };
         if (found.Verdict == ReleaseVerdict.Fail)
             return new Bake(judgement, found.Kept, BakeStep.Abort, now, now);
+        if (decision.Phase == ReleasePhase.Interrupted)
+            return new Bake(judgement, found.Kept, found.Kept.Equals(decision.CopyKept()) ? BakeStep.None : BakeStep.Record, now, now);
         if (!continues)
             return new Bake(judgement, found.Kept, BakeStep.Record, now, now);
 

@@ -19,7 +19,7 @@ internal sealed class ReleaseJudge(SiteReports reports, SitePlacements sites, Re
     private Bake? _bake;
 
     /// <summary>Does not wait for the network.</summary>
-    /// <param name="decision">Must have a release that is not interrupted.</param>
+    /// <param name="decision">Must have a release that has reached a ring.</param>
     /// <param name="stopping">Also cancels the checks that this call starts.</param>
     public async Task<Bake> JudgeAsync(Decision decision, CancellationToken stopping)
     {
@@ -29,7 +29,7 @@ internal sealed class ReleaseJudge(SiteReports reports, SitePlacements sites, Re
             _results = [];
         else if (isIdle)
             _results = await _checking;
-        if (isIdle && AreChecksDue(decision, now))
+        if (isIdle && decision.Ring.Length > 0 && AreChecksDue(decision, now))
             (_round, _checking) = ((decision.Release, decision.Ring, now), checks.RunAsync(decision, _streaks, now, stopping));
 
         DateTimeOffset clock = time.GetUtcNow();

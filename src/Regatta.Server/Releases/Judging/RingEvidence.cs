@@ -54,6 +54,9 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
             yield return check;
     }
 
+    /// <summary>A recovery disturbs sites, readers and checks. A rejection still says that the release is bad.</summary>
+    public IEnumerable<DatedEvidence> OfInterrupted() => [OfApplications(ifRejected: Fail, ifDenied: Unknown)];
+
     /// <summary>Nodes report only the rejections of applications that were well before a rollback.</summary>
     public IEnumerable<DatedEvidence> OfRollback() => [OfApplications(ifRejected: HasPassed ? Pass : Unknown, ifDenied: Pass)];
 

@@ -35,7 +35,9 @@ internal static class Verdicts
         bool isRollback = decision.IsRollingBack();
         DatedEvidence[] all = [.. Reached(decision)
             .Select(ring => new RingEvidence(decision, ring, RingSites.Of(decision.Plan, ring.Name, reports, hasTable), kept, now))
-            .SelectMany(ring => isRollback ? ring.OfRollback() : ring.OfRelease(checks, clock))];
+            .SelectMany(ring => isRollback ? ring.OfRollback()
+                : decision.Phase == ReleasePhase.Interrupted ? ring.OfInterrupted()
+                : ring.OfRelease(checks, clock))];
         Evidence[] shown = [.. all
             .Select(static one => new Evidence(one.Evidence) { IsPending = one.Made == Never })
             .Where(one => one.Ring == decision.Ring || one.Verdict != ReleaseVerdict.Pass || one.IsPending)];

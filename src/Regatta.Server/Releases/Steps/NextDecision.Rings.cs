@@ -17,7 +17,7 @@ internal sealed partial class NextDecision
 
     public void Judge(Judgement judgement, KeptEvidence kept)
     {
-        RequireRunning();
+        RequireRelease();
         // Readers that come and go must not fill the log.
         if (judgement.IsHeld && Decision.Judgement is not { IsHeld: true } && Decision.Log[^1].Kind != EventKind.Held)
             Log(EventKind.Held);
