@@ -50,11 +50,14 @@ let private afterwardsBut (meanwhile: string list) (name: string) (body: Fleet -
         task {
             let! leader = fleet.Leader()
             let! _ = leader.Put("k", "1")
+
+            // The image knows this site, so the catalogues agree. Without an address, it is not asked at the start.
+            let! follower = fleet.Follower(leader, [ "--replication.enabled=false" ])
+            do! untilPrints "Healthy: 2 sites" (fun () -> leader.Run "status")
             do! leader.Stop()
             let restore = leader.ImageDisk()
             do! leader.Start()
             do! runAll leader.Run meanwhile
-            let! follower = fleet.Follower leader
             let! revision = leader.Put("k", "2")
             do! follower.Reaches revision
             do! leader.Stop()

@@ -207,6 +207,29 @@ let private frozenRules (nodes: int) =
             Expect.stringContains denied.Errors "the token is unknown" "the deleted token"
         })
 
+let private cutOff =
+    onlySimulated "a site that was cut off during a restore from copies takes no data when it reconnects" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! _ = leader.Put("key", "old")
+            let! edge = fleet.Follower(leader, [ "--replication.enabled=false" ])
+            do! leader.Stop()
+            let restore = leader.ImageDisk()
+            do! leader.Start()
+            do! leader.Run "table create lost" |> succeeds
+            do! untilPrints "lost" (fun () -> edge.Run "table list")
+            do! leader.Stop()
+            restore ()
+            launchUnheard leader
+            do! leader.Ready()
+            do! runAll leader.Run [ "table create new"; "kv put key secret" ]
+            do! sleep 3000.
+            leader.Reconnect()
+            do! untilPrints "takes no new data" (fun () -> edge.Run "status")
+            let! value = edge.Run "kv get key" |> output
+            Expect.equal value "old" "the value at the edge"
+        })
+
 let private farEdge =
     onlySimulated "a site without an address finds the new leader site at a round trip of two seconds, and is waited for" (fun fleet ->
         task {
@@ -218,10 +241,10 @@ let private farEdge =
 
             let! ship = fleet.Follower(home, named "ship" @ [ "--replication.enabled=false" ])
             do! untilPrints "Healthy: 3 sites" (fun () -> home.Run "status")
-            do! home.Run "table create later" |> succeeds
+            do! runAll home.Run [ "table create later"; "kv put key 1 -t later" ]
 
             for site in [ ship; standby ] do
-                do! untilPrints "later" (fun () -> site.Run "table list")
+                do! untilPrints "1" (fun () -> site.Run "kv get key -t later")
 
             do! ship.Stop()
             do! home.Stop()
@@ -236,7 +259,18 @@ let private farEdge =
         })
 
 let tests =
-    [ forgotten; slow; silent; oneNode; refused; recoveredRevoked; recoveredRefused; image; frozenRules 1; frozenRules 3; farEdge ]
+    [ forgotten
+      slow
+      silent
+      oneNode
+      refused
+      recoveredRevoked
+      recoveredRefused
+      image
+      frozenRules 1
+      frozenRules 3
+      cutOff
+      farEdge ]
     |> List.map Tier.medium
     |> List.append [ tie ]
     |> testList "start of a leader site"

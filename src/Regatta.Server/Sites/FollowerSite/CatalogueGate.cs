@@ -36,12 +36,13 @@ internal sealed class CatalogueGate(
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(LookAsync, [leadership.Changed], time, logger, stopping);
 
     /// <summary>What this node's puller says about the catalogue.</summary>
-    /// <returns>Null: nothing, for example because the upstream does not answer.</returns>
+    /// <returns>Null: nothing yet.</returns>
     public CatalogueVerdict? Verdict() => status() switch
     {
         { State: PullState.Following } or { State: PullState.CatchingUp, Reason: "", LeaderSiteRevision: > 0 } => new CatalogueVerdict(),
         { State: PullState.Fenced or PullState.LeaderBehind } => new CatalogueVerdict { Hold = Stopped },
-        { State: PullState.Snapshot or PullState.Refused } => new CatalogueVerdict { Hold = "" },
+        // The upstream may return with another history, and with all data that was written since.
+        { State: PullState.Snapshot or PullState.Refused or PullState.LeaderUnreachable } => new CatalogueVerdict { Hold = "" },
         _ => null,
     };
 
