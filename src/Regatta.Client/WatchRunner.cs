@@ -20,8 +20,11 @@ internal sealed class WatchRunner(ChannelSet endpoints, ClientOptions options, S
     // The id is arbitrary: each stream has only one watch. Without progress a watch of keys that rarely change would continue at a revision
     // that was compacted.
     private readonly CreateWatch _position = new(request) { WatchId = 1, Progress = true };
-    private bool _hasBegun;
+    // The first message of the latest stream; null: the watch has not begun.
+    private WatchResponse? _created;
     private int _failures;
+
+    private bool HasBegun => _created is not null;
 
     /// <exception cref="RegattaException">
     /// The watch was refused, its next changes were compacted, or no endpoint has ever answered.
@@ -89,7 +92,7 @@ internal sealed class WatchRunner(ChannelSet endpoints, ClientOptions options, S
     /// When a node fails, its watches move to another one, which may then reach its limit. That must not end a running watch.
     /// </summary>
     private StatusCode CodeOf(WatchEnd end) =>
-        _hasBegun && end.Code == (int)StatusCode.ResourceExhausted ? StatusCode.Unavailable : (StatusCode)end.Code;
+        HasBegun && end.Code == (int)StatusCode.ResourceExhausted ? StatusCode.Unavailable : (StatusCode)end.Code;
 
     private async Task<T?> TryAsync<T>(Func<Task<T?>> step, ChannelRoute route, CancellationToken token)
     {
@@ -101,11 +104,11 @@ internal sealed class WatchRunner(ChannelSet endpoints, ClientOptions options, S
         {
             throw new OperationCanceledException(e.Message, e, token);
         }
-        catch (RpcException e) when (CallRunner.MayMoveOn(e, isWrite: false) && (_hasBegun || ++_failures < endpoints.Count))
+        catch (RpcException e) when (CallRunner.MayMoveOn(e, isWrite: false) && (HasBegun || ++_failures < endpoints.Count))
         {
             endpoints.Leave(route);
             ClientTelemetry.CountFailover(route, e);
-            if (_hasBegun)
+            if (HasBegun)
                 _failures++;
             return default;
         }
@@ -120,9 +123,13 @@ internal sealed class WatchRunner(ChannelSet endpoints, ClientOptions options, S
         _failures = 0;
         ulong revision = message.Header.Revision;
         if (message.Created)
+            _created = message;
+        // Until a node shows that it has the start revision, that may belong to another incarnation than the node knows.
+        if (message.Created ? request.StartRevision == 0 || !message.ChainHash.IsEmpty : revision >= request.StartRevision)
+            (_position.HistoryId, _position.Incarnation) = (_created!.HistoryId, _created.Incarnation);
+
+        if (message.Created)
         {
-            _hasBegun = true;
-            (_position.HistoryId, _position.Incarnation) = (message.HistoryId, message.Incarnation);
             if (_position.StartRevision == 0)
                 _position.StartRevision = revision + 1;
             if (_position.ChainHash.IsEmpty)

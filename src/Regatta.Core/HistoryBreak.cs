@@ -36,6 +36,9 @@ public readonly record struct HistoryBreak(long Revision, long Previous, long Ea
         return Math.Max(time, known + (followsClock ? SmallMargin : Margin));
     }
 
+    /// <summary>Whether there must be a break between a known revision and a later one, rather than a few more writes.</summary>
+    public static bool IsBetween(long known, long revision) => revision >= Lowest && revision - SmallMargin >= known;
+
     /// <summary>How long a break waits for the clock, so that the margins of repeated breaks do not add up. At most 0.1 s.</summary>
     public static TimeSpan Delay(long revision, DateTimeOffset now, long clockOffset) =>
         revision - RevisionClock.At(now) - clockOffset is > 0 and <= RevisionClock.Skew + SmallMargin and var lead

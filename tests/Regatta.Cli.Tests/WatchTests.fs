@@ -61,7 +61,8 @@ let private client =
         "The client's watch"
         [ testCaseTask "continues at the next node at the same event, also within a revision, and only in the same incarnation" (fun () ->
               task {
-                  for broken, position in [ "a", "1 0 7"; "b", "2 0 7"; "d", "2 2 7"; "e", "3 0 7" ] do
+                  // Before the first event, nothing shows which incarnation has the start revision.
+                  for broken, position in [ "a", "1 0 0"; "b", "2 0 7"; "d", "2 2 7"; "e", "3 0 7" ] do
                       use! first = start ()
                       use! second = start ()
                       first.State.Changes <- changes

@@ -42,11 +42,13 @@ let private drop (calls: 'call list) = seq { for at in 0 .. calls.Length - 1 -> 
 let private dropFromTwo (one, other) =
     Seq.append (drop one |> Seq.map (fun one -> one, other)) (drop other |> Seq.map (fun other -> one, other))
 
-/// The greatest (number, revision) of each history and name, which is what a token is.
+/// The latest (number, revision) of each history and name, which is what a token is.
 let private meaning (calls: Seen list) =
+    let rank (number, revision) = if revision >= SeenTable.LowestBreak then 1, revision, number else 0, number, revision
+
     calls
     |> List.groupBy (fun (name, table) -> table.History, name)
-    |> List.map (fun (key, all) -> key, all |> List.map (fun (_, table) -> table.Number, table.Revision) |> List.max)
+    |> List.map (fun (key, all) -> key, all |> List.map (fun (_, table) -> table.Number, table.Revision) |> List.maxBy rank)
     |> Map.ofList
 
 /// Of numbers from 0 to 2^63-1.

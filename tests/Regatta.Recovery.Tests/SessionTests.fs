@@ -134,6 +134,10 @@ let private bothBounds =
             Expect.stringContains waited.Detail "given up" "the lost session, after the wait"
         })
 
+let private tokenIn (file: string) =
+    let _, token, _ = Sessions.SessionToken.TryParse(System.MemoryExtensions.AsSpan(File.ReadAllText(file).Trim()))
+    nonNull token
+
 let private manyMerged =
     partitioned "tokens of many recovered tables can be merged, and a client's session drops the notes" (fun fleet _ follower ->
         task {
@@ -159,11 +163,7 @@ let private manyMerged =
             do! runAll follower.Run [ for file in files -> $"kv put key 1 -t t1 --session {file}" ]
             let texts = [ for file in files -> File.ReadAllText(file).Trim() ]
 
-            let parse (text: string) =
-                let _, token, _ = Sessions.SessionToken.TryParse(System.MemoryExtensions.AsSpan text)
-                nonNull token
-
-            File.WriteAllText(files[0], string ((parse texts[0]).Join(parse texts[1], 0L)))
+            File.WriteAllText(files[0], string ((tokenIn files[0]).Join(tokenIn files[1])))
             do! follower.Run $"kv get key -t t1 --session {files[0]}" |> succeeds
             Expect.equal (File.ReadAllText(files[0]).Trim()) texts[1] "the client's token"
         })
@@ -188,4 +188,74 @@ let private fenced =
             do! follower.Run "kv revert key --timeout 5s" |> fails "restored from an older backup"
         })
 
-let tests = testList "sessions" [ reverts; merged; lostTable; newTable; bothBounds; manyMerged; fenced ]
+/// Expects the value as the first change that `kv watch` prints, from the revision that `kv put` has printed.
+let private watchUntil (value: string) (node: Node) (table: string) (written: string) =
+    task {
+        use printed = new MemoryStream()
+        use errors = new Printed()
+        use interrupt = new System.Threading.CancellationTokenSource()
+        let line = $"kv watch key -t {table} --from-{written} --endpoints {node.Endpoint}"
+        let watching = start (List.ofArray (line.Split ' ')) printed errors interrupt.Token
+        let text () = System.Text.Encoding.UTF8.GetString(printed.ToArray())
+        do! until "the watch prints or ends" (fun () -> Task.FromResult(watching.IsCompleted || text () <> ""))
+        interrupt.Cancel()
+        let! _ = watching
+        Expect.stringContains (text () + errors.ToString()) $"key\t{value}" "the first change"
+    }
+
+let private undone =
+    onlySimulated "sessions and watches wait at a lagging site if a promotion has undone a recreation or a deletion" (fun fleet ->
+        task {
+            Expect.equal Sessions.SeenTable.LowestBreak Regatta.Core.HistoryBreak.Lowest "the lowest break"
+            let! leader = fleet.Leader()
+            do! runAll leader.Run [ "table create recreated"; "table create deleted" ]
+            let! next = fleet.Follower leader
+            do! untilPrints "Healthy: 2 sites" (fun () -> leader.Run "status")
+            let! lagging = fleet.Follower leader
+            do! untilPrints "Healthy: 3 sites" (fun () -> next.Run "status")
+            do! next.Stop()
+            let lost, kept, both = fleet.Path "lost", fleet.Path "kept", fleet.Path "both"
+            do! runAll leader.Run [ "table delete deleted --yes"; "table delete recreated --yes"; "table create recreated" ]
+            do! leader.Run $"kv put key lost -t recreated --session {lost}" |> succeeds
+            do! untilPrints "lost" (fun () -> lagging.Run "kv get key -t recreated")
+            do! leader.Stop()
+            lagging.Link.Close()
+            next.Launch()
+            next.Link.Close()
+            do! next.Ready()
+            do! runAll next.Run [ promote; $"kv put key kept -t deleted --session {kept}" ]
+            let! written = next.Run $"kv put key kept -t recreated --session {kept} -o simple" |> output
+            let watching = watchUntil "kept" lagging "recreated" written
+            File.WriteAllText(both, string ((tokenIn lost).Join(tokenIn kept)))
+
+            for session in [ kept; both ] do
+                do! lagging.Run $"kv get key -t recreated --session {session} --timeout 2s" |> fails "does not know yet"
+
+            do! lagging.Run $"kv get key -t deleted --session {kept} --timeout 2s" |> fails "leader site"
+            next.Reconnect()
+            lagging.Reconnect()
+            do! watching
+
+            for table in [ "recreated"; "deleted" ] do
+                let! value = lagging.Run $"kv get key -t {table} --session {kept}" |> output
+                Expect.equal value "kept" table
+
+            do! lagging.Run $"kv get key -t recreated --session {both}" |> fails "before a recovery"
+        })
+
+let private recreated =
+    onlySimulated "a watch from a revision of a recreated table waits for it at a lagging site" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            do! leader.Run "table create other" |> succeeds
+            let! follower = fleet.Follower leader
+            leader.Link.Close()
+            do! runAll leader.Run [ "table delete other --yes"; "table create other" ]
+            let! written = leader.Run "kv put key new -t other -o simple" |> output
+            let watching = watchUntil "new" follower "other" written
+            do! sleep 500.
+            leader.Reconnect()
+            do! watching
+        })
+
+let tests = testList "sessions" [ reverts; merged; lostTable; newTable; bothBounds; manyMerged; fenced; undone; recreated ]

@@ -49,6 +49,23 @@ let private inUse =
             Expect.equal past.Kvs before.Kvs "a read from before init"
         })
 
+let private afterRemoval =
+    onlySimulated "a lagging site does not take a revision from after release remove for another ring's" (fun fleet ->
+        task {
+            let! lab, edge = twoSites fleet
+            do! lab.Init(twoRings ())
+            do! edge.Gets("default@world", "a=1")
+            lab.Link.Close()
+            let! _ = lab.Releases.RemoveAsync(V1Ext.RemoveReleasesRequest(Table = "default"), patiently ())
+            let! _ = lab.Put("a", "2")
+            let session = Session()
+            do! session.Reads(lab, "2")
+            do! refused "cannot catch up" (session.Reads(edge, "2"))
+            lab.Reconnect()
+            do! edge.Gets("default", "a=2")
+            do! session.Reads(edge, "2")
+        })
+
 let private otherRing =
     simulated "a revision of another ring is refused in sessions, reads and watches, and the client can start again" (fun fleet ->
         task {
@@ -266,4 +283,7 @@ let private etcdctl =
         })
 
 let tests =
-    testList "readers" ([ inUse; contained ] @ List.map Tier.medium ([ otherRing; resumed; underLoad; plainHttp; etcdctl ] @ endings))
+    testList
+        "readers"
+        ([ inUse; contained ]
+         @ List.map Tier.medium ([ afterRemoval; otherRing; resumed; underLoad; plainHttp; etcdctl ] @ endings))

@@ -1,5 +1,4 @@
 using Microsoft.Extensions.Primitives;
-using Regatta.Core;
 using Regatta.Protocol.Sessions;
 using Regatta.Server;
 
@@ -36,7 +35,7 @@ internal sealed class ParsedTokens
             foreach (Range part in value.AsSpan().Split(','))
             {
                 token = SessionToken.TryParse(value.AsSpan(part).Trim(), out SessionToken? one, out string? problem)
-                    ? token.Count == 0 ? one : token.Join(one, HistoryBreak.Lowest)
+                    ? token.Count == 0 ? one : token.Join(one)
                     : throw ServerError.Invalid(
                         $"{SessionToken.MetadataName} is not a session token: {problem}; "
                             + "send the value of the trailer of that name unchanged")

@@ -14,7 +14,14 @@ public readonly record struct SeenTable(Guid History, long Number, long Revision
     /// <summary>Smaller than the number of any table.</summary>
     public const long NoIncarnation = 0;
 
-    /// <summary>The newer one of two with the same history and name.</summary>
-    internal static SeenTable Later(in SeenTable one, in SeenTable other) =>
-        (one.Number, one.Revision).CompareTo((other.Number, other.Revision)) >= 0 ? one : other;
+    /// <summary>No history break has a lower revision.</summary>
+    public const long LowestBreak = 100_000_000;
+
+    /// <summary>
+    /// The newer one of two with the same history and name. After a history break the revision decides, because a recovery can bring back
+    /// an earlier incarnation. Before one the number does, because Go Regatta begins every incarnation at revision 0.
+    /// </summary>
+    internal static SeenTable Later(in SeenTable one, in SeenTable other) => one.Rank().CompareTo(other.Rank()) >= 0 ? one : other;
+
+    private (long, long, long) Rank() => (Revision >= LowestBreak ? Revision : 0, Number, Revision);
 }

@@ -144,14 +144,13 @@ public sealed class SessionToken
     /// Merges the tokens of different sessions. A later revision includes an earlier one only if no history break lies between them. So
     /// the result notes each table's lowest revision, for a node that has the table to check: see <see cref="FindLowest"/>.
     /// </summary>
-    /// <param name="lowestBreak">Revisions below this one need no note.</param>
-    public SessionToken Join(SessionToken other, long lowestBreak)
+    public SessionToken Join(SessionToken other)
     {
         SortedList<Key, SeenTable> notes = [];
         foreach ((Key key, SeenTable seen) in other._seen)
         {
             if (seen.Number != SeenTable.NoIncarnation && _seen.TryGetValue(key, out SeenTable own) && own != seen
-                && Math.Max(own.Revision, seen.Revision) >= lowestBreak)
+                && Math.Max(own.Revision, seen.Revision) >= SeenTable.LowestBreak)
             {
                 // A merge keeps the higher number, and so the lower revision.
                 long complement = long.MaxValue - Math.Min(own.Revision, seen.Revision);

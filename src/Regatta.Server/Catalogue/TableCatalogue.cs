@@ -106,6 +106,9 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// <summary>Whether a table of that name was ever deleted.</summary>
     public bool HasDeleted(string name) => Written(CatalogueKeys.Deleted(name)) > 0;
 
+    /// <summary>Whether a client has seen the table after its last deletion here: it was created again, or a recovery undid that.</summary>
+    public bool IsAfterDeletion(string name, long seen) => HasDeleted(name) && HistoryBreak.IsBetween(FormerRevision(name) ?? 0, seen);
+
     /// <summary>The revision for a history break that is made now.</summary>
     public long BreakAbove(long known) => HistoryBreak.Above(known, time.GetUtcNow(), ClockOffset);
 

@@ -147,6 +147,8 @@ internal sealed class ReadPipeline(
             return (former, former?.Ring is null ? recency with { ReplacedGroup = replaced.Group.GroupId } : recency);
         }
 
+        if (found is { Group.Reader.Staging.IsStaged: true })
+            await rings.ConfirmStagedAsync(call, found, sessions.Claimed(call, table), Math.Max(recency.MinRevision, query.Revision));
         long seen = await sessions.BeginAsync(call, table);
         long least = Math.Max(recency.MinRevision, seen);
         if (query is Query.Paged paged)
@@ -174,7 +176,7 @@ internal sealed class ReadPipeline(
         }
         catch (ServerException e) when (e.Error.Kind is not (ErrorKind.TableNotFound or ErrorKind.NotLeaderSite))
         {
-            why = "the leader site has not said whether it exists";
+            why = $"the leader site has not said whether it exists ({e.Error.Message})";
         }
 
         bool IsKnown(NextChange next)

@@ -28,6 +28,18 @@ internal sealed class RingReads(
     public RingChoice? Choose(Call call, ServedTable? table) =>
         alias.Resolve(table) is not { } choice ? null : call.IsFromSite ? choice with { Ring = null } : choice;
 
+    /// <summary>
+    /// After <c>release remove</c> a table uses all revisions, and to a lagging node they look like those of other rings. So it catches up
+    /// before it refuses one that is later than the next step of the staged table.
+    /// </summary>
+    public Task ConfirmStagedAsync(Call call, ServedTable table, long seen, long named)
+    {
+        return !call.IsFromSite && (IsInDoubt(seen) || IsInDoubt(named)) ? CatchUpAsync(call, table) : Task.CompletedTask;
+
+        bool IsInDoubt(long revision) =>
+            revision - Staging.Stride > table.Group.Reader.Revision && alias.Resolve(table)?.IsForeign(revision) == true;
+    }
+
     /// <summary>Call this before the read.</summary>
     /// <exception cref="ServerException">The chosen table cannot answer it.</exception>
     public static void Admit(Call call, RingChoice choice, Query query, in Recency recency)
@@ -102,6 +114,19 @@ internal sealed class RingReads(
 
     private bool HasChanged(Call call, ByteString name, RingChoice? choice) =>
         Choose(call, choice?.Table ?? tables.Find(name))?.Source != choice?.Source;
+
+    private async Task CatchUpAsync(Call call, ServedTable table)
+    {
+        try
+        {
+            await ConfirmPlanAsync(call, table, new Recency(ReadConsistency.Global));
+        }
+        catch (ServerException e) when (e.Error.Kind == ErrorKind.Unavailable)
+        {
+            throw ServerError.Unavailable("this node lacks the revision, and cannot catch up with the leader site now; try again")
+                .ToException();
+        }
+    }
 
     private async Task ConfirmPlanAsync(Call call, ServedTable table, Recency read)
     {

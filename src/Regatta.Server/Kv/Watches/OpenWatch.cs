@@ -53,6 +53,9 @@ internal sealed partial class OpenWatch
     /// <summary>The client's address and port.</summary>
     public required string Connection { get; init; }
 
+    /// <summary>It starts at a revision that the table did not have yet, which may belong to another incarnation.</summary>
+    public required bool IsAhead { get; init; }
+
     /// <summary>What it counts as in the evidence about releases; null: nothing.</summary>
     public ReaderId? Reader { get; set; }
 

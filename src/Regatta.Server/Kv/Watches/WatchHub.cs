@@ -68,8 +68,12 @@ internal sealed class WatchHub(
         long newest = source.Group.Reader.Revision;
         long first = request.Start.Revision > 0 ? request.Start.Revision : (choice?.Shown(newest) ?? newest) + 1;
         WatchStart start = request.Start with { Revision = first, Chain = request.Start.Chain ?? ChainAt(source, first - 1) };
-        OpenWatch watch =
-            new(request, table, source, start, alias, WatchesOf, isReady) { HasHashes = MayHash(call, table), Connection = call.Peer };
+        OpenWatch watch = new(request, table, source, start, alias, WatchesOf, isReady)
+        {
+            HasHashes = MayHash(call, table),
+            Connection = call.Peer,
+            IsAhead = first - 1 > newest,
+        };
         _limit.Take(watch.Connection, request.Keys.Range);
         // A client that names its start has the table's content up to there, or is about to get it.
         if (request.WantsValues)
@@ -148,6 +152,8 @@ internal sealed class WatchHub(
         _ when tables.Snapshot.Find(watch.Table.Name)?.Incarnation == watch.Table.Incarnation =>
             new(watch.Id, ServerError.Unavailable(
                 "the table was replaced by a snapshot on this node; start the watch again at the same revision")),
+        _ when watch is { IsAhead: true, LastSent: 0 } =>
+            new(watch.Id, ServerError.Unavailable("the table was removed before it had the revision; start the watch again to find it")),
         _ => new(watch.Id, ServerError.TableNotFound),
     };
 
@@ -166,18 +172,24 @@ internal sealed class WatchHub(
         TableSnapshot open = tables.Snapshot;
         if (open.TryGet(request.Table.Span, out _) || open.Fault(request.Table.Span) is not null)
             return false;
+        if (!leadership.Leads && catalogue.IsAfterDeletion(request.Table.ToStringUtf8(), request.Start.Revision))
+            return true;
         if (request.Known is not { } known)
             return request.Start.Revision > 0 && !leadership.Leads && !catalogue.HasDeleted(request.Table.ToStringUtf8());
         return known.History == catalogue.History && known.Number > CatalogueKeys.NumberOf(catalogue.Epoch.Number, open.Revision);
     }
 
-    private static ServerError OtherIncarnation(Incarnation known, Incarnation here) =>
-        known.History == here.History && known.Number > here.Number
+    /// <summary>A catalogue has all tables of earlier epochs that it will ever get.</summary>
+    private bool IsLost(Incarnation missing) =>
+        CatalogueKeys.EpochOf(missing.Number) < catalogue.Epoch.Number && tables.Snapshot.Revision == catalogue.Group.Reader.Revision;
+
+    private ServerError OtherIncarnation(Incarnation known, Incarnation here) =>
+        known.History == here.History && known.Number > here.Number && !IsLost(known)
             ? ServerError.Unavailable(
                 $"the table was created again as {known}, and this node does not know it yet; start the watch again at the same revision")
             : ServerError.Precondition(
                 $"the watched table had the incarnation {known}, but here it is {here}: it was created again, "
-                + $"or belongs to another leader site; {ReadAgain}");
+                + $"given up in a recovery, or belongs to another leader site; {ReadAgain}");
 
     /// <summary>Null: it is not available.</summary>
     private static ChainHash? ChainAt(ServedTable table, long revision)

@@ -17,13 +17,16 @@ namespace Regatta.Server.Sites.Routing;
 /// </summary>
 /// <remarks>These are G3, G4 and G7 in docs/reference/guarantees.md.</remarks>
 internal sealed class Sessions(
-    ServedTables tables, TableReconciler reconciler, TableCatalogue catalogue, RingAlias alias, CallDeadlines deadlines)
+    ServedTables tables, TableReconciler reconciler, TableCatalogue catalogue, RingAlias alias, CallDeadlines deadlines, TimeProvider time)
 {
     private readonly Guid _history = catalogue.History;
 
     /// <summary>Waits until this node knows the incarnation of the table that the call's session has seen.</summary>
     /// <returns>The revision that the session has seen of the table; 0: none, or the call has no session.</returns>
     public ValueTask<long> BeginAsync(Call call, ByteString name) => call.Session is { } session ? SeenAsync(call, session, name) : default;
+
+    /// <summary>The revision in the call's session, whichever incarnation it belongs to; 0: none.</summary>
+    public long Claimed(Call call, ByteString name) => call.Session?.Find(_history, name.Span)?.Revision ?? 0;
 
     /// <summary>Whether the call's session has seen nothing that is newer than a table which a restore has replaced.</summary>
     public bool Allows(Call call, ByteString name, ServedTable replaced) => call.Session is not { } session
@@ -84,9 +87,11 @@ internal sealed class Sessions(
         SeenTable? found = session.Find(_history, name.Span);
         if (found is { Number: > SeenTable.NoIncarnation } seen)
         {
+            if (IsUndone(tables.Find(name), seen))
+                await AwaitRecoveryAsync(call, name, seen);
             // If the table was deleted or cannot be served, the call itself reports that.
             if (await FindAsync(call, name, seen.Number) is not { } table)
-                return 0;
+                return catalogue.IsAfterDeletion(name.ToStringUtf8(), seen.Revision) ? seen.Revision : 0;
             if (table.Incarnation.Number != seen.Number)
             {
                 string fate = table.Incarnation.Number > seen.Number ? "deleted and created again" : "given up in a recovery";
@@ -135,6 +140,23 @@ internal sealed class Sessions(
     private static bool IsUnbroken(ITableReader table, long lowest, long highest) =>
         table.Revision >= highest && table.Break is var latest && lowest >= (highest < latest.Revision ? latest.Earlier : latest.Revision);
 
+    /// <summary>Whether the session has seen an earlier incarnation after this one: a recovery has brought that back.</summary>
+    private static bool IsUndone(ServedTable? table, in SeenTable seen) => table is { First: > 0 } && table.Incarnation.Number > seen.Number
+        && seen.Revision > Math.Max(table.First, table.Group.Reader.Revision);
+
+    private async Task AwaitRecoveryAsync(Call call, ByteString name, SeenTable seen)
+    {
+        bool IsKnown(NextChange next)
+        {
+            next.Of(tables.Published);
+            return tables.Find(name) is { } table && !IsUndone(table, seen);
+        }
+
+        using CallDeadline deadline = deadlines.Start(call);
+        if (!await NextChange.TryUntilAsync(IsKnown, time, deadline.Token))
+            throw deadline.NotArrived("the session has seen the table after a recovery that this node does not know yet");
+    }
+
     private async ValueTask<ServedTable?> FindAsync(Call call, ByteString name, long number)
     {
         ServedTable? table = tables.Find(name);
@@ -173,7 +195,7 @@ internal sealed class Sessions(
         if (why is null)
             return;
         // A session with another revision is not the cause, and must stay as it is.
-        throw call.Session?.Find(_history, name.Span)?.Revision == revision
+        throw Claimed(call, name) == revision
             ? Refused(call, name, table, why)
             : ServerError.Precondition($"{why}; read without min_revision").ToException();
     }
