@@ -76,7 +76,7 @@ type Secured(fleet: Fleet) =
     member this.Leader(options: string list) =
         task {
             let! nodes = this.Found(1, options)
-            do! this.Run(nodes.Head, "access grant root * admin") |> succeeds
+            do! this.Run(nodes.Head, "access grant root * admin,read,write") |> succeeds
             do! this.Run(nodes.Head, "access grant group:home * follow,forward,promote") |> succeeds
             return nodes.Head
         }

@@ -188,4 +188,5 @@ let private relay =
             do! prints "hello" (fun () -> tls.Run(edge, "kv get greeting"))
         })
 
-let all = testList "join tokens" (refusals :: List.map Tier.medium [ twoCommands; race; threeNodes; renewal; expiredAtPromotion; relay ])
+let all =
+    testList "join tokens" (refusals :: List.map Tier.medium [ twoCommands; race; threeNodes; renewal; expiredAtPromotion; relay ])

@@ -13,7 +13,7 @@ let private relays: Test list =
       Regatta.Fleet.Tests.RelayTests.tests
       Regatta.Fleet.Tests.RelayedCallTests.tests ]
 
-let private placement: Test list = 
+let private placement: Test list =
     [ Regatta.Fleet.Tests.PlacementTests.tests
       Regatta.Fleet.Tests.StolenSiteTests.tests
       Regatta.Fleet.Tests.StrangerTests.tests ]

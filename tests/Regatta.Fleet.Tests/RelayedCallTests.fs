@@ -74,7 +74,7 @@ let private rights =
                 let! home = fleet.Leader(tls "home")
 
                 for line in
-                    [ "access grant root * admin"
+                    [ "access grant root * admin,read,write"
                       "access grant relay * follow,forward,promote"
                       "access grant shop * follow,forward"
                       "access grant mirror * follow"
@@ -112,13 +112,15 @@ let private rights =
                 for what, call in
                     [ "another table", read "root" "secret"
                       "a client without rights", read "nobody" "default"
-                      "a probe", metadata.ProbeAsync(Replication.ProbeRequest(Table = bytes "secret"), headers "").ResponseAsync :> _
-                      "the relay's right promote", metadata.BreakAsync(jump, headers "").ResponseAsync :> _ ] do
+                      "a probe", metadata.ProbeAsync(Replication.ProbeRequest(Table = bytes "secret"), headers "").ResponseAsync :> _ ] do
                     try
                         do! call
                         failtest $"{what} was allowed"
                     with :? RpcException as e ->
                         Expect.equal e.StatusCode StatusCode.PermissionDenied what
+
+                let! jumped = statusOf (metadata.BreakAsync(jump, headers "").ResponseAsync)
+                Expect.equal jumped StatusCode.FailedPrecondition "the relay's right promote"
             })
 
 let private releases =

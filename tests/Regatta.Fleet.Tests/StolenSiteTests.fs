@@ -212,7 +212,7 @@ let private restored =
             let! home = fleet.Leader(secured.Site "home")
             let backup = fleet.Path "backup"
             let root = secured.Root home
-            do! runAll root [ "access grant root * admin"; "access grant * * follow"; "access grant eu-2 * forward"; "kv put key 1" ]
+            do! runAll root [ "access grant root * admin,write"; "access grant * * follow"; "access grant eu-2 * forward"; "kv put key 1" ]
             use stolen = secured.Connect("eu-1", home.Ports.Replication)
             let request = Replication.ReplicateRequest(Table = bytes "default", LeaderIndex = 1UL, Follow = true)
             use stream = Replication.Log.LogClient(stolen.Current.Invoker).Replicate(request, patiently ())

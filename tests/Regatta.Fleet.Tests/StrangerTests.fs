@@ -23,7 +23,12 @@ let private answering =
 
 /// Refusals within a stream, or of a call that has no effect without a secret.
 let private refusals =
-    [ "identify yourself"; "need a certificate"; "no token of that name"; "public_key must be"; "user name is empty"; "authentication failed" ]
+    [ "identify yourself"
+      "need a certificate"
+      "no token of that name"
+      "public_key must be"
+      "user name is empty"
+      "authentication failed" ]
 
 let private walk =
     drill "every method and route of every port refuses it, or shows nothing" (fun fleet ->
@@ -38,7 +43,10 @@ let private walk =
                       yield! [ $"--replication.{option}-filename"; file ] ]
 
             let ports = Ports.Take()
-            let address = [ "--replication.address"; $"https://127.0.0.1:{ports.Replication}"; "--replication.client-cert-auth"; "false" ]
+
+            let address =
+                [ "--replication.address"; $"https://127.0.0.1:{ports.Replication}"; "--replication.client-cert-auth"; "false" ]
+
             let node = fleet.Node("leader", ports, named "hidden-site" @ forSites @ address)
             do! node.Start()
             let! token = node.Run "access token create root" |> output
@@ -67,8 +75,7 @@ let private walk =
                     use! reply = http.SendAsync request
                     let! text = reply.Content.ReadAsStringAsync()
 
-                    if reply.StatusCode <> HttpStatusCode.NotFound && not (text.Contains "unimplemented") then
-                        answers.Add(name, text)
+                    if reply.StatusCode <> HttpStatusCode.NotFound && not (text.Contains "unimplemented") then answers.Add(name, text)
                 }
 
             for method in methods |> List.filter (fun method -> not (method.IsClientStreaming || method.IsServerStreaming)) do
@@ -93,11 +100,17 @@ let private walk =
                     do! send port "GET" route $"GET {route}" None
 
             let shows (text: string) = [ "hidden-"; string ports.Raft; string ports.Replication ] |> List.exists text.Contains
-            Expect.equal [ for name, text in answers do if shows text then name ] [] "answers with a name or an address"
+
+            Expect.equal
+                [ for name, text in answers do
+                      if shows text then name ]
+                []
+                "answers with a name or an address"
 
             let unknown =
                 [ for name, text in answers do
-                      if not (List.exists (fun (refusal: string) -> text.Contains refusal) refusals || answering.Contains name) then name, text ]
+                      if not (List.exists (fun (refusal: string) -> text.Contains refusal) refusals || answering.Contains name) then
+                          name, text ]
 
             if not unknown.IsEmpty then failtestf "neither refused nor listed as answering: %A" (List.distinct unknown)
 

@@ -57,7 +57,7 @@ let private withRules (body: RunningNode -> Map<string, Metadata> -> Task<unit>)
             do! body node headers
         })
 
-/// The least that a call needs: "" is open to everybody.
+/// The least that a call needs: "" is open to everybody, and "identity" needs no right.
 let private least =
     Map
         [ "KV.Range", "read"
@@ -66,25 +66,25 @@ let private least =
           "KV.DeleteRange", "write"
           "KV.Txn", "write"
           "KV.Watch", "read"
-          "Cluster.MemberList", ""
+          "Cluster.MemberList", "identity"
           "Cluster.Status", "read everything"
           "Tables.Create", "admin"
           "Tables.Delete", "admin"
-          "Tables.List", ""
+          "Tables.List", "identity"
           "Site.MoveLeader", "admin"
           "Site.TableHash", "read"
-          "Site.Following", ""
+          "Site.Following", "identity"
           "Site.Adopt", "admin"
           "Site.Promote", "admin"
           "Site.PlanPromotion", "admin"
           "Site.ChangeNode", "admin"
-          "Site.Nodes", ""
+          "Site.Nodes", "identity"
           "Site.Surplus", "read"
-          "Site.Sites", ""
-          "Site.Health", ""
+          "Site.Sites", "identity"
+          "Site.Health", "identity"
           "Site.HotKeys", "read everything"
           "Site.RevisionSites", "read"
-          "Site.RecentMetrics", ""
+          "Site.RecentMetrics", "identity"
           "Backup.Copy", "read"
           "Backup.Restore", "admin"
           "Backup.CopyCatalogue", "read everything"
@@ -101,7 +101,7 @@ let private least =
           "Import.Finish", "admin"
           "Quotas.SetSize", "admin"
           "Quotas.SetRate", "admin"
-          "Quotas.List", ""
+          "Quotas.List", "identity"
           "Releases.Init", "admin"
           "Releases.Remove", "admin"
           "Releases.Start", "release"
@@ -157,8 +157,8 @@ let private leastOfEtcd =
           "Election.Leader", "read"
           "Election.Observe", "read"
           "Election.Resign", "read and write"
-          "Cluster.MemberList", ""
-          "Maintenance.Status", ""
+          "Cluster.MemberList", "identity"
+          "Maintenance.Status", "identity"
           "Maintenance.Alarm", ""
           "Maintenance.Defragment", ""
           "Maintenance.Hash", "read"
@@ -295,13 +295,15 @@ let private rights =
                             let needed = Expect.wantSome (least.TryFind name) $"{name} is missing in this table"
                             let! status = statusOf port method headers[who]
 
-                            if isForbidden status <> (needed <> "" && not (List.contains needed has)) then
+                            let isAllowed = needed = "" || (needed = "identity" && who <> "unknown") || List.contains needed has
+
+                            if isForbidden status = isAllowed then
                                 wrong <- $"{name} by {who}: {status.StatusCode} {status.Detail}" :: wrong
 
                             if isForbidden status && (who = "unknown") <> isAnonymous status then
                                 wrong <- $"{name} by {who}: {status.StatusCode}" :: wrong
 
-                Expect.isEmpty wrong "calls with another result"
+                Expect.equal wrong [] "calls with another result"
             }))
 
 let private administrators =

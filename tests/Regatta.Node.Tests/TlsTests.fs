@@ -216,7 +216,9 @@ let private onlyNodes =
 
                     // The port serves no watches.
                     for method in services |> Seq.collect _.Methods |> Seq.filter (fun method -> method.Name <> "Watch") do
-                        let! status = AccessTests.statusOf port.Current.Invoker method (Grpc.Core.Metadata())
+                        let headers = Grpc.Core.Metadata()
+                        headers.Add(Regatta.Protocol.Channels.FormatVersionHeader.Name, string Regatta.Core.FormatVersion.Current)
+                        let! status = AccessTests.statusOf port.Current.Invoker method headers
                         Expect.equal status.StatusCode StatusCode.PermissionDenied $"{method.FullName}: {status.Detail}"
                 }))
 

@@ -170,7 +170,10 @@ let private harmless (site: string, setUp) =
             do! standby.Stop()
             use stolen = ca.Dial("edge", home.Ports.Replication)
             use client = ca.Dial("root", home.Ports.Clients)
-            let metadata, sites = Replication.Metadata.MetadataClient stolen.Current.Invoker, V1Ext.Site.SiteClient client.Current.Invoker
+
+            let metadata, sites =
+                Replication.Metadata.MetadataClient stolen.Current.Invoker, V1Ext.Site.SiteClient client.Current.Invoker
+
             let! tables = metadata.GetAsync(MetadataRequest(), patiently ())
             let! known = sites.SitesAsync(V1Ext.SitesRequest(), patiently ())
             let! granted = ca.Root home "access grant shop default read -o simple" |> output
@@ -220,6 +223,7 @@ let private firstRule =
 let private edges = [ "an edge", []; "a limited edge", limit ]
 
 let tests =
-    List.collect (fun edge -> [ promoted edge; recovered edge; harmless edge ]) edges @ [ surplus; trusted; hint; revoked; firstRule ]
+    List.collect (fun edge -> [ promoted edge; recovered edge; harmless edge ]) edges
+    @ [ surplus; trusted; hint; revoked; firstRule ]
     |> List.map Tier.medium
     |> testList "trust in edges"

@@ -69,6 +69,7 @@ let private rights =
             let! statuses = callAll web.Current.Invoker
             Expect.isEmpty (statuses |> List.filter (snd >> (<>) StatusCode.PermissionDenied)) "calls that a web server may make"
 
+            do! root home "access grant root default write" |> succeeds
             do! root standby "kv put a 1" |> succeeds
             let! forwarded = root edge "kv put a 2"
             Expect.stringContains forwarded.Errors "lacks the right 'forward'" "a write at a site that may only follow"

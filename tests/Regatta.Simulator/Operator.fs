@@ -263,7 +263,8 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
         | Failover(loss, target) -> at target (fun site -> Task.WhenAll(lose (leader ()) loss, force site))
         | Recover(target, index) -> on target index recover
         | Rebuild target -> at target rebuild
-        | Retire target -> at target retire
+        // Sites that do not believe the forced site would be left without an upstream, and would have to be set up again.
+        | Retire target -> at target (fun site -> if oracle.IsContested then Task.CompletedTask else retire site)
         | Distrust target -> at target (fun site -> refuse site $"access revoke group:{site.Name} *")
         | Limit target ->
             at target (fun site ->

@@ -144,7 +144,11 @@ type Oracle(fleet: Fleet) =
         if chains.TryAdd(key, now.Chain) then
             if not entry.IsSnapshot && now.Revision > entry.Before.Revision then originates node entry now.Epoch
         // No client sees the catalogue's revisions, so copies use them again. That fences the sites that have had them.
-        elif chains[key] <> now.Chain && now.Revision > 0L && not (entry.Table.GroupId = 1L && journal.Reached.Contains "rolled back") then
+        elif
+            chains[key] <> now.Chain
+            && now.Revision > 0L
+            && not (entry.Table.GroupId = 1L && journal.Reached.Contains "rolled back")
+        then
             let text = $"revision {now.Revision} of {entry.Table.Name} has another history at {node.Name}, in epoch {now.Epoch.Number}"
             journal.Finds("one history", text)
 

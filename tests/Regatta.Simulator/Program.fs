@@ -97,7 +97,10 @@ let main arguments =
     let logs = add "--logs" "Print the steps, the commands and the nodes' logs." false
     let trace = add "--trace" "Also print every call and every applied entry." false
     let output = add "--output" "The directory for reports." "chaos-report/sim"
-    let until = add "--until" "A check or a state. Stop at the first seed that fails or reaches it, or shrink one seed to that." ""
+
+    let until =
+        add "--until" "A check or a state. Stop at the first seed that fails or reaches it, or shrink one seed to that." ""
+
     let epochs = add "--epochs" "With --seeds: a file NAME.tla for the changes of roles, which tla/SiteEpochsTrace checks." ""
     let tree = add "--tree" "Instead of seeds, measure a tree of so many sites." 0
 

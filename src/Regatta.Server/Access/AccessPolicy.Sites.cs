@@ -50,8 +50,8 @@ internal sealed partial record AccessPolicy
         if (limit is null || (isOfNoTable ? !limit.IsForgotten : limit.Covers(access.Table)))
             return null;
         string what = limit.IsForgotten ? "connect" : access.Right == AccessRights.Promote ? "lead" : access.ToString();
-        return new ServerError(
-            ErrorKind.PermissionDenied, $"the site may not {what}: {limit}; an administrator can change that with `regatta site set`");
+        string command = limit.IsForgotten ? "regatta site unset" : "regatta site set";
+        return new(ErrorKind.PermissionDenied, $"the site may not {what}: {limit}; an administrator can change that with `{command}`");
     }
 
     /// <summary>

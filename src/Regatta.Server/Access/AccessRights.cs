@@ -19,7 +19,7 @@ internal enum AccessRights
     /// <summary>For a site: copy its tables and the catalogue. Every call at the replication port needs it.</summary>
     Follow = 8,
 
-    /// <summary>For a site: make calls in the name of any client, and report for other sites. As an administrator only with Promote.</summary>
+    /// <summary>For a site: call in the name of any client, and report for other sites. As an administrator only with Promote.</summary>
     Forward = 16,
 
     /// <summary>For a site: become the leader site, and tell others which site leads.</summary>

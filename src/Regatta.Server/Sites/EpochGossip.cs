@@ -279,7 +279,7 @@ internal sealed partial class EpochGossip(
     [LoggerMessage(LogLevel.Warning, "Announcement of epoch {Epoch} ignored: {Reason}")]
     private partial void LogDoubted(long epoch, string reason);
 
-    /// <summary>The last signed announcement that this node has believed, with the timestamp of its check; null: before the start.</summary>
+    /// <summary>The last signed announcement that was believed, with the timestamp of its check; null: before the start.</summary>
     private sealed record Believed(SiteEpoch Epoch, Meeting Said, long? At);
 
     /// <summary>An announcement that this node has ignored, with the timestamp of its check.</summary>

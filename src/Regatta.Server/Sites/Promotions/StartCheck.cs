@@ -139,7 +139,8 @@ internal sealed partial class StartCheck(
                     : new Answer(Refusal: null, await comparing);
                 _answered.Raise();
             }
-            catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException or TableClosedException)
+            catch (Exception e)
+                when (e is LeaderSiteException or InvalidDataException or OperationCanceledException or TableClosedException)
             {
                 // No answer.
             }
