@@ -91,10 +91,10 @@ let private oneNode =
             do! site[2].Start()
         })
 
-let private refused =
-    onlySimulated "a refusal holds writes even after the site has fallen silent, until the operator overrides it" (fun fleet ->
+let private refused (rights: string) =
+    onlySimulated $"a refusal holds the writes of a site with {rights} even after silence, until the operator overrides it" (fun fleet ->
         task {
-            let! ca, home, standby, _ = threeSites fleet "edge" []
+            let! ca, home, standby, edge = threeSites fleet "edge" [ $"access grant home * {rights}" ]
             do! standby.Stop()
             do! home.Stop()
 
@@ -111,6 +111,7 @@ let private refused =
                 do! expectNoLead ca home "--skip-sites standby"
 
             do! runAll (ca.Root home) [ $"{promote} --skip-sites standby"; "kv put tea 4" ]
+            do! untilPrints "4" (fun () -> ca.Root edge "kv get tea")
         })
 
 let private recoveredRevoked =
@@ -263,7 +264,8 @@ let tests =
       slow
       silent
       oneNode
-      refused
+      refused "follow,forward,promote"
+      refused "follow"
       recoveredRevoked
       recoveredRefused
       image

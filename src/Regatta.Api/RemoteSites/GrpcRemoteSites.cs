@@ -29,8 +29,11 @@ internal sealed partial class GrpcRemoteSites(
     private const int GossipBytes = 1 << 20;
     private static readonly TimeSpan AnswerTimeout = RoundTrips.Longest;
 
-    private readonly GossipChannels _gossip =
-        new(node => LeaderSiteEndpoints.Open([node], GossipBytes, first: 0, isPatient: false, certificates, options, time, open), time);
+    // A replaced leader site must also hear of its successor over a link that is too slow to follow it.
+    private readonly GossipChannels _gossip = new(
+        node => LeaderSiteEndpoints.Open(
+            [node], GossipBytes, first: 0, isPatient: false, certificates, options, time, open, connectSeconds: 6),
+        time);
 
     private readonly Dictionary<Uri, GrpcRemoteSites> _sources = [];
 

@@ -20,14 +20,14 @@ internal static class LeaderSiteEndpoints
     /// True for Go Regatta, whose nodes close connections that send keepalive pings more often than every 30 seconds.
     /// </param>
     /// <param name="certificates">For https:// addresses.</param>
+    /// <param name="connectSeconds">Limits the wait for a paused or unreachable node, and so also the round trip of a link.</param>
     public static ChannelSet Open(
         ImmutableArray<Uri> addresses, int maxReceiveBytes, int first, bool isPatient, CertificateStore certificates,
-        ServerOptions options, TimeProvider time, OpenChannel? open) => new(
+        ServerOptions options, TimeProvider time, OpenChannel? open, int connectSeconds = 3) => new(
             addresses,
             new ChannelSettings
             {
-                // Limits the wait for a paused or unreachable node.
-                ConnectTimeout = TimeSpan.FromSeconds(3),
+                ConnectTimeout = TimeSpan.FromSeconds(connectSeconds),
                 PingDelay = TimeSpan.FromSeconds(isPatient ? 40 : 5),
                 PingTimeout = TimeSpan.FromSeconds(5),
                 MaxReceiveBytes = maxReceiveBytes,

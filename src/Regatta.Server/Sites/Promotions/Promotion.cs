@@ -306,8 +306,8 @@ internal sealed partial class Promotion(
         // A recovered site that never had followers needs no address for them.
         if (!gossip.HasAddress && !(leadership.Role == SiteRole.Recovered && catalogue.SiteNodes().IsEmpty))
             throw NoAddress.ToException();
-        // A recovered leader site must get back to work: until it leads, nobody can grant it a right.
-        if (leadership.Role != SiteRole.Recovered)
+        // A leader site that was recovered, or holds its writes, must get back to work: until it does, nobody can grant it a right.
+        if (leadership.Current is not ({ Role: SiteRole.Recovered } or { Leads: true, Doubt: not null }))
             gossip.ThrowUnlessMayLead();
     }
 
