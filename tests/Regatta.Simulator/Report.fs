@@ -42,15 +42,15 @@ let private rates (calls: Call list) : Second list =
             P99 = List.last times
             Max = List.last times } ]
 
-/// Writes the page of a run that has findings.
+/// Writes the page of a run.
 let write (path: string) (run: Run.Result) =
     let journal = run.Journal
     let calls = List.choose callOf journal.History.Entries
 
     Page.write
         path
-        { Verdict = Failed
-          Why = journal.Findings.Head.Text
+        { Verdict = if journal.Findings.IsEmpty then Passed else Failed
+          Why = journal.Findings |> List.truncate 1 |> List.map _.Text |> String.concat ""
           Command = command run.Plan
           Seed = run.Plan.Seed
           Commit = Diagnostics.FileVersionInfo.GetVersionInfo(typeof<Plan>.Assembly.Location).ProductVersion |> string
