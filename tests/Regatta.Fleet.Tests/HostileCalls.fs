@@ -21,13 +21,13 @@ let methods =
 /// Bytes as text in which they can be searched for.
 let latin (data: ByteString) = Encoding.Latin1.GetString(data.ToByteArray())
 
-/// A message whose fields have the values for their names, at any depth. Of a oneof it has `choice`, or else the first field.
-let rec private filled (values: Map<string, string>) depth (choice: FieldDescriptor option) (kind: MessageDescriptor) : IMessage =
+/// A message whose fields have the given values, at any depth. Of a oneof it has `choice`, or else the first field.
+let rec filled (values: FieldDescriptor -> string option) depth (choice: FieldDescriptor option) (kind: MessageDescriptor) : IMessage =
     let message = kind.Parser.ParseFrom ByteString.Empty
 
     for field in kind.Fields.InDeclarationOrder() do
         let value =
-            match field.FieldType, values.TryFind field.Name with
+            match field.FieldType, values field with
             | _ when not (isNull field.RealContainingOneof) && field <> defaultArg choice field.RealContainingOneof.Fields[0] -> None
             | FieldType.Message, _ when depth > 0 && not field.IsMap -> Some(box (filled values (depth - 1) None field.MessageType))
             | FieldType.String, Some text -> Some(box text)
@@ -57,26 +57,39 @@ let requestsOf (values: Map<string, string>) (method: MethodDescriptor) =
     List.distinct
         [ for choice in None :: List.map Some choices do
               for variant in [ values; values.Add("for_promotion", "true") ] do
-                  filled variant 3 choice method.InputType ]
+                  filled (fun field -> variant.TryFind field.Name) 3 choice method.InputType ]
 
-/// The status, and the first reply or the error.
-let call (port: CallInvoker) (headers: Metadata) (method: MethodDescriptor) (request: IMessage) =
+let private firstReply (replies: IAsyncStreamReader<byte array>) =
     task {
-        let raw = Marshallers.Create<byte array>(id, id)
-        let called = Method<byte array, byte array>(MethodType.DuplexStreaming, method.Service.FullName, method.Name, raw, raw)
-        let options = CallOptions(headers, deadlineIn patience)
-        use running = port.AsyncDuplexStreamingCall(called, null, options)
-
         try
-            do! running.RequestStream.WriteAsync(request.ToByteArray())
-            if not (method.IsClientStreaming && method.IsServerStreaming) then do! running.RequestStream.CompleteAsync()
-        with :? RpcException ->
-            // The node has not waited for the request. The next read has its status.
-            ()
-
-        try
-            let! hasReply = running.ResponseStream.MoveNext CancellationToken.None
-            return StatusCode.OK, (if hasReply then Encoding.Latin1.GetString running.ResponseStream.Current else "")
+            let! hasReply = replies.MoveNext CancellationToken.None
+            return StatusCode.OK, (if hasReply then Encoding.Latin1.GetString replies.Current else "")
         with :? RpcException as e ->
             return e.StatusCode, e.Status.Detail
     }
+
+/// The status, and the first reply or the error.
+let callWithin (limit: TimeSpan) (port: CallInvoker) (headers: Metadata) (method: MethodDescriptor) (request: IMessage) =
+    task {
+        let raw = Marshallers.Create<byte array>(id, id)
+        let sent = Marshallers.Create<IMessage>((fun (message: IMessage) -> message.ToByteArray()), fun _ -> request)
+        let called = Method<IMessage, byte array>(MethodType.DuplexStreaming, method.Service.FullName, method.Name, sent, raw)
+        let options = CallOptions(headers, deadlineIn limit)
+
+        if method.IsClientStreaming then
+            use running = port.AsyncDuplexStreamingCall(called, null, options)
+
+            try
+                do! running.RequestStream.WriteAsync request
+                if not method.IsServerStreaming then do! running.RequestStream.CompleteAsync()
+            with :? RpcException ->
+                // The node has not waited for the request. The next read has its status.
+                ()
+
+            return! firstReply running.ResponseStream
+        else
+            use running = port.AsyncServerStreamingCall(called, null, options, request)
+            return! firstReply running.ResponseStream
+    }
+
+let call port headers method request = callWithin patience port headers method request

@@ -16,6 +16,7 @@ let private relays: Test list =
 let private placement: Test list =
     [ Regatta.Fleet.Tests.PlacementTests.tests
       Regatta.Fleet.Tests.StolenSiteTests.tests
+      Regatta.Fleet.Tests.HostileSiteTests.tests
       Regatta.Fleet.Tests.StrangerTests.tests ]
 
 let private joining: Test list = [ Regatta.Fleet.Tests.JoinTests.all; Regatta.Fleet.Tests.JoinAttackTests.all ]

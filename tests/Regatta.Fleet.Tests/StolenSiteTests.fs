@@ -38,7 +38,7 @@ let private refusal = "the site may not"
 let private secret = "top-secret"
 
 /// A CA with certificates for an administrator and some sites.
-type private Secured(fleet: Fleet) =
+type Secured(fleet: Fleet) =
     let issued = fleet.Certificates "certificates"
 
     do

@@ -26,7 +26,7 @@ internal sealed class EtcdForwardedService(EtcdServices services, FollowerReques
         {
             reply = await RunAsync(request, services.Kv(request.Table), services.Leases(request.Table), context);
         }
-        catch (ServerException e) when (HasEtcdText(e.Error))
+        catch (ServerException e) when (HasEtcdText(e.Error) && tables.Find(request.Table) is not null)
         {
             // In the reply, so that sites of every version pass on the text that etcd's clients compare.
             await call.EndAsync(e.Error);
