@@ -47,10 +47,12 @@ type Routes(fleet: Fleet, oracle: Oracle) =
             && (fleet.TableToGiveUp leader).IsNone
         then
             match fleet.Table(site.Nodes[0], Layout.kept) with
+            // The first fetch through a distant relay takes many round trips.
             | Some own when
                 own.Applied.Incarnation = due.Incarnation
                 && due.Epoch = oracle.Latest
                 && own.Epoch = due.Epoch
+                && own.Revision > 0L
                 && own.Revision < due.Revision
                 ->
                 journal.Finds("progress", $"{site.Name} lacks revision {due.Revision} after {bound} s, although {leader.Name} answers")
