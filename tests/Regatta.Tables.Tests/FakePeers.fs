@@ -25,8 +25,8 @@ open Regatta.Tables.Tests.GroupRuns
 let untimed =
     GroupOptions(
         Engine = DotNextEngine.Instance,
-        ElectionTimeout = TimeSpan.FromDays 10.,
-        MaxElectionTimeout = TimeSpan.FromDays 15.,
+        ElectionTimeout = TimeSpan.FromHours 5.,
+        MaxElectionTimeout = TimeSpan.FromHours 7.,
         HeartbeatInterval = TimeSpan.FromMinutes 5.,
         VoteTimeout = TimeSpan.FromMinutes 5.,
         AppendTimeout = TimeSpan.FromMinutes 5.,
