@@ -351,7 +351,8 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
                 do!
                     Task.WhenAll
                         [ for site in fleet.Sites do
-                              for table in Layout.tables -> run site $"table adopt {table} --yes" ]
+                              for struct (table, _) in site.Nodes[0].Tables do
+                                  if table <> "the catalogue" then run site $"table adopt {table} --yes" ]
         }
 
     member _.NoteAgreement() =

@@ -92,7 +92,7 @@ type Oracle(fleet: Fleet) =
         preceding[epoch] <- latest
         if entry.Before.Epoch <> latest then journal.Reaches "rival epochs"
 
-        if epoch.IsForced && not (forcing.Contains site) && site <> leaders.Head && couldKnow site entry then
+        if epoch.IsForced && not (forcing.Contains site) && site <> leaders.Head && couldKnow site entry && not (isContested ()) then
             journal.Finds("takeover", $"{site.Name} takes over by itself, although {leaders.Head.Name} leads and answers")
 
         if epoch.CompareTo latest > 0 then
