@@ -4,6 +4,7 @@ module Regatta.Fleet.Tests.HostileCalls
 open System
 open System.Collections
 open System.Text
+open System.Text.Json.Nodes
 open System.Threading
 open Google.Protobuf
 open Google.Protobuf.Reflection
@@ -58,6 +59,19 @@ let requestsOf (values: Map<string, string>) (method: MethodDescriptor) =
         [ for choice in None :: List.map Some choices do
               for variant in [ values; values.Add("for_promotion", "true") ] do
                   filled (fun field -> variant.TryFind field.Name) 3 choice method.InputType ]
+
+/// The routes of an OpenAPI document: a name, the verb, and a target in the table `default`.
+let routesOf (document: string) =
+    let fieldsOf (parent: JsonNode | null) = [ for KeyValue(name, child) in (nonNull parent).AsObject() -> name, child ]
+
+    [ for path, operations in fieldsOf ((nonNull (JsonNode.Parse document))["paths"]) do
+          let query =
+              if path.Contains "acknowledge" then "?revision=1&application=a"
+              elif not (path.Contains "{key}") then "?prefix=k"
+              else ""
+
+          for verb, _ in fieldsOf operations do
+              $"{verb} {path}", verb.ToUpperInvariant(), path.Replace("{table}", "default").Replace("{key}", "key") + query ]
 
 let private firstReply (replies: IAsyncStreamReader<byte array>) =
     task {

@@ -7,7 +7,6 @@ open System.Net.Http.Headers
 open System.Net.Security
 open System.Net.Sockets
 open System.Security.Cryptography.X509Certificates
-open System.Text.Json.Nodes
 open System.Threading
 open System.Threading.Tasks
 open Expecto
@@ -93,19 +92,10 @@ let private overHttp (secured: Secured) (node: Node) (token: string) values =
         http.DefaultRequestHeaders.Authorization <- AuthenticationHeaderValue("Bearer", token)
         let! document = http.GetStringAsync "/openapi.json"
 
-        let fieldsOf (parent: JsonNode | null) = [ for KeyValue(name, child) in (nonNull parent).AsObject() -> name, child ]
-
-        for path, operations in fieldsOf ((nonNull (JsonNode.Parse document))["paths"]) do
-            for verb, _ in fieldsOf operations do
-                let query =
-                    if path.Contains "acknowledge" then "?revision=1&application=a"
-                    elif not (path.Contains "{key}") then "?prefix=k"
-                    else ""
-
-                let target = path.Replace("{table}", "default").Replace("{key}", "key") + query
-                use! reply = http.SendAsync(new HttpRequestMessage(HttpMethod(verb.ToUpperInvariant()), target))
-                let! text = reply.Content.ReadAsStringAsync()
-                answers.Add($"{verb} {path}", text)
+        for name, verb, target in routesOf document do
+            use! reply = http.SendAsync(new HttpRequestMessage(HttpMethod verb, target))
+            let! text = reply.Content.ReadAsStringAsync()
+            answers.Add(name, text)
 
         for method in methods |> List.filter (fun method -> not (method.IsClientStreaming || method.IsServerStreaming)) do
             let body = JsonFormatter.Default.Format(List.head (requestsOf values method))

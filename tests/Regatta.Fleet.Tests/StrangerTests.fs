@@ -4,7 +4,6 @@ module Regatta.Fleet.Tests.StrangerTests
 open System.Net
 open System.Net.Http
 open System.Net.Http.Headers
-open System.Text.Json.Nodes
 open Expecto
 open Google.Protobuf
 open Grpc.Core
@@ -83,17 +82,9 @@ let private walk =
                 do! send ports.Rest "POST" $"/{method.Service.FullName}/{method.Name}" method.FullName (Some body)
 
             let! document = http.GetStringAsync $"{node.Rest}/openapi.json"
-            let fieldsOf (parent: JsonNode | null) = [ for KeyValue(name, child) in (nonNull parent).AsObject() -> name, child ]
 
-            for path, operations in fieldsOf ((nonNull (JsonNode.Parse document))["paths"]) do
-                for verb, _ in fieldsOf operations do
-                    let query =
-                        if path.Contains "acknowledge" then "?revision=1&application=a"
-                        elif not (path.Contains "{key}") then "?prefix=k"
-                        else ""
-
-                    let target = path.Replace("{table}", "default").Replace("{key}", "key") + query
-                    do! send ports.Rest (verb.ToUpperInvariant()) target $"{verb} {path}" None
+            for name, verb, target in routesOf document do
+                do! send ports.Rest verb target name None
 
             for port in [ ports.Rest; ports.Etcd ] do
                 for route in [ "/"; "/healthz"; "/readyz"; "/metrics"; "/openapi.json"; "/version"; "/health"; "/livez" ] do
