@@ -20,9 +20,10 @@ internal sealed partial class HistoryBreaks(
     private static readonly ServerError TooHigh = ServerError.Invalid(
         $"bump_revision must be at most {LargestBump}, and revisions must stay below {HistoryBreak.HighestRequested}");
 
-    private static readonly ServerError NotTrusted = ServerError.Precondition(
+    // The same bump again would count as a repeated command.
+    private ServerError NotTrusted => ServerError.Precondition(
         "the table needs a history break above the revisions that the calling site gives up, and that site is not trusted to ask for one. "
-            + "If it is honest, run `regatta site promote --force --bump-revision 1` at the leader site");
+            + $"If it is honest, run `regatta site promote --force --bump-revision {catalogue.Bump + 1}` at the leader site");
 
     /// <summary>The revision for a break above a known one.</summary>
     /// <param name="bump">What the operator adds.</param>
