@@ -262,11 +262,12 @@ internal sealed partial class EpochGossip(
         {
             HistoryId = CommandMessages.Id(catalogue.History),
             Epoch = CommandMessages.Of(latest),
-            Node = Self,
+            // Until the port is bound, the leader site would take this for a node without an address, and erase the one that it knows.
+            Node = own.AreBound ? Self : null,
         };
         bool signs = latest.Number > 0 && latest == catalogue.Epoch && rights.Objection(rights.Own) is null;
         if (!signs && _believed is { } believed && believed.Epoch == latest)
-            return new Meeting(believed.Said) { Node = Self };
+            return new Meeting(believed.Said) { Node = message.Node };
         ImmutableArray<Uri> addresses = AddressesOf(latest.Site);
         if (addresses.IsEmpty)
             addresses = latest.Site == leadership.Site && address is not null ? [address] : leadership.Current.ToldAddresses;
