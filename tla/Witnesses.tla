@@ -1,130 +1,165 @@
 ------------------------------ MODULE Witnesses ------------------------------
-(* A design that is NOT IMPLEMENTED: the leader site holds a lease from a majority of the trusted sites, so that there are never two.
+(* The leader site holds a lease from a majority of the witnesses, so that there are never two (decision 0063).
 
-   Every site here is a witness, and may lead. Each attempt to lead has its own ballot. A witness grants no lease below the ballot that it
-   has promised. A candidate waits for one lease after its promises, unless they show that nobody has led since a predecessor that has
-   stopped by itself. That covers a planned handover, and a leader site that goes on after a candidate has died.
+   A voter lends its one lease to one site at a time, and never to an epoch below the one that it has promised. A candidate first reserves
+   the lease, which is not durable, and catches up. Only then does it ask for promises. The set of voters changes through a joint set.
 
-   Assumed: clocks run at the same rate. Not modelled: changing the set of witnesses. *)
+   An answer that is delayed only shortens a lease, so here it arrives at once. Clocks run at the same rate; the code adds a margin.
+   A voter that has lost its disk is another voter, so the former one is just silent. The voter's rules are in `VoterState.cs`. *)
 EXTENDS Naturals, FiniteSets
 
 CONSTANTS
-    Sites,      \* numbered from 1; site 1 leads at first, with ballot 1
-    Lease,      \* in ticks
-    MaxBallot,
-    MaxCrashes, \* of a witness, with or without its disks
-    Broken      \* the injected bug; "nothing" is the correct system
+    Sites,        \* numbered from 1 to 9; site 1 leads at first
+    First,        \* the voters at first
+    Second,       \* the voters that a leader site may change to
+    Lease,        \* in ticks
+    MaxForced, MaxHandovers, MaxCrashes,
+    Broken        \* the injected bug; "nothing" is the correct system
 
 VARIABLES
-    site,     \* site -> its attempt to lead; see Idle
-    promised, \* witness -> the highest ballot that it has promised; durable
-    granted,  \* witness -> the highest ballot for which it has granted a lease; durable
-    wiped,    \* the witnesses that have lost their disks, and do not answer
-    ballots,  \* the highest one that was used
-    crashes,
-    newest    \* history: the highest ballot that has held a lease
+    site,   \* site -> see Idle
+    voter,  \* voter -> see Fresh
+    used,   \* how many promotions, handovers and crashes there were
+    newest  \* history: the highest epoch that has held a lease
 
-vars == <<site, promised, granted, wiped, ballots, crashes, newest>>
+vars == <<site, voter, used, newest>>
+Voters == First \union Second
 
-(* after: the ballot of the predecessor that has stopped, or 0. votes: who has promised, or has granted the request that is under way.
-   timer: what is left of the wait, or of that request's lease. lease: what is left of the lease that it holds. *)
-Idle == [phase |-> "idle", ballot |-> 0, after |-> 0, votes |-> {}, timer |-> 0, lease |-> 0]
-
-IsMajority(some) == 2 * Cardinality(some) > Cardinality(Sites)
-Max(numbers) == CHOOSE n \in numbers : \A other \in numbers : n >= other
+Max(a, b) == IF a > b THEN a ELSE b
 Less(ticks) == IF ticks > 0 THEN ticks - 1 ELSE 0
+
+(* The last digit of an epoch is its site. *)
+After(epoch, steps, s) == 10 * (epoch \div 10 + steps) + s
+SiteOf(epoch) == epoch % 10
+
+(* Version 1 is First, 2 is the joint set, and 3 is Second. *)
+FirstSet == [epoch |-> 1, version |-> 1]
+IsOlder(a, b) == a.epoch < b.epoch \/ (a.epoch = b.epoch /\ a.version < b.version)
+IsMajority(some, all) == 2 * Cardinality(some \intersect all) > Cardinality(all)
+IsQuorum(some, set) == (set.version < 3 => IsMajority(some, First)) /\ (set.version > 1 => IsMajority(some, Second))
+
+(* grants: what is left of each voter's answer to the present request. lease: what is left of its lease, or of its reservation.
+   age: ticks since it first held the lease with its set, plus 1. missed (history): another site had the lease after its catch-up. *)
+NoGrants == [v \in Voters |-> 0]
+Idle == [phase |-> "idle", epoch |-> 0, set |-> FirstSet, grants |-> NoGrants, lease |-> 0, age |-> 0, missed |-> FALSE]
+
+(* promised and set are durable. held and reserved: the ticks for which holder and candidate count. *)
+Fresh == [promised |-> 1, set |-> FirstSet, holder |-> 0, held |-> 0, candidate |-> 0, reserved |-> 0]
+
 Acknowledges(s) == site[s].phase = "leading" /\ site[s].lease > 0
+HasQuorum(s, ticks) == IsQuorum({v \in Voters : site[s].grants[v] >= ticks}, site[s].set)
+Count(kind, most) == used[kind] < most /\ used' = [used EXCEPT ![kind] = @ + 1]
 
 Init ==
-    /\ site = [s \in Sites |-> IF s = 1 THEN [Idle EXCEPT !.phase = "leading", !.ballot = 1, !.lease = Lease] ELSE Idle]
-    /\ promised = [w \in Sites |-> 1] /\ granted = [w \in Sites |-> 1]
-    /\ wiped = {} /\ ballots = 1 /\ crashes = 0 /\ newest = 1
+    /\ site = [s \in Sites |-> IF s = 1 THEN [Idle EXCEPT !.phase = "leading", !.epoch = 1] ELSE Idle]
+    /\ voter = [v \in Voters |-> Fresh]
+    /\ used = [forced |-> 0, handovers |-> 0, crashes |-> 0] /\ newest = 1
 
 Tick ==
-    /\ site' = [s \in Sites |-> [site[s] EXCEPT !.timer = Less(@), !.lease = Less(@)]]
-    /\ UNCHANGED <<promised, granted, wiped, ballots, crashes, newest>>
+    /\ site' = [s \in Sites |-> [site[s] EXCEPT
+          !.grants = IF Broken = "counts-from-the-answer" THEN @ ELSE [v \in Voters |-> Less(@[v])],
+          !.lease = Less(@),
+          !.age = IF @ \in 1..Lease THEN @ + 1 ELSE @]]
+    /\ voter' = [v \in Voters |-> [voter[v] EXCEPT
+          !.held = Less(@), !.holder = IF voter[v].held > 1 THEN @ ELSE 0,
+          !.reserved = Less(@), !.candidate = IF voter[v].reserved > 1 THEN @ ELSE 0]]
+    /\ UNCHANGED <<used, newest>>
 
-(* A site asks itself first. So a witness that has lost its disks finds every vote that it has given at some other site. *)
-MayVote(w, s) == w \notin wiped /\ w \notin site[s].votes /\ (w = s \/ s \in site[s].votes)
+-----------------------------------------------------------------------------
+(* The voter. *)
 
-Candidate(after) == [Idle EXCEPT !.phase = "candidate", !.ballot = ballots + 1, !.after = after]
+Listens(v, s) == voter[v].candidate \in {0, s} /\ (~IsOlder(site[s].set, voter[v].set) \/ Broken = "answers-an-old-set")
+IsFreeFor(v, s) == voter[v].held = 0 \/ voter[v].holder = s \/ Broken = "does-not-wait"
+
+Answer(v, s, next, holder) ==
+    IF IsFreeFor(v, s)
+    THEN /\ voter' = [voter EXCEPT ![v] = [next EXCEPT !.holder = holder, !.held = Lease]]
+         /\ site' = IF holder = s THEN [site EXCEPT ![s].grants[v] = Lease, ![s].epoch = Max(@, voter[v].promised)] ELSE site
+    ELSE voter' = [voter EXCEPT ![v] = next] /\ UNCHANGED site
+
+Reserve(v, s) ==
+    /\ site[s].phase = "reserving" /\ Listens(v, s)
+    /\ Answer(v, s, [voter[v] EXCEPT !.candidate = s, !.reserved = Lease], s)
+    /\ UNCHANGED <<used, newest>>
+
+(* A site that has handed over asks for its successor's epoch, and so passes the lease on. *)
+Promise(v, s) ==
+    /\ site[s].phase \in {"promising", "leading", "handed over"} /\ Listens(v, s) /\ site[s].epoch >= voter[v].promised
+    /\ LET next == [voter[v] EXCEPT !.promised = site[s].epoch, !.set = site[s].set]
+       IN Answer(v, s, IF next = voter[v] THEN next ELSE [next EXCEPT !.candidate = 0, !.reserved = 0], SiteOf(site[s].epoch))
+    /\ UNCHANGED <<used, newest>>
+
+(* It does not know who holds its lease, so it waits for one. *)
+Restart(v) ==
+    /\ Count("crashes", MaxCrashes)
+    /\ voter' = [voter EXCEPT ![v] = [Fresh EXCEPT
+          !.promised = IF Broken = "forgets-its-promise" THEN @ ELSE voter[v].promised,
+          !.set = IF Broken = "forgets-its-promise" THEN @ ELSE voter[v].set,
+          !.held = IF Broken = "grants-right-after-a-start" THEN 0 ELSE Lease]]
+    /\ UNCHANGED <<site, newest>>
+
+-----------------------------------------------------------------------------
+(* The candidate. It may die, or pause, between any two steps. Its set is as old as can be, or comes from any site or voter. *)
 
 Force(s) ==
-    /\ site[s].phase = "idle" /\ ballots < MaxBallot
-    /\ site' = [site EXCEPT ![s] = Candidate(0)] /\ ballots' = ballots + 1
-    /\ UNCHANGED <<promised, granted, wiped, crashes, newest>>
+    /\ site[s].phase = "idle" /\ Count("forced", MaxForced)
+    /\ \E set \in {FirstSet} \union {site[other].set : other \in Sites} \union {voter[v].set : v \in Voters} :
+          site' = [site EXCEPT ![s].phase = "reserving", ![s].set = set]
+    /\ UNCHANGED <<voter, newest>>
 
-(* With to = s, a leader site that gets no more leases tries to go on. *)
-HandOver(s, to) ==
-    /\ site[s].phase = "leading" /\ (to = s \/ site[to].phase = "idle") /\ ballots < MaxBallot
-    /\ site' = [[site EXCEPT ![s] = Idle] EXCEPT ![to] = Candidate(site[s].ballot)] /\ ballots' = ballots + 1
-    /\ UNCHANGED <<promised, granted, wiped, crashes, newest>>
-
-Promise(w, s) ==
-    /\ site[s].phase = "candidate" /\ MayVote(w, s) /\ promised[w] < site[s].ballot
-    /\ promised' = [promised EXCEPT ![w] = site[s].ballot]
-    /\ LET isNext == granted[w] <= site[s].after \/ Broken = "trusts-a-handover"
-       IN site' = [site EXCEPT ![s].votes = @ \union {w}, ![s].after = IF isNext THEN @ ELSE 0]
-    /\ UNCHANGED <<granted, wiped, ballots, crashes, newest>>
-
-Elect(s) ==
-    /\ site[s].phase = "candidate" /\ IsMajority(site[s].votes)
-    /\ LET wait == IF site[s].after > 0 \/ Broken = "does-not-wait" THEN 0 ELSE Lease
-       IN site' = [site EXCEPT ![s].phase = "waiting", ![s].votes = {}, ![s].timer = wait]
-    /\ UNCHANGED <<promised, granted, wiped, ballots, crashes, newest>>
+(* The epoch skips one number, which a handover that no voter has heard of may have. *)
+CatchUp(s) ==
+    /\ site[s].phase = "reserving"
+    /\ \E ticks \in 1..Lease :
+          /\ HasQuorum(s, ticks)
+          /\ site' = [site EXCEPT ![s].phase = "promising", ![s].grants = NoGrants, ![s].lease = ticks,
+                                  ![s].epoch = After(Max(@, site[s].set.epoch), 2, s)]
+    /\ UNCHANGED <<voter, used, newest>>
 
 Begin(s) ==
-    /\ site[s].phase = "waiting" /\ site[s].timer = 0
-    /\ site' = [site EXCEPT ![s].phase = "leading"]
-    /\ UNCHANGED <<promised, granted, wiped, ballots, crashes, newest>>
+    /\ site[s].phase = "promising" /\ HasQuorum(s, 1) /\ (site[s].lease > 0 \/ Broken = "outlasts-its-reservation")
+    /\ site' = [site EXCEPT ![s].phase = "leading", ![s].grants = NoGrants, ![s].lease = 0, ![s].set.epoch = site[s].epoch]
+    /\ UNCHANGED <<voter, used, newest>>
 
-(* The site's own grant begins a request, and ends the one before. *)
-Grant(w, s) ==
-    /\ site[s].phase = "leading" /\ w \notin wiped /\ (w = s \/ MayVote(w, s)) /\ promised[w] <= site[s].ballot
-    /\ promised' = [promised EXCEPT ![w] = site[s].ballot] /\ granted' = [granted EXCEPT ![w] = site[s].ballot]
-    /\ site' = IF w = s THEN [site EXCEPT ![s].votes = {s}, ![s].timer = Lease] ELSE [site EXCEPT ![s].votes = @ \union {w}]
-    /\ UNCHANGED <<wiped, ballots, crashes, newest>>
+-----------------------------------------------------------------------------
+(* The leader site. *)
 
-(* The answers can take any time. *)
 Renew(s) ==
-    /\ site[s].phase = "leading" /\ IsMajority(site[s].votes)
-    /\ LET left == IF Broken = "counts-from-the-answer" THEN Lease ELSE site[s].timer
-       IN /\ left > 0
-          /\ site' = [site EXCEPT ![s].lease = left, ![s].votes = {}, ![s].timer = 0, ![s].after = 0]
-    /\ newest' = Max({newest, site[s].ballot})
-    /\ UNCHANGED <<promised, granted, wiped, ballots, crashes>>
+    /\ site[s].phase = "leading"
+    /\ \E ticks \in 1..Lease :
+          /\ HasQuorum(s, ticks)
+          /\ site' = [other \in Sites |->
+                IF other = s THEN [site[s] EXCEPT !.lease = Max(@, ticks), !.age = IF First = Second THEN 0 ELSE Max(@, 1)]
+                ELSE [site[other] EXCEPT !.missed = @ \/ site[other].phase \in {"promising", "leading"}]]
+    /\ newest' = Max(newest, site[s].epoch)
+    /\ UNCHANGED <<voter, used>>
 
-Restart(w) ==
-    /\ crashes < MaxCrashes /\ crashes' = crashes + 1
-    /\ site' = [site EXCEPT ![w] = IF @.phase = "leading" THEN [@ EXCEPT !.votes = {}, !.timer = 0, !.lease = 0] ELSE Idle]
-    /\ promised' = IF Broken = "forgets-its-promise" THEN [promised EXCEPT ![w] = 1] ELSE promised
-    /\ UNCHANGED <<granted, wiped, ballots, newest>>
+HandOver(s, to) ==
+    /\ Acknowledges(s) /\ site[to].phase = "idle" /\ Count("handovers", MaxHandovers)
+    /\ LET next == [Idle EXCEPT !.epoch = After(site[s].epoch, 1, to), !.set = site[s].set]
+       IN site' = [site EXCEPT ![s] = [next EXCEPT !.phase = "handed over"], ![to] = [next EXCEPT !.phase = "leading"]]
+    /\ UNCHANGED <<voter, newest>>
 
-Wipe(w) ==
-    /\ crashes < MaxCrashes /\ crashes' = crashes + 1 /\ wiped = {}
-    /\ site' = [site EXCEPT ![w] = Idle] /\ wiped' = {w}
-    /\ promised' = [promised EXCEPT ![w] = 0] /\ granted' = [granted EXCEPT ![w] = 0]
-    /\ UNCHANGED <<ballots, newest>>
-
-(* It needs the answers of all others. *)
-Recover(w) ==
-    /\ w \in wiped /\ wiped' = {}
-    /\ \E asked \in (IF Broken = "recovers-from-one-site" THEN {{other} : other \in Sites \ {w}} ELSE {Sites}) :
-          /\ promised' = [promised EXCEPT ![w] = Max({promised[other] : other \in asked})]
-          /\ granted' = [granted EXCEPT ![w] = Max({granted[other] : other \in asked})]
-    /\ UNCHANGED <<site, ballots, crashes, newest>>
+(* The set stays joint until the leases from the former voters alone have ended. *)
+Change(s) ==
+    /\ site[s].phase = "leading" /\ site[s].set.version < 3 /\ site[s].age > (IF site[s].set.version = 2 THEN Lease ELSE 0)
+    /\ LET version == IF Broken = "changes-in-one-step" THEN 3 ELSE site[s].set.version + 1
+       IN site' = [site EXCEPT ![s].set = [epoch |-> site[s].epoch, version |-> version], ![s].grants = NoGrants, ![s].age = 0]
+    /\ UNCHANGED <<voter, used, newest>>
 
 Next ==
     \/ Tick
-    \/ \E s \in Sites :
-          \/ Force(s) \/ Elect(s) \/ Begin(s) \/ Renew(s) \/ Restart(s) \/ Wipe(s) \/ Recover(s)
-          \/ \E other \in Sites : HandOver(s, other) \/ Promise(other, s) \/ Grant(other, s)
+    \/ \E v \in Voters : Restart(v) \/ \E s \in Sites : Reserve(v, s) \/ Promise(v, s)
+    \/ \E s \in Sites : Force(s) \/ CatchUp(s) \/ Begin(s) \/ Renew(s) \/ Change(s) \/ \E to \in Sites : HandOver(s, to)
 
 Spec == Init /\ [][Next]_vars
 
 (* Once a leader site could acknowledge a write, no former one can. *)
-OneLeaderSite == \A s \in Sites : Acknowledges(s) => site[s].ballot = newest
+OneLeaderSite == \A s \in Sites : Acknowledges(s) => site[s].epoch = newest
 
-(* A site that has skipped the wait needs no history break either: nobody has led since its predecessor. *)
-NobodyBetween == \A s \in Sites : site[s].phase = "waiting" /\ site[s].after > 0 => newest <= site[s].after \/ newest > site[s].ballot
+(* No other site has acknowledged or confirmed a write since the leader site caught up. *)
+NothingAfterCatchUp == \A s \in Sites : Acknowledges(s) => ~site[s].missed
+
+(* Wanted to be refuted: the first leader site goes on in its epoch, after a candidate has had a majority and has died. *)
+NeverGoesOn == Broken = "goes-on-after-a-dead-candidate" => ~(Acknowledges(1) /\ \E s \in Sites : site[s].phase = "promising")
 =============================================================================
