@@ -48,6 +48,10 @@ public sealed class SiteCalls
     public Task<PromotionPlan> PlanPromotionAsync(PlanPromotionRequest request, CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Site.SiteClient(invoker).PlanPromotionAsync(request, options), token);
 
+    /// <summary>Lists the witnesses, or changes them at the leader site. A change takes about eight seconds, and can be repeated.</summary>
+    public Task<WitnessesResponse> WitnessesAsync(WitnessesRequest request, CancellationToken token) =>
+        _runner.WriteAsync((invoker, options) => new Site.SiteClient(invoker).WitnessesAsync(request, options), token);
+
     /// <summary>Adds a node to the site, gives one another address, or removes one.</summary>
     /// <param name="address">HOST:PORT for the other nodes; empty: the node is removed.</param>
     public Task<ChangeNodeResponse> ChangeNodeAsync(ulong nodeId, string address, CancellationToken token) =>

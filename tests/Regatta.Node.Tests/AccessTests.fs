@@ -77,6 +77,7 @@ let private least =
           "Site.Adopt", "admin"
           "Site.Promote", "admin"
           "Site.PlanPromotion", "admin"
+          "Site.Witnesses", "admin"
           "Site.ChangeNode", "admin"
           "Site.Nodes", "identity"
           "Site.Surplus", "read"

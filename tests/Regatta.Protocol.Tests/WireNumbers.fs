@@ -180,7 +180,11 @@ let private messages =
         "4 skip_sites repeated string"
         "5 planned repeated regatta.v1ext.PlannedTable"
         "6 from_go_regatta bool"
-        "7 trust_sites repeated string" ]
+        "7 trust_sites repeated string"
+        "8 without_witnesses bool" ]
+      "regatta.v1ext.WitnessesRequest", [ "1 sites repeated string"; "2 off bool"; "3 dry_run bool" ]
+      "regatta.v1ext.WitnessesResponse", [ "1 plan repeated string"; "2 witnesses repeated regatta.v1ext.WitnessStatus" ]
+      "regatta.v1ext.WitnessStatus", [ "1 name string"; "2 problem string" ]
       "regatta.v1ext.ChangeNodeRequest", [ "1 node_id uint64"; "2 address string" ]
       "regatta.v1ext.ChangeNodeResponse", [ "1 nodes repeated regatta.v1ext.SiteNode" ]
       "regatta.v1ext.NodesRequest", []
@@ -193,13 +197,18 @@ let private messages =
         "5 tables uint32"
         "6 is_connected bool" ]
       "regatta.v1ext.PlanPromotionRequest",
-      [ "1 skip_sites repeated string"; "2 from_go_regatta bool"; "3 trust_sites repeated string"; "4 bump_revision uint64" ]
+      [ "1 skip_sites repeated string"
+        "2 from_go_regatta bool"
+        "3 trust_sites repeated string"
+        "4 bump_revision uint64"
+        "5 without_witnesses bool" ]
       "regatta.v1ext.PromotionPlan",
       [ "1 leads bool"
         "2 tables repeated regatta.v1ext.PlannedTable"
         "3 sites repeated regatta.v1ext.AskedSite"
         "4 unconfirmed_addresses repeated string"
-        "5 renews bool" ]
+        "5 renews bool"
+        "6 witnesses repeated string" ]
       "regatta.v1ext.PlannedTable",
       [ "1 name string"
         "2 revision uint64"
@@ -477,6 +486,26 @@ let private messages =
       "replication.v1.SiteNode", [ "1 site bytes"; "2 node_id uint64"; "3 site_name string"; "4 address string" ]
       "replication.v1.AppointRequest", [ "1 history_id bytes"; "2 node replication.v1.SiteNode" ]
       "replication.v1.AppointResponse", []
+      "replication.v1.WitnessSet",
+      [ "1 epoch mvcc.v1.SiteEpoch"
+        "2 version uint64"
+        "3 sites repeated replication.v1.Witness"
+        "4 former repeated replication.v1.Witness"
+        "5 is_changing bool" ]
+      "replication.v1.Witness", [ "1 name string"; "2 voters map<uint64, bytes>" ]
+      "replication.v1.VoterRecord", [ "1 id bytes"; "2 promised mvcc.v1.SiteEpoch"; "3 set replication.v1.WitnessSet" ]
+      "replication.v1.VoteRequest",
+      [ "1 history_id bytes"
+        "2 kind replication.v1.VoteRequest.Kind"
+        "3 site bytes"
+        "4 epoch mvcc.v1.SiteEpoch"
+        "5 set replication.v1.WitnessSet" ]
+      "replication.v1.VoteResponse",
+      [ "1 node replication.v1.SiteNode"
+        "2 site_nodes repeated uint64"
+        "3 voter replication.v1.VoterRecord"
+        "4 refusal string"
+        "5 catalogue_version uint64" ]
       "replication.v1.BreakRequest", [ "1 table bytes"; "2 history_id bytes"; "3 above uint64" ]
       "replication.v1.BreakResponse", []
       "replication.v1.InventoryRequest", [ "1 history_id bytes" ]
@@ -932,6 +961,7 @@ let private enums =
         "7 REFUSED" ]
       "regatta.v1ext.RevisionAtSite.Presence", [ "0 UNKNOWN"; "1 PRESENT"; "2 ABSENT"; "3 EXCLUDED" ]
       "replication.v1.ReportQuery.Scope", [ "0 ALL"; "1 RECENT"; "2 PATH" ]
+      "replication.v1.VoteRequest.Kind", [ "0 QUERY"; "1 RESERVE"; "2 PROMISE" ]
       "regatta.v1ext.SiteNode.State", [ "0 UNKNOWN"; "1 MEMBER"; "2 JOINING"; "3 LEAVING" ]
       "regatta.v1ext.HealthResponse.Verdict", [ "0 UNKNOWN"; "1 HEALTHY"; "2 UNHEALTHY" ]
       "regatta.v1ext.HealthFinding.Kind",
@@ -953,7 +983,8 @@ let private enums =
         "101 NO_REPORT"
         "102 NOT_PERMITTED"
         "14 RELEASE_STUCK"
-        "15 QUOTA" ]
+        "15 QUOTA"
+        "16 WITNESSES" ]
       "mvcc.v1.Compare.CompareResult", [ "0 EQUAL"; "1 GREATER"; "2 LESS"; "3 NOT_EQUAL" ]
       "mvcc.v1.Compare.CompareTarget", [ "0 VALUE"; "100 VERSION"; "101 CREATE"; "102 MOD"; "103 COUNT" ]
       "mvcc.v1.Command.CommandType",
@@ -1017,6 +1048,7 @@ let private services =
         "Adopt(regatta.v1ext.AdoptRequest) -> regatta.v1ext.AdoptResponse"
         "Promote(regatta.v1ext.PromoteRequest) -> regatta.v1ext.PromoteResponse"
         "PlanPromotion(regatta.v1ext.PlanPromotionRequest) -> regatta.v1ext.PromotionPlan"
+        "Witnesses(regatta.v1ext.WitnessesRequest) -> regatta.v1ext.WitnessesResponse"
         "ChangeNode(regatta.v1ext.ChangeNodeRequest) -> regatta.v1ext.ChangeNodeResponse"
         "Nodes(regatta.v1ext.NodesRequest) -> regatta.v1ext.NodesResponse"
         "Surplus(regatta.v1ext.SurplusRequest) -> stream regatta.v1ext.SurplusResponse"
@@ -1073,7 +1105,8 @@ let private services =
         "SendReports(replication.v1.ReportBatch) -> replication.v1.ReportReceipt"
         "ListReports(replication.v1.ReportQuery) -> replication.v1.ReportList"
         "Inventory(replication.v1.InventoryRequest) -> replication.v1.InventoryResponse"
-        "Revoke(replication.v1.RevokeRequest) -> replication.v1.RevokeResponse" ]
+        "Revoke(replication.v1.RevokeRequest) -> replication.v1.RevokeResponse"
+        "Vote(replication.v1.VoteRequest) -> replication.v1.VoteResponse" ]
       "replication.v1.Snapshot",
       [ "Stream(replication.v1.SnapshotRequest) -> stream replication.v1.SnapshotChunk"
         "Files(replication.v1.FilesRequest) -> replication.v1.FilesResponse" ]

@@ -13,7 +13,7 @@ let private commands =
 
 let private access = [ AccessTests.tests; SiteRightsTests.tests; EdgeTrustTests.tests ]
 
-let private lastDisk = [ LastDiskTests.tests; StartTests.tests ]
+let private lastDisk = [ LastDiskTests.tests; StartTests.tests; WitnessTests.tests ]
 
 let private health = [ DiagnosisTests.tests; StatusTests.tests ]
 

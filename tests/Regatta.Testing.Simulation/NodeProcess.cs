@@ -111,7 +111,11 @@ internal sealed class NodeProcess
             directory.Join(await options.Site!.NewHistory!(token), site.Founders);
         SimulatedHost host = (SimulatedHost)_node.OpenGroups(options);
         if (host.Disk.IsCopy)
+        {
             directory.SetMayLackWrites(true);
+            directory.TakeCopy();
+        }
+
         host.Disk.IsCopy = false;
         _sockets.Died.Register(host.Crash);
         return host;

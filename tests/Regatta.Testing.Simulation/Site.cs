@@ -127,6 +127,7 @@ public sealed class Site
         Guid id = World.Scheduler.NewGuid();
         (Nodes, _stores) = ([survivor], [leads || old.Succeeds is not null ? SiteEpoch.RecoveredSiteId(id, World.Clock.GetUtcNow()) : id]);
         Load(tables);
+        File.Delete(Path.Combine(survivor.Data, "voter.json"));
         survivor.Identity =
             new NodeIdentity(Role, old.NodeId, old.History, Id, NodeState.Member, []) { Succeeds = leads ? epoch : old.Succeeds };
         return true;

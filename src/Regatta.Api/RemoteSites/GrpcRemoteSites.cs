@@ -106,6 +106,10 @@ internal sealed partial class GrpcRemoteSites(
         () => new Metadata.MetadataClient(_gossip.To(node).Current.Invoker).MeetAsync(own, cancellationToken: cancellationToken),
         cancellationToken);
 
+    public Task<VoteResponse> VoteAsync(Uri node, VoteRequest request, CancellationToken cancellationToken) => AskAsync(
+        () => new Metadata.MetadataClient(_gossip.To(node).Current.Invoker).VoteAsync(request, cancellationToken: cancellationToken),
+        cancellationToken);
+
     public Task<InventoryResponse> InventoryAsync(Uri node, InventoryRequest request, CancellationToken cancellationToken) => AskAsync(
         () => new Metadata.MetadataClient(Source(node).Current).InventoryAsync(request, cancellationToken: cancellationToken),
         cancellationToken);

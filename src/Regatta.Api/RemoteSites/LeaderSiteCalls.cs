@@ -175,7 +175,7 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
     {
         ServerError error = V1Errors.Read(e);
         if (error.Kind == ErrorKind.NotLeaderSite)
-            return ServerError.NotLeaderSite.ToException();
+            return error.ToException();
         if (e.StatusCode == StatusCode.FailedPrecondition
             && SessionToken.TryParse(e.Trailers.GetValue(SessionToken.MetadataName), out SessionToken? theirs, out _))
         {

@@ -37,6 +37,9 @@ internal sealed class MetadataService(FollowerRequests requests) : Protocol.Repl
     public override Task<RevokeResponse> Revoke(RevokeRequest request, ServerCallContext context) =>
         requests.RevokeAsync(GrpcCall.Of(context), request);
 
+    public override Task<VoteResponse> Vote(VoteRequest request, ServerCallContext context) =>
+        requests.VoteAsync(GrpcCall.Of(context), request);
+
     public override Task<AppointResponse> Appoint(AppointRequest request, ServerCallContext context) =>
         requests.AppointAsync(GrpcCall.Of(context), request);
 

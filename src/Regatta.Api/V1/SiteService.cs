@@ -11,6 +11,7 @@ using Regatta.Server.Operations.Health;
 using Regatta.Server.Sites.Members;
 using Regatta.Server.Sites.Promotions;
 using Regatta.Server.Sites.Reports;
+using Regatta.Server.Sites.Witnesses;
 
 namespace Regatta.Api.V1;
 
@@ -20,7 +21,7 @@ namespace Regatta.Api.V1;
 /// </summary>
 internal sealed class SiteService(
     TableMaintenance maintenance, Promotion promotion, NodeChanges changes, SiteReports reports, HealthCheck health, NodeStatus status,
-    RevisionSites revisions, RecentMetrics metrics, Authorizer access)
+    RevisionSites revisions, RecentMetrics metrics, WitnessAdmin witnesses, Authorizer access)
     : Site.SiteBase
 {
     public override async Task<MoveLeaderResponse> MoveLeader(MoveLeaderRequest request, ServerCallContext context) => new()
@@ -46,6 +47,9 @@ internal sealed class SiteService(
 
     public override Task<PromotionPlan> PlanPromotion(PlanPromotionRequest request, ServerCallContext context) =>
         promotion.PlanAsync(GrpcCall.Of(context), request);
+
+    public override Task<WitnessesResponse> Witnesses(WitnessesRequest request, ServerCallContext context) =>
+        witnesses.RunAsync(GrpcCall.Of(context), request);
 
     public override async Task<ChangeNodeResponse> ChangeNode(ChangeNodeRequest request, ServerCallContext context)
     {

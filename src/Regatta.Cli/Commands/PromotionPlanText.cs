@@ -23,6 +23,17 @@ internal static class PromotionPlanText
         "revisions jump to numbers of 13 or 14 digits, so that none of the old leader site's revisions is used again",
     ];
 
+    public static string[] OfWitnesses(PromotionPlan plan, bool areRemoved) => string.Join(", ", plan.Witnesses) switch
+    {
+        "" => [],
+        var names when areRemoved =>
+        [
+            $"the witnesses ({names}) are not asked, and are removed; name new ones with `regatta site witnesses`",
+            "this gives up the guarantee of one leader site: another site that leads accepts writes until it hears of this promotion",
+        ],
+        var names => [$"a majority of the witnesses ({names}) answers; they stop any other leader site before this one accepts writes"],
+    };
+
     public static string[] FromGoRegatta(PromotionPlan plan, string site) =>
     [
         .. plan.Tables.Select(static table => table.Missing.Length > 0

@@ -13,6 +13,7 @@ internal static class SiteCommands
             SitePromoteCommand.Create(common),
             SiteRecoverCommand.Create(common),
             SiteSurplusCommand.Create(common),
+            SiteWitnessesCommand.Create(common),
             PlacementCommands.Set(common),
             PlacementCommands.Unset(common),
             PlacementCommands.Tables(common),

@@ -36,6 +36,9 @@ internal static class SitePromoteCommand
             "With --force, a comma-separated list of sites to catch up from although they lack the right to be promoted. Anyone who "
                 + "controls such a site can plant data and access rules.",
             defaultValue: "");
+        Flag alone = new("--without-witnesses",
+            "With --force, remove the witnesses without asking them, because most of them are lost for good. If the old leader site is "
+                + "still running, two sites can then accept writes.");
         ValueOption<ulong> bump = BumpRevision.Create();
         Command command = new(
             "promote",
@@ -43,7 +46,7 @@ internal static class SitePromoteCommand
                 + "pause for less than two seconds. For each table, prints the last revision received from the old leader site and the "
                 + "last revision that site is known to have had. Safe to run again.")
         {
-            force, fromGo, giveUp, skip, trust, bump,
+            force, fromGo, giveUp, skip, trust, alone, bump,
         };
         Confirmation confirmation = new(command);
         return common.Runs(command, async (run, token) =>
@@ -56,6 +59,7 @@ internal static class SitePromoteCommand
                 GiveUpTables = { CommaList.Split(run.Get(giveUp)) },
                 SkipSites = { CommaList.Split(run.Get(skip)) },
                 TrustSites = { CommaList.Split(run.Get(trust)) },
+                WithoutWitnesses = run.Get(alone),
             };
             bool hasPlan = request.Force || request.FromGoRegatta;
             if (request.FromGoRegatta && (request.Force || request.SkipSites.Count > 0))
@@ -66,6 +70,8 @@ internal static class SitePromoteCommand
                     "a promotion without --force loses no writes");
             if (!request.Force && request.TrustSites.Count > 0)
                 throw CommandException.Usage("--trust-sites needs --force", "only a forced promotion catches up from other sites");
+            if (request is { Force: false, WithoutWitnesses: true })
+                throw CommandException.Usage("--without-witnesses needs --force", "or run `regatta site witnesses --off` first");
             string site = (await run.Client.Site.SitesAsync(token)).Sites[0].Name;
             if (hasPlan && !await ConfirmAsync(run, confirmation, request, site, token))
                 return ExitCode.Ok;
@@ -117,10 +123,12 @@ internal static class SitePromoteCommand
                 TrustSites = { request.TrustSites },
                 FromGoRegatta = request.FromGoRegatta,
                 BumpRevision = request.BumpRevision,
+                WithoutWitnesses = request.WithoutWitnesses,
             },
             token);
+        string[] witnesses = PromotionPlanText.OfWitnesses(plan, request.WithoutWitnesses);
         if (plan.Renews)
-            return await confirmation.ConfirmAsync(run, PromotionPlanText.OfNewEpoch(site), "promote", token);
+            return await confirmation.ConfirmAsync(run, [.. PromotionPlanText.OfNewEpoch(site), .. witnesses], "promote", token);
         if (plan.Leads)
         {
             run.Warn("this site is the leader site and accepts writes; nothing was changed"
@@ -143,6 +151,6 @@ internal static class SitePromoteCommand
         }
 
         request.Planned.AddRange(plan.Tables);
-        return await confirmation.ConfirmAsync(run, lines, "promote", token);
+        return await confirmation.ConfirmAsync(run, [.. lines, .. witnesses], "promote", token);
     }
 }

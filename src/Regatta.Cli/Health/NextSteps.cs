@@ -32,6 +32,7 @@ internal sealed class NextSteps(ConnectionHints connection)
             Kind.DiskLow => ("Add space, or find large tables and delete keys", "table status"),
             Kind.Quota => ("Delete keys, or raise the quota", "table quotas"),
             Kind.Diverged => ("To take the leader site's data", $"table adopt {ConnectionHints.Quoted(finding.Table)} --dry-run"),
+            Kind.Witnesses => ("Reconnect or replace the witnesses", "site witnesses"),
             Kind.Access => ("Review the rules", "access list"),
             Kind.Certificate => ("Replace the file; no restart is needed", "certs create --help"),
             Kind.Backup => ("Check backup.storage and the node's log", "node config"),

@@ -35,6 +35,7 @@ using Regatta.Server.Sites.Relays;
 using Regatta.Server.Sites.Reports;
 using Regatta.Server.Sites.Routing;
 using Regatta.Server.Sites.Staleness;
+using Regatta.Server.Sites.Witnesses;
 using Regatta.Storage.DataDirectory;
 using Regatta.Tables;
 
@@ -54,12 +55,13 @@ internal static class ServerServices
         .AddAccess(options)
         .AddJoining(options)
         .AddRelays()
+        .AddWitnesses()
         .AddData()
         .AddAdministration(options)
         .AddReleases();
 
     private static IServiceCollection AddTables(this IServiceCollection services) => services
-        .AddAll(typeof(TablesStart), typeof(GroupLeaders), typeof(AnnouncementStore))
+        .AddAll(typeof(TablesStart), typeof(GroupLeaders), typeof(AnnouncementStore), typeof(SiteLease))
         .AddSingleton(static parts => new ServedTables { CatalogueArrival = parts.Get<ArrivalStore>().Of(CatalogueKeys.CatalogueGroup) })
         .AddSingleton<TableReconciler>()
         .AddSingleton(static parts =>
@@ -134,6 +136,11 @@ internal static class ServerServices
         .AddAll(typeof(RelayGate), typeof(RelayedCalls))
         .AddLoop<UpstreamSelector>(static selector => selector.RunAsync)
         .AddLoop<RelayGate>(static gate => gate.RunAsync);
+
+    private static IServiceCollection AddWitnesses(this IServiceCollection services) => services
+        .AddAll(typeof(Voter), typeof(Polls), typeof(LeaseRenewal), typeof(Candidacy), typeof(WitnessChanges), typeof(WitnessAdmin))
+        .AddLoop<LeaseRenewal>(static renewal => renewal.RunAsync)
+        .AddLoop<WitnessChanges>(static changes => changes.RunAsync);
 
     private static IServiceCollection AddData(this IServiceCollection services) => services
         .AddAll(typeof(Router), typeof(Sessions), typeof(CatchUp), typeof(FollowerHistoryCheck), typeof(HotKeys), typeof(Traffic))

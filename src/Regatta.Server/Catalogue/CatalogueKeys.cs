@@ -13,6 +13,7 @@ namespace Regatta.Server.Catalogue;
 /// deleted wherever it is found. Tombstones are never removed, because a node may have been offline for any time. <c>restore/NAME</c>: a
 /// table that is being restored from a backup, and will get that name. <c>site/SITE/NODE</c>: a node of any site, with its address.
 /// <c>deleted/NAME</c>: the last revision of a deleted table. <c>recovery</c>: exists once a leader site was lost.
+/// <c>witnesses</c>: the sites that grant the leader site's lease.
 /// </remarks>
 internal static class CatalogueKeys
 {
@@ -45,6 +46,8 @@ internal static class CatalogueKeys
     public static ReadOnlyMemory<byte> SitesEnd { get; } = "site0"u8.ToArray();
 
     public static ReadOnlyMemory<byte> Recovery { get; } = "recovery"u8.ToArray();
+
+    public static ReadOnlyMemory<byte> Witnesses { get; } = "witnesses"u8.ToArray();
 
     public static byte[] Deleted(string name) => Encoding.UTF8.GetBytes("deleted/" + name);
 

@@ -1,6 +1,7 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
 using System.Text.Json.Serialization.Metadata;
+using Regatta.Server.Options;
 
 namespace Regatta.Server.Catalogue;
 
@@ -64,7 +65,15 @@ internal sealed record RestoreRecord(
 internal sealed record SiteNodeRecord(
     int Format, Guid Site, long NodeId, string SiteName, string Address,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] string? Who = null,
-    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] string[]? Groups = null);
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] string[]? Groups = null)
+{
+    /// <inheritdoc cref="NameOf"/>
+    [JsonIgnore]
+    public string Name => NameOf(Site, SiteName);
+
+    /// <summary>What the operator calls a site: its name, or its id if it has none.</summary>
+    public static string NameOf(Guid site, string name) => name == ServerOptions.DefaultClusterName ? site.ToString("N") : name;
+}
 
 /// <summary>
 /// The record of a deleted table in the catalogue (the site's list of tables). It tells every node to delete the table's data.

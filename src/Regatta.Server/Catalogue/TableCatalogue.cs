@@ -134,7 +134,9 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// false if a later epoch has begun.
     /// </summary>
     /// <param name="bump">Raises the history breaks of a forced epoch, and all later ones.</param>
-    public async ValueTask<ProposalOutcome> BeginEpochAsync(SiteEpoch epoch, long bump, CancellationToken cancellationToken)
+    /// <param name="more">Further writes of a forced epoch's step.</param>
+    public async ValueTask<ProposalOutcome> BeginEpochAsync(
+        SiteEpoch epoch, long bump, PutCommand[] more, CancellationToken cancellationToken)
     {
         EpochCommand begin = new(epoch, Incarnation);
         while (true)
@@ -142,8 +144,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
             long revision = Group.Reader.Revision;
             if (!epoch.IsForced || epoch <= Epoch)
                 return await Group.ProposeAsync(begin, cancellationToken);
-            ProposalOutcome outcome =
-                await Group.ProposeAsync(new ReplicatedBatch(Incarnation, revision, [begin, NoteRecovery(bump)]), cancellationToken);
+            ProposalOutcome outcome = await Group.ProposeAsync(
+                new ReplicatedBatch(Incarnation, revision, [begin, NoteRecovery(bump), .. more]), cancellationToken);
             // Otherwise changes of the former leader site have come first.
             if (outcome.Result is not ReplicatedResult { IsApplied: false })
                 return outcome;

@@ -98,7 +98,8 @@ internal sealed partial class Decisions(
 
     private async Task<bool> TryCommitAsync(ServedTable table, NextDecision next, CallDeadline deadline)
     {
-        ProposalOutcome outcome = await leadership.Writable(table).Group.ProposeAsync(next.ToCommand(), deadline.Token);
+        ProposalOutcome outcome =
+            await leadership.ConfirmAsync(leadership.Writable(table).Group.ProposeAsync(next.ToCommand(), deadline.Token), deadline);
         if (outcome.Result is not ReplicatedResult result)
             throw Failures.Proposal(outcome, deadline);
         if (!result.IsApplied)

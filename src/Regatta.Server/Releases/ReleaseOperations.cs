@@ -200,7 +200,8 @@ internal sealed class ReleaseOperations(
         // A draft that is being copied, or is restored later, has only keys that are older than this decision.
         if (drafts.FindDraft(decision.Table) is not { } draft)
             return (decision.Mark, true);
-        ProposalOutcome outcome = await leadership.Writable(draft).Group.ProposeAsync(write, deadline.Token);
+        ProposalOutcome outcome =
+            await leadership.ConfirmAsync(leadership.Writable(draft).Group.ProposeAsync(write, deadline.Token), deadline);
         if (outcome.Failure != GroupFailure.DiskFull)
             return outcome.Result is TxnResult written ? (written.Revision, false) : throw Failures.Proposal(outcome, deadline);
         await draft.Group.BarrierBeforeWriteAsync(deadline);

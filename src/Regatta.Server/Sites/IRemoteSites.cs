@@ -57,6 +57,9 @@ internal interface IRemoteSites : ILeaderSite
     /// <summary>Exchanges site epochs with a node of any site.</summary>
     Task<Meeting> GossipAsync(Uri node, Meeting own, CancellationToken cancellationToken);
 
+    /// <summary>Asks a node of a witness site for its vote.</summary>
+    Task<VoteResponse> VoteAsync(Uri node, VoteRequest request, CancellationToken cancellationToken);
+
     /// <summary>Asks a node of any site what it has.</summary>
     Task<InventoryResponse> InventoryAsync(Uri node, InventoryRequest request, CancellationToken cancellationToken);
 

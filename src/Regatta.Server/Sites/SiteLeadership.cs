@@ -1,5 +1,7 @@
+using System.Runtime.CompilerServices;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
+using Regatta.RaftLog;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Tables;
@@ -12,14 +14,20 @@ namespace Regatta.Server.Sites;
 /// </summary>
 internal sealed partial class SiteLeadership
 {
+    private const string Unleased = "waiting for a majority of its witnesses (see `regatta site witnesses`)";
+
     private readonly Lock _gate = new();
     private readonly TableCatalogue _catalogue;
+    private readonly SiteLease _lease;
+    private readonly TimeProvider _time;
     private readonly ILogger _logger;
     private volatile SiteState _state;
 
-    public SiteLeadership(SiteState initial, TableCatalogue catalogue, AnnouncementStore announcements, ILogger<SiteLeadership> logger)
+    public SiteLeadership(
+        SiteState initial, TableCatalogue catalogue, AnnouncementStore announcements, SiteLease lease, TimeProvider time,
+        ILogger<SiteLeadership> logger)
     {
-        (_state, _catalogue, _logger) = (initial, catalogue, logger);
+        (_state, _catalogue, _lease, _time, _logger) = (initial, catalogue, lease, time, logger);
         Step(new SiteEvent.Restart(catalogue.Epoch));
         if (announcements.Stored is { } stored)
             Step(AnnouncementStore.EventOf(stored));
@@ -31,7 +39,7 @@ internal sealed partial class SiteLeadership
     /// </summary>
     public SiteState Current => _state is var state && state.Own == _catalogue.Epoch ? state : CatchUp();
 
-    /// <summary>Raised when the role, the doubt, an epoch or the announced addresses of the leader site have changed.</summary>
+    /// <summary>Raised when the role, the doubt, an epoch or the leader site's addresses have changed, or a lease has begun.</summary>
     public Signal Changed { get; } = new();
 
     /// <summary>Raised when an upstream was chosen or abandoned.</summary>
@@ -51,12 +59,13 @@ internal sealed partial class SiteLeadership
 
     public Upstream Upstream => _state.Upstream;
 
-    private ServerError? Held => Current is { Leads: true, Doubt: { } doubt }
-        ? ServerError.NotLeaderSite with { Message = $"the leader site is {doubt}; {Failures.NothingHappened}" }
+    /// <summary>Why this site refuses all writes although it leads; null: it does not.</summary>
+    public ServerError? Held => Current is { Leads: true } state && (state.Doubt ?? (_lease.Covers(state.Own) ? null : Unleased)) is { } why
+        ? ServerError.NotLeaderSite with { Message = $"the leader site is {why}; {Failures.NothingHappened}" }
         : null;
 
     /// <inheritdoc cref="SiteState.Accepts"/>
-    public bool Accepts(ServedTable table) => Current.Accepts(ProgressOf(table));
+    public bool Accepts(ServedTable table) => Current is var state && state.Accepts(ProgressOf(table)) && _lease.Covers(state.Own);
 
     /// <inheritdoc cref="SiteState.HasBegun"/>
     public bool HasBegun(ServedTable table) => Current.HasBegun(ProgressOf(table));
@@ -89,11 +98,24 @@ internal sealed partial class SiteLeadership
         Accepts(table) ? table : throw (Held ?? ServerError.NotLeaderSite).ToException();
 
     /// <summary>Call this before a client's change of the catalogue.</summary>
-    /// <exception cref="ServerException">This site leads, but has a <see cref="SiteState.Doubt"/>.</exception>
+    /// <exception cref="ServerException">See <see cref="Held"/>.</exception>
     public void ThrowIfHeld()
     {
         if (Held is { } held)
             throw held.ToException();
+    }
+
+    /// <summary>
+    /// Pass a client's write through this before the reply. If the lease has ended meanwhile and is not renewed, the outcome is unknown:
+    /// another site may have been promoted without the write.
+    /// </summary>
+    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
+    public async ValueTask<ProposalOutcome> ConfirmAsync(ValueTask<ProposalOutcome> proposal, CallDeadline deadline)
+    {
+        ProposalOutcome outcome = await proposal;
+        return outcome.Result is null or NotLeadingResult || await HoldsLeaseAsync(deadline)
+            ? outcome
+            : new ProposalOutcome(Result: null, GroupFailure.Unknown, "the leader site has lost its lease");
     }
 
     /// <summary>
@@ -122,6 +144,22 @@ internal sealed partial class SiteLeadership
 
     private static TableProgress ProgressOf(ServedTable table) =>
         new(table.Group.Reader.Epoch, table.HasArrived, CatalogueKeys.EpochOf(table.Incarnation.Number));
+
+    private async ValueTask<bool> HoldsLeaseAsync(CallDeadline deadline)
+    {
+        try
+        {
+            if (_lease.IsValid)
+                return true;
+            await Changed.UntilAsync(() => _lease.IsValid || !Leads, _time, deadline.Token);
+            return _lease.IsValid && Leads;
+        }
+        catch (Exception e) when (e is OperationCanceledException or TableClosedException)
+        {
+            // The exception would tell the writer that nothing was written.
+            return false;
+        }
+    }
 
     private SiteState CatchUp()
     {

@@ -28,6 +28,7 @@ internal enum SiteRole
 /// <item>It has no <see cref="Doubt"/>: since its start it has asked the sites that could have replaced it.</item>
 /// <item>The table is complete and has reached that epoch, so no write of the former leader site is still to come.</item>
 /// </list>
+/// <para>With witnesses the node must also hold their <see cref="SiteLease"/>, which <see cref="SiteLeadership"/> checks.</para>
 /// <para>The table checks its epoch again when it applies the write. The names are those of <c>tla/SiteEpochs.tla</c>.</para>
 /// </remarks>
 /// <param name="Site">Id of this site.</param>

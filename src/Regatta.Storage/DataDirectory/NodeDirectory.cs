@@ -17,6 +17,7 @@ namespace Regatta.Storage.DataDirectory;
 /// place                  inode and creation time, to detect a copy
 /// arrivals.json          from which revision each table of another site is complete
 /// epoch.json             the latest epoch that another site has announced
+/// voter.json             what the node has promised as a witness
 /// join/                  key and certificate of a node that has joined with a token
 /// lock                   one process per directory
 /// log/                   RaftLogStore
@@ -66,6 +67,9 @@ public sealed class NodeDirectory : IDisposable
 
     /// <summary>Need not exist.</summary>
     public string AnnouncementPath => Path.Combine(Root, "epoch.json");
+
+    /// <summary>Need not exist.</summary>
+    public string VoterPath => Path.Combine(Root, "voter.json");
 
     /// <summary>What a node got for its join token; need not exist.</summary>
     public static string JoinPath(string root) => Path.Combine(root, "join");
@@ -234,9 +238,11 @@ public sealed class NodeDirectory : IDisposable
             File.Delete(LacksWritesPath);
     }
 
-    /// <summary>Accepts a copied directory as it is. Durable when it returns.</summary>
+    /// <summary>Accepts a copied directory as it is, except for its voter, which may have promised more since. Durable.</summary>
     public void TakeCopy()
     {
+        File.Delete(VoterPath);
+        DurableFile.SyncDirectory(Root);
         CopyDetector.Mark(Root);
         IsInPlace = true;
     }

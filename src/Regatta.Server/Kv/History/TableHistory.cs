@@ -96,7 +96,7 @@ internal sealed class TableHistory(
         {
             TableCommand revert = origins.Sign(Command(left), call);
             using IDisposable? room = await quotas.AdmitAsync(call, table, revert, deadline);
-            ProposalOutcome outcome = await table.Group.ProposeAsync(revert, deadline.Token);
+            ProposalOutcome outcome = await leadership.ConfirmAsync(table.Group.ProposeAsync(revert, deadline.Token), deadline);
             if (outcome.Result is not TxnResult written)
                 throw Failures.Proposal(outcome, deadline);
             if (written.Succeeded)

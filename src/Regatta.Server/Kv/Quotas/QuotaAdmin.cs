@@ -82,7 +82,7 @@ internal sealed class QuotaAdmin(
 
     private async Task<QuotaChanged> ChangeAsync(TableCommand change, CallDeadline deadline)
     {
-        ProposalOutcome outcome = await catalogue.Group.ProposeAsync(change, deadline.Token);
+        ProposalOutcome outcome = await leadership.ConfirmAsync(catalogue.Group.ProposeAsync(change, deadline.Token), deadline);
         return outcome.Result is PutResult or DeleteRangeResult
             ? new QuotaChanged { Revision = (ulong)outcome.Result.Revision }
             : throw Failures.Proposal(outcome, deadline);

@@ -80,6 +80,8 @@ internal sealed class ReadPipeline(
                 ByteString source = choice?.Ring is null ? table : choice.RingName;
                 needed = await PrepareAsync(call, table, choice, query, needed);
                 await rings.ConfirmAsync(call, choice, query, needed);
+                if (needed.Consistency == ReadConsistency.Global)
+                    leadership.ThrowIfHeld();
                 return RingReads.Present(choice, await (router.Forwards(call) && needed.Consistency == ReadConsistency.Global
                     ? leaderSite.IterateAsync(Forwarded(call, source, query, needed), query, needed.NamedRevision, SendAsync)
                     : local.IterateAsync(call, source, query, needed, SendAsync)));

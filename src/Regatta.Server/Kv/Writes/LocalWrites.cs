@@ -45,7 +45,8 @@ internal sealed class LocalWrites(
             await call.Memory.TakeReplyAsync(replyBytes, call.Cancellation);
 
         using IDisposable? room = await quotas.AdmitAsync(call, table, command, deadline);
-        ProposalOutcome outcome = await table.Group.ProposeAsync(origins.Sign(command, call), deadline.Token);
+        ProposalOutcome outcome =
+            await leadership.ConfirmAsync(table.Group.ProposeAsync(origins.Sign(command, call), deadline.Token), deadline);
         CommandResult result = outcome.Result switch
         {
             TxnResult answer => await CompleteAsync(table, (TxnCommand)command, answer, deadline),

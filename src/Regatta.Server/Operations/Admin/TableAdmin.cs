@@ -68,7 +68,7 @@ internal sealed class TableAdmin(
     private async Task<long> CreateAsync(string name, CallDeadline deadline)
     {
         long epoch = catalogue.Epoch.Number;
-        ProposalOutcome outcome = await catalogue.CreateAsync(name, epoch, deadline.Token);
+        ProposalOutcome outcome = await leadership.ConfirmAsync(catalogue.CreateAsync(name, epoch, deadline.Token), deadline);
         if (outcome.Result is not TxnResult created)
             throw Failures.Proposal(outcome, deadline);
         if (!created.Succeeded)
@@ -140,8 +140,8 @@ internal sealed class TableAdmin(
             CatalogueTable table = catalogue.Find(name) ?? throw ServerError.Invalid("table not found").ToException();
             await ThrowIfStagedAsync(name, deadline);
             await retirement.AnnounceAsync(table, deadline.Token);
-            ProposalOutcome outcome = await catalogue.DeleteAsync(
-                table, served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0, deadline.Token);
+            ProposalOutcome outcome = await leadership.ConfirmAsync(
+                catalogue.DeleteAsync(table, served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0, deadline.Token), deadline);
             if (outcome.Result is not TxnResult deleted)
                 throw Failures.Proposal(outcome, deadline);
             // Otherwise the table was deleted, and perhaps created again, between the read and the transaction: repeat.

@@ -9,6 +9,7 @@ using Regatta.Server.Sites.Members;
 using Regatta.Server.Sites.Promotions;
 using Regatta.Server.Sites.Reports;
 using Regatta.Server.Sites.Staleness;
+using Regatta.Server.Sites.Witnesses;
 using Regatta.Tables.Hosting;
 using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
@@ -19,7 +20,7 @@ namespace Regatta.Server.Operations.Health;
 internal sealed class NodeCheck(
     Func<IEnumerable<(string File, DateTimeOffset NotAfter)>> certificates, Readiness readiness, ServedTables served, Freshness freshness,
     IGroupHost groups, EpochGossip gossip, NodeAddresses addresses, TablePositions positions, ServerOptions options, TimeProvider time,
-    ReaderFeedback feedback, StartCheck start, BackupSchedule? backups = null)
+    ReaderFeedback feedback, StartCheck start, LeaseRenewal renewal, WitnessChanges witnesses, BackupSchedule? backups = null)
 {
     // The same as in the alert RegattaCertificateExpires.
     private static readonly TimeSpan CertificateNotice = TimeSpan.FromDays(7);
@@ -51,10 +52,13 @@ internal sealed class NodeCheck(
             .. Findings.Of(Kind.NotReady, readiness.Reasons().Concat(readiness.MissingTables()).Except(unreachable)),
             .. Findings.Of(Kind.Lagging, readiness.Cycles().Except(readiness.Reasons())),
             .. Findings.Of(Kind.Access, gossip.Warnings()),
+            .. Findings.Of(Kind.Witnesses, renewal.Warnings()),
             .. Findings.Of(Kind.Unchecked, start.Warnings()),
             .. ExpiringCertificates(),
             .. DiscardedWrites(),
         ];
+        if (witnesses.Waiting is { } waiting)
+            found.Add(Findings.Of(Kind.Witnesses, $"a change of witnesses waits for {waiting}"));
         if (backups?.Failure is { } failure)
             found.Add(Findings.Of(Kind.Backup, "the last scheduled backup failed", failure));
         return found;

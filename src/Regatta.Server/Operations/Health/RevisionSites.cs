@@ -8,6 +8,7 @@ using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
 using Regatta.Server.Sites.Reports;
+using Regatta.Server.Sites.Staleness;
 using Presence = Regatta.Protocol.V1Ext.RevisionAtSite.Types.Presence;
 
 namespace Regatta.Server.Operations.Health;
@@ -19,7 +20,8 @@ namespace Regatta.Server.Operations.Health;
 /// </summary>
 internal sealed class RevisionSites(
     Authorizer access, ServedTables served, SiteReports reports, TablePositions positions, SiteLeadership leadership, RingAlias alias,
-    StagedTables staged, AccessControl control, EpochGossip gossip, ServerOptions options, TimeProvider time)
+    StagedTables staged, AccessControl control, EpochGossip gossip, SiteLease lease, Freshness freshness, CallDeadlines deadlines,
+    ServerOptions options, TimeProvider time)
 {
     private const uint LongestWaitMs = 60_000;
 
@@ -35,6 +37,8 @@ internal sealed class RevisionSites(
         while (true)
         {
             RevisionSitesResponse reply = await LookAsync(request, revision, call.Cancellation);
+            if (reply.IsConfirmed && lease.Witnesses is not null)
+                reply = await ConfirmLeaseAsync(call, request, revision);
             reauthorize();
             if (reply.IsConfirmed || time.GetElapsedTime(began).TotalMilliseconds >= Math.Min(request.WaitMs, LongestWaitMs))
                 return reply;
@@ -67,6 +71,27 @@ internal sealed class RevisionSites(
             var theirs => CompareHistories(theirs, ours),
         };
         return new RevisionAtSite { Id = site.Id, Name = site.Name, Presence = presence, Reason = reason };
+    }
+
+    /// <summary>
+    /// A watermark from after the sites' reports shows that the leader site still had its lease. A forced promotion catches up only after
+    /// that lease, so it finds the revision at those sites.
+    /// </summary>
+    private async Task<RevisionSitesResponse> ConfirmLeaseAsync(Call call, RevisionSitesRequest request, ulong revision)
+    {
+        using CallDeadline deadline = deadlines.Start(call);
+        try
+        {
+            await freshness.WaitAsync(new Recency(ReadConsistency.Local, MaxStalenessMs: 1), served.Get(request.Table), deadline);
+        }
+        catch (ServerException e) when (e.Error.Kind == ErrorKind.Unavailable)
+        {
+            throw new ServerException(
+                ErrorKind.Unavailable, "the leader site has not confirmed that it still leads, and a promotion may give up the revision");
+        }
+
+        // The watermark may be from a new leader site.
+        return await LookAsync(request, revision, call.Cancellation);
     }
 
     private async Task<RevisionSitesResponse> LookAsync(RevisionSitesRequest request, ulong revision, CancellationToken cancellationToken)

@@ -75,7 +75,7 @@ internal sealed partial class TableImports(
         // Such batches may use the reserve of a disk, because a follower site cannot refuse them.
         if (groups.DiskShortage is { } shortage)
             throw new ServerException(ErrorKind.DiskFull, $"the import cannot continue until there is room: {shortage}");
-        ProposalOutcome outcome = await table.Group.ProposeAsync(batch, deadline.Token);
+        ProposalOutcome outcome = await leadership.ConfirmAsync(table.Group.ProposeAsync(batch, deadline.Token), deadline);
         if (outcome.Result is not ReplicatedResult result)
             throw Failures.Proposal(outcome, deadline);
         status.Revision = result.Revision;

@@ -7,6 +7,7 @@ using Regatta.Protocol.Replication;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.Witnesses;
 using Regatta.Tables;
 using AccessChanged = Regatta.Protocol.V1Ext.AccessChanged;
 
@@ -18,7 +19,7 @@ namespace Regatta.Server.Sites.LeaderSite;
 /// </summary>
 internal sealed partial class AccessAdmin(
     TableCatalogue catalogue, AccessControl control, Authorizer access, SiteLeadership leadership, CallDeadlines deadlines,
-    ServedTables served, TimeProvider time)
+    ServedTables served, SiteLease lease, LeaseRenewal renewal, TimeProvider time)
 {
     private const int TokenBytes = 32;
 
@@ -183,11 +184,12 @@ internal sealed partial class AccessAdmin(
                 return catalogue.Group.Reader.Revision;
             wanted = [.. wanted, .. RulesForFollowers(policy, wanted).Select(AccessRecords.Put)];
             ThrowIfHandoverIsAtRisk(policy, wanted);
+            ThrowIfLeaseIsAtRisk(policy, wanted);
             Compare unchanged = new(KeyRange.Single(AccessRecords.VersionKey), CompareOperator.Equal, CompareTarget.ModRevision, default,
                 version.Found ? version.Header.ModRevision : 0);
             TxnCommand transaction = new(
                 [unchanged], [new TxnOp.Put(AccessRecords.VersionKey, Array.Empty<byte>(), WantPrevious: false), .. wanted], []);
-            ProposalOutcome outcome = await catalogue.Group.ProposeAsync(transaction, deadline.Token);
+            ProposalOutcome outcome = await leadership.ConfirmAsync(catalogue.Group.ProposeAsync(transaction, deadline.Token), deadline);
             if (outcome.Result is not TxnResult changed)
                 throw Failures.Proposal(outcome, deadline);
             if (changed.Succeeded)

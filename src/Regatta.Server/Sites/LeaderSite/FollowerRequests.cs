@@ -11,6 +11,7 @@ using Regatta.Server.Sites.Relays;
 using Regatta.Server.Sites.Reports;
 using Regatta.Server.Sites.Routing;
 using Regatta.Server.Sites.Staleness;
+using Regatta.Server.Sites.Witnesses;
 
 namespace Regatta.Server.Sites.LeaderSite;
 
@@ -22,7 +23,7 @@ namespace Regatta.Server.Sites.LeaderSite;
 internal sealed class FollowerRequests(
     Authorizer access, Sessions sessions, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
     Promotion promotion, SiteInventory inventory, HistoryBreaks breaks, AccessAdmin rules, SitePlacements placements,
-    Offers offers, CycleTrace cycles,
+    Offers offers, CycleTrace cycles, Voter voter,
     DownstreamReports reports, ProbeMessages messages, CallDeadlines deadlines, TimeProvider time)
 {
     /// <summary>The <see cref="Call.Method"/> of <see cref="GossipAsync"/>, which checks the right to follow itself.</summary>
@@ -98,6 +99,14 @@ internal sealed class FollowerRequests(
             ? Task.FromResult(inventory.Local(access.TablesOf(call)))
             : throw ServerError.Precondition($"this site has the history {catalogue.History:N}").ToException();
     }
+
+    public Task<VoteResponse> VoteAsync(Call call, VoteRequest request) => ReadableAsync(() =>
+    {
+        access.Authorize(call, RequiredAccess.OfSite(AccessRights.Promote));
+        served.ThrowIfClosed();
+        ThrowUnlessOwnHistory(request.HistoryId);
+        return Task.FromResult(voter.Answer(request));
+    });
 
     public async Task<AppointResponse> AppointAsync(Call call, AppointRequest request)
     {

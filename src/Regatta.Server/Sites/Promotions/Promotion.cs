@@ -12,6 +12,7 @@ using Regatta.Server.Catalogue;
 using Regatta.Server.Sites.FollowerSite;
 using Regatta.Server.Sites.Gossip;
 using Regatta.Server.Sites.Lifecycle;
+using Regatta.Server.Sites.Witnesses;
 using Regatta.Tables;
 using SiteEpoch = Regatta.Core.SiteEpoch;
 using SiteNode = Regatta.Protocol.Replication.SiteNode;
@@ -29,7 +30,7 @@ internal sealed partial class Promotion(
     SiteLeadership leadership, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
     SiteFollowing following, EpochGossip gossip, IRemoteSites sites, Authorizer access, CallDeadlines deadlines, TimeProvider time,
     HistoryBreaks breaks, PromotionCatchUp catchUp, GoHandover fromGo, SitePlacements placements, GossipRounds rounds,
-    ILogger<Promotion> logger)
+    Candidacy candidacy, ILogger<Promotion> logger)
 {
     // Before other nodes are asked again.
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(10);
@@ -53,12 +54,15 @@ internal sealed partial class Promotion(
             if (request.FromGoRegatta ? !await FollowsGoAsync(deadline) : !await NeedsForceAsync(deadline))
             {
                 bool renews = !request.FromGoRegatta && Renews(request.BumpRevision);
-                return new() { Leads = true, Renews = renews, UnconfirmedAddresses = { await rounds.AnnounceAgainAsync(deadline.Token) } };
+                IEnumerable<string> unconfirmed = await rounds.AnnounceAgainAsync(deadline.Token);
+                return new() { Leads = true, Renews = renews, UnconfirmedAddresses = { unconfirmed }, Witnesses = { candidacy.Witnesses } };
             }
 
-            return await (request.FromGoRegatta
-                ? fromGo.PlanAsync([], deadline.Token)
-                : catchUp.PlanAsync(request, deadline.Token));
+            if (request.FromGoRegatta)
+                return await fromGo.PlanAsync([], deadline.Token);
+            Task<PromotionPlan> planning = catchUp.PlanAsync(request, deadline.Token);
+            await Task.WhenAll(planning, request.WithoutWitnesses ? Task.CompletedTask : candidacy.CanvassAsync(deadline.Token));
+            return new PromotionPlan(await planning) { Witnesses = { candidacy.Witnesses } };
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
@@ -76,7 +80,7 @@ internal sealed partial class Promotion(
         if (request is { Force: true, FromGoRegatta: true })
             throw ServerError.Invalid("force and from_go_regatta exclude each other: force is for a lost leader site").ToException();
         using CallDeadline deadline = deadlines.Start(call);
-        return await RunAsync(request, deadline);
+        return await RunAsync(request, isOrdered: true, deadline);
     }
 
     /// <summary>The forced promotion with which a site completes <c>regatta site recover</c>.</summary>
@@ -84,10 +88,10 @@ internal sealed partial class Promotion(
     public async Task TakeOverAsync(CancellationToken stopping)
     {
         using CallDeadline deadline = deadlines.StartUnlimited(stopping);
-        await RunAsync(new PromoteRequest { Force = true }, deadline);
+        await RunAsync(new PromoteRequest { Force = true }, isOrdered: false, deadline);
     }
 
-    private async Task<PromoteResponse> RunAsync(PromoteRequest request, CallDeadline deadline)
+    private async Task<PromoteResponse> RunAsync(PromoteRequest request, bool isOrdered, CallDeadline deadline)
     {
         bool isTurn = false;
         try
@@ -95,7 +99,7 @@ internal sealed partial class Promotion(
             await Turn.WaitAsync(deadline.Token);
             isTurn = true;
             PromoteResponse reply = new();
-            FollowingResponse before = await (request.Force ? ForceAsync(request, reply, deadline)
+            FollowingResponse before = await (request.Force ? ForceAsync(request, isOrdered, reply, deadline)
                 : request.FromGoRegatta ? TakeOverFromGoAsync(request, deadline)
                 : AskForHandoverAsync(deadline));
             await NextChange.UntilAsync(LeadsAll, time, deadline.Token);
@@ -143,7 +147,7 @@ internal sealed partial class Promotion(
     private bool LeadsAll(NextChange next)
     {
         next.Of(leadership.Changed, reconciler.Passed);
-        return leadership.Current is { Leads: true, Doubt: null } && reconciler.IsCurrent
+        return leadership is { Leads: true, Held: null } && reconciler.IsCurrent
             && served.Snapshot.Tables.All(table => leadership.HasBegun(table, next));
     }
 
@@ -165,6 +169,7 @@ internal sealed partial class Promotion(
             throw ServerError.Precondition("the leader site runs Go Regatta, which cannot hand over: use --from-go-regatta").ToException();
         ThrowUnlessFit();
         ThrowIfLagging(before);
+        await candidacy.CanvassAsync(deadline.Token);
         await AskLeaderAsync(deadline);
         return before;
     }
@@ -190,84 +195,6 @@ internal sealed partial class Promotion(
         return await fromGo.RunAsync(request, () => BeginAsync(first, deadline, (long)request.BumpRevision), deadline.Token);
     }
 
-    /// <summary>Checks that this site can be promoted by force.</summary>
-    /// <returns>False: it accepts writes to all tables already.</returns>
-    private async Task<bool> NeedsForceAsync(CallDeadline deadline)
-    {
-        await catchUp.BarrierAsync(deadline);
-        if (LeadsAll(new NextChange()))
-            return false;
-        ThrowUnlessFit();
-        return true;
-    }
-
-    /// <returns>The revisions that this site had before its epoch, and those of the former leader site.</returns>
-    private async Task<FollowingResponse> ForceAsync(PromoteRequest request, PromoteResponse reply, CallDeadline deadline)
-    {
-        if (!await NeedsForceAsync(deadline))
-        {
-            if (Renews(request.BumpRevision))
-                await BeginForcedAsync(request.BumpRevision, deadline);
-            reply.UnconfirmedAddresses.AddRange(await rounds.AnnounceAgainAsync(deadline.Token));
-            return new FollowingResponse();
-        }
-
-        _ = breaks.Above(known: 0, request.BumpRevision);
-        breaks.ThrowIfClockIsWrong(request.BumpRevision);
-        bool isRecovered = leadership.Role == SiteRole.Recovered;
-        (PromotionPlan plan, Uri[] leading) = await catchUp.RunAsync(request, deadline);
-        if (isRecovered && leadership.Role != SiteRole.Recovered)
-            throw new ServerError(ErrorKind.Aborted, "another site was promoted meanwhile, and this one follows it").ToException();
-        if (request.BumpRevision > 0)
-            _ = breaks.Above(plan.Tables.Max(static table => (long)table.FormerLeaderRevision), request.BumpRevision);
-        await BeginForcedAsync(request.BumpRevision, deadline);
-
-        // A former leader site that still answers must stop before the operator hears of success.
-        reply.UnconfirmedAddresses.AddRange(await gossip.AnnounceAsync(leading, deadline.Token));
-        // The epoch does not begin in these tables. So after a crash they are still missing, and the command can be repeated.
-        foreach (PlannedTable missing in plan.Tables.Where(static table => table.Missing.Length > 0))
-        {
-            if (catalogue.Find(missing.Name) is { } table
-                && await catalogue.ForgetAsync(table, (long)missing.FormerLeaderRevision, deadline.Token) is { Result: null } failed)
-                throw Failures.Proposal(failed, deadline);
-            LogGivenUp(missing.Name);
-        }
-
-        return new FollowingResponse
-        {
-            Tables =
-            {
-                plan.Tables.Select(static table => new FollowedTable
-                {
-                    Name = table.Name,
-                    Revision = table.BestRevision,
-                    Following = new Following { LeaderRevision = table.FormerLeaderRevision },
-                }),
-            },
-        };
-    }
-
-    /// <summary>
-    /// Whether a site that leads is to begin a new epoch. Its follower sites then give up whatever it lacks, also in the catalogue.
-    /// </summary>
-    /// <exception cref="ServerException">It cannot.</exception>
-    private bool Renews(ulong bump)
-    {
-        // The same bump again is a repeated command.
-        if (bump == 0 || (catalogue.Epoch.IsForced && (ulong)catalogue.Bump == bump))
-            return false;
-        _ = breaks.Above(served.Snapshot.Tables.Select(static table => table.Group.Reader.Revision).DefaultIfEmpty().Max(), bump);
-        gossip.ThrowUnlessMayLead();
-        return true;
-    }
-
-    private async Task BeginForcedAsync(ulong bump, CallDeadline deadline)
-    {
-        long inTables = served.Snapshot.Tables.Select(static table => table.Group.Reader.Epoch.Number).DefaultIfEmpty().Max();
-        await BeginAsync(leadership.Current.EpochToPromote(inTables, time.GetUtcNow()), deadline, (long)bump);
-        leadership.Report(new SiteEvent.Judge(Doubt: null));
-    }
-
     /// <summary>How this site follows the leader site. Shortly after another change of leaders that takes a moment to settle.</summary>
     private async Task<FollowingResponse> SettledAsync(CancellationToken deadline)
     {
@@ -281,9 +208,9 @@ internal sealed partial class Promotion(
         }
     }
 
-    private async Task BeginAsync(SiteEpoch epoch, CallDeadline deadline, long bump = 0)
+    private async Task BeginAsync(SiteEpoch epoch, CallDeadline deadline, long bump = 0, params PutCommand[] more)
     {
-        ProposalOutcome outcome = await catalogue.BeginEpochAsync(epoch, bump, deadline.Token);
+        ProposalOutcome outcome = await catalogue.BeginEpochAsync(epoch, bump, more, deadline.Token);
         if (outcome.Result is not ReplicatedResult begun)
             throw Failures.Proposal(outcome, deadline);
         if (!begun.IsApplied)
@@ -396,9 +323,6 @@ internal sealed partial class Promotion(
 
         return null;
     }
-
-    [LoggerMessage(LogLevel.Warning, "Table {Table} was given up in a forced promotion, because no site that answers has all of it")]
-    private partial void LogGivenUp(string table);
 
     [LoggerMessage(LogLevel.Warning, "Epoch {Epoch} of site {Site:N} begins at revision {Revision} of the catalogue")]
     private partial void LogBegun(long epoch, Guid site, long revision);

@@ -66,7 +66,7 @@ internal sealed class SiteInventory(
         ILookup<bool, SiteNodeRecord> isOwn = catalogue.SiteNodes().ToLookup(node => node.Site == leadership.Site);
         IEnumerable<Uri> own = isOwn[true].Where(rights.MayLead).Select(static node => new Uri(node.Address));
         IEnumerable<(Uri Address, string Site)> nodes = isOwn[false].OrderByDescending(rights.MayLead)
-            .Select(static node => (Address: new Uri(node.Address), Site: NameOf(node.Site, node.SiteName)))
+            .Select(static node => (Address: new Uri(node.Address), Site: node.Name))
             .Concat(options.ReplicationLeaderAddress.Select(static address => (Address: address, Site: address.Authority)))
             .ExceptBy(before.Select(static node => node.Address).Concat(own), static node => node.Address);
         return await Task.WhenAll(nodes.Select(node => AskAsync(node.Address, node.Site, trust, skipped, cancellationToken)));
@@ -86,9 +86,6 @@ internal sealed class SiteInventory(
 
     private SiteTrust Trust() => catalogue.Read(view => new SiteTrust(view, rights.Own is not null, options.ReplicationLeaderAddress));
 
-    /// <summary>The name by which the operator skips a site.</summary>
-    public static string NameOf(Guid site, string name) => name == ServerOptions.DefaultClusterName ? site.ToString("N") : name;
-
     private async Task<AskedNode> AskAsync(
         Uri address, string site, SiteTrust trust, IList<string> skipped, CancellationToken cancellationToken)
     {
@@ -107,7 +104,7 @@ internal sealed class SiteInventory(
             // A malformed epoch must fail this answer, not the promotion.
             foreach (InventoryTable table in answer.Tables.Prepend(answer.Catalogue))
                 _ = CommandMessages.Read(table.Epoch);
-            site = trust.UntrustedName(address) ?? NameOf(CommandMessages.Id(answer.Node.Site), answer.Node.SiteName);
+            site = trust.UntrustedName(address) ?? SiteNodeRecord.NameOf(CommandMessages.Id(answer.Node.Site), answer.Node.SiteName);
             return skipped.Contains(site) ? new AskedNode(address, site, null, Skipped) : new AskedNode(address, site, answer);
         }
         catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)

@@ -45,7 +45,7 @@ internal sealed partial class StartCheck(
     /// <summary>For the operator: the sites that were not waited for, and are still silent.</summary>
     public IEnumerable<string> Warnings() => _silent
         .Where(node => IsSure && reports.IsSilent(node.Site) && Promotable.Any(known => known.Site == node.Site))
-        .Select(static node => $"this site has started without an answer from site {NameOf(node)}, which may have been promoted");
+        .Select(static node => $"this site has started without an answer from site {node.Name}, which may have been promoted");
 
     /// <summary>Ends the doubt if there is nobody to ask. Call it when the node has the site's catalogue and tables.</summary>
     public void EndIfNeedless()
@@ -81,8 +81,6 @@ internal sealed partial class StartCheck(
         }
     }
 
-    private static string NameOf(SiteNodeRecord node) => SiteInventory.NameOf(node.Site, node.SiteName);
-
     private async Task JudgeAsync(SiteNodeRecord[][] asked, bool hasWaited, CancellationToken stopping)
     {
         Dictionary<SiteNodeRecord, Answer> answers = new(_answers);
@@ -91,7 +89,11 @@ internal sealed partial class StartCheck(
         SiteNodeRecord[] silent = [.. asked.Where(site => 2 * site.Count(answers.ContainsKey) <= site.Length).Select(Enumerable.First)];
         string? doubt = asked.SelectMany(static site => site).Select(node => answers.GetValueOrDefault(node)?.Refusal).Max();
         if (doubt is null && silent.Length > 0 && !hasWaited)
-            doubt = $"asking {string.Join(", ", silent.Select(NameOf).Order(StringComparer.Ordinal))} whether another site was promoted";
+        {
+            IEnumerable<string> names = silent.Select(static node => node.Name).Order(StringComparer.Ordinal);
+            doubt = $"asking {string.Join(", ", names)} whether another site was promoted";
+        }
+
         if (doubt is null)
         {
             // A recovered site catches up instead.
@@ -103,7 +105,7 @@ internal sealed partial class StartCheck(
 
             _silent = silent;
             foreach (SiteNodeRecord site in silent)
-                LogSilent(NameOf(site));
+                LogSilent(site.Name);
         }
 
         leadership.Report(new SiteEvent.Judge(doubt));
@@ -133,8 +135,8 @@ internal sealed partial class StartCheck(
                 await ((Task)Task.WhenAll(meeting, comparing)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                 _answers[node] = await meeting is { } objection
                     ? new Answer(
-                        $"holding writes, because site {NameOf(node)} may have been promoted: {objection}. To lead all the same, run "
-                            + $"`regatta site promote --force --skip-sites {NameOf(node)}`",
+                        $"holding writes, because site {node.Name} may have been promoted: {objection}. To lead all the same, run "
+                            + $"`regatta site promote --force --skip-sites {node.Name}`",
                         IsAhead: false)
                     : new Answer(Refusal: null, await comparing);
                 _answered.Raise();

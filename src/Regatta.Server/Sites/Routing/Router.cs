@@ -33,6 +33,8 @@ internal sealed class Router(
             {
                 if (Forwards(call))
                     return await there(deadline);
+                // Also for a table that this site lacks: its successor may have created it.
+                leadership.ThrowIfHeld();
                 if ((tables.Find(table) ?? await FindNewAsync(table, deadline)) is { HasArrived: false } coming)
                     await coming.WaitForArrivalAsync(time, deadline.Token);
                 if (call.FollowedState is { } theirs)

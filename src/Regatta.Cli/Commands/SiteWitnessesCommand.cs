@@ -1,0 +1,50 @@
+using System.CommandLine;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Cli.Commands;
+
+/// <summary><c>regatta site witnesses</c>: lists or names the sites that grant the leader site's lease.</summary>
+internal static class SiteWitnessesCommand
+{
+    // A change lasts one lease, and the node waits for sites that do not answer.
+    private static readonly TimeSpan LeastTimeout = TimeSpan.FromSeconds(45);
+
+    public static Command Create(CommonOptions common)
+    {
+        Positional<string?> sites = new("SITES", "Three or five sites, separated by commas, including the leader site.")
+        {
+            Arity = ArgumentArity.ZeroOrOne,
+        };
+        Flag off = new("--off", "Stop using witnesses.");
+        Command command = new(
+            "witnesses",
+            "List or name the witnesses. The leader site accepts writes only while it reaches a majority of them, so there are never "
+                + "two leader sites.")
+        {
+            sites, off,
+        };
+        Confirmation confirmation = new(command);
+        return common.Runs(command, async (run, token) =>
+        {
+            using RegattaClient client = PatientClient.Of(run, LeastTimeout);
+            WitnessesRequest request = new() { Sites = { CommaList.Split(run.Get(sites) ?? "") }, Off = run.Get(off) };
+            if (run.Get(sites) is not null && request.Sites.Count == 0)
+                throw CommandException.Usage("SITES is empty", "name three or five sites, or use --off");
+            if (request.Off || request.Sites.Count > 0)
+            {
+                WitnessesResponse planned = await client.Site.WitnessesAsync(new(request) { DryRun = true }, token);
+                if (!await confirmation.ConfirmAsync(run, planned.Plan, "witnesses", token))
+                    return;
+            }
+
+            WitnessesResponse reply = await client.Site.WitnessesAsync(request, token);
+            await run.PrintRowsAsync(
+                ["site", "state"], reply.Witnesses.Select(static one => (object[])[one.Name, one.Problem.Length > 0 ? one.Problem : "ok"]));
+            if (reply.Witnesses.Count == 0)
+                await run.Context.Error.WriteLineAsync("there are no witnesses");
+        });
+    }
+}

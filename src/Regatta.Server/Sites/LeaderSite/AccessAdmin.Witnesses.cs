@@ -1,0 +1,36 @@
+using Regatta.Core;
+using Regatta.Server.Access;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites.Witnesses;
+
+namespace Regatta.Server.Sites.LeaderSite;
+
+// Only sites that may be promoted vote, or get votes. Without a lease, the leader site could not take a change of the rules back.
+internal sealed partial class AccessAdmin
+{
+    private void ThrowIfLeaseIsAtRisk(AccessPolicy before, TxnOp[] changes)
+    {
+        if (lease.Witnesses is not { } set)
+            return;
+        AccessPolicy after = changes.Aggregate(before, AccessRecords.Apply);
+        ILookup<string, SiteNodeRecord> nodes = catalogue.SiteNodes().ToLookup(static node => node.Name);
+        Poll? votes = renewal.Poll is { Quorum: not null } poll ? poll : null;
+        if (Suffices(before) && !Suffices(after))
+        {
+            throw ServerError.Precondition(
+                "the leader site would lose its lease: it needs the rights 'follow' and 'promote', and most of its witnesses must have "
+                    + "them and answer; nothing was changed. First name other witnesses, or run `regatta site witnesses --off`")
+                .ToException();
+        }
+
+        bool Suffices(AccessPolicy policy) =>
+            catalogue.SiteNodes().Where(node => node.Site == leadership.Site).All(node => MayVote(policy, node))
+            && set.HasMajority(site => nodes[site.Name].Any(node => MayVote(policy, node))
+                && (votes is null || site.HasMajority(votes.HasGranted)));
+
+        static bool MayVote(AccessPolicy policy, SiteNodeRecord node) =>
+            !policy.IsForgotten(node.Name) && !policy.IsForgotten(node.Site.ToString("N")) && (node.Who is null
+                || (SitePlacements.IdentityOf(node) is var site && policy.LimitOf(site) is null
+                    && (policy.IsOpen || (policy.Grants(site, AccessRights.Follow) && policy.Grants(site, AccessRights.Promote)))));
+    }
+}

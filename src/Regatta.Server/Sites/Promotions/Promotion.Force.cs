@@ -1,0 +1,106 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Protocol.V1;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Calls;
+using Regatta.Server.Sites.Witnesses;
+
+namespace Regatta.Server.Sites.Promotions;
+
+// The forced promotion: catch up, win the witnesses if there are any, begin the epoch, and announce it.
+internal sealed partial class Promotion
+{
+    /// <summary>Checks that this site can be promoted by force.</summary>
+    /// <returns>False: it accepts writes to all tables already.</returns>
+    private async Task<bool> NeedsForceAsync(CallDeadline deadline)
+    {
+        await catchUp.BarrierAsync(deadline);
+        if (LeadsAll(new NextChange()) && !candidacy.IsOutranked)
+            return false;
+        ThrowUnlessFit();
+        return true;
+    }
+
+    /// <returns>The revisions that this site had before its epoch, and those of the former leader site.</returns>
+    private async Task<FollowingResponse> ForceAsync(PromoteRequest request, bool isOrdered, PromoteResponse reply, CallDeadline deadline)
+    {
+        if (!await NeedsForceAsync(deadline))
+        {
+            if (Renews(request.BumpRevision))
+                await BeginForcedAsync(request, isOrdered, static () => Task.CompletedTask, deadline);
+            reply.UnconfirmedAddresses.AddRange(await rounds.AnnounceAgainAsync(deadline.Token));
+            return new FollowingResponse();
+        }
+
+        _ = breaks.Above(known: 0, request.BumpRevision);
+        breaks.ThrowIfClockIsWrong(request.BumpRevision);
+        bool isRecovered = leadership.Role == SiteRole.Recovered;
+        (PromotionPlan plan, Uri[] leading) = await CatchUpAsync(request, isRecovered, deadline);
+        await BeginForcedAsync(
+            request, isOrdered, async () => (plan, leading) = await CatchUpAsync(request, isRecovered, deadline), deadline);
+
+        // A former leader site that still answers must stop before the operator hears of success.
+        reply.UnconfirmedAddresses.AddRange(await gossip.AnnounceAsync(leading, deadline.Token));
+        // The epoch does not begin in these tables. So after a crash they are still missing, and the command can be repeated.
+        foreach (PlannedTable missing in plan.Tables.Where(static table => table.Missing.Length > 0))
+        {
+            if (catalogue.Find(missing.Name) is { } table
+                && await catalogue.ForgetAsync(table, (long)missing.FormerLeaderRevision, deadline.Token) is { Result: null } failed)
+                throw Failures.Proposal(failed, deadline);
+            LogGivenUp(missing.Name);
+        }
+
+        return new FollowingResponse
+        {
+            Tables =
+            {
+                plan.Tables.Select(static table => new FollowedTable
+                {
+                    Name = table.Name,
+                    Revision = table.BestRevision,
+                    Following = new Following { LeaderRevision = table.FormerLeaderRevision },
+                }),
+            },
+        };
+    }
+
+    private async Task<(PromotionPlan, Uri[])> CatchUpAsync(PromoteRequest request, bool isRecovered, CallDeadline deadline)
+    {
+        (PromotionPlan plan, Uri[] leading) = await catchUp.RunAsync(request, deadline);
+        if (isRecovered && leadership.Role != SiteRole.Recovered)
+            throw new ServerError(ErrorKind.Aborted, "another site was promoted meanwhile, and this one follows it").ToException();
+        if (request.BumpRevision > 0)
+            _ = breaks.Above(plan.Tables.Max(static table => (long)table.FormerLeaderRevision), request.BumpRevision);
+        return (plan, leading);
+    }
+
+    /// <summary>
+    /// Whether a site that leads is to begin a new epoch. Its follower sites then give up whatever it lacks, also in the catalogue.
+    /// </summary>
+    /// <exception cref="ServerException">It cannot.</exception>
+    private bool Renews(ulong bump)
+    {
+        // The same bump again is a repeated command.
+        if (bump == 0 || (catalogue.Epoch.IsForced && (ulong)catalogue.Bump == bump))
+            return false;
+        _ = breaks.Above(served.Snapshot.Tables.Select(static table => table.Group.Reader.Revision).DefaultIfEmpty().Max(), bump);
+        gossip.ThrowUnlessMayLead();
+        return true;
+    }
+
+    /// <param name="catchUpAgain">Called when witnesses have stopped the leader site.</param>
+    private async Task BeginForcedAsync(PromoteRequest request, bool isOrdered, Func<Task> catchUpAgain, CallDeadline deadline)
+    {
+        (SiteEpoch epoch, PutCommand[] witnesses) = request.WithoutWitnesses
+            ? Candidacy.Dismiss(EpochAbove(0))
+            : await candidacy.WinAsync(isOrdered, catchUpAgain, EpochAbove, deadline.Token);
+        await BeginAsync(epoch, deadline, (long)request.BumpRevision, witnesses);
+        leadership.Report(new SiteEvent.Judge(Doubt: null));
+
+        SiteEpoch EpochAbove(long number) => leadership.Current.EpochToPromote(
+            served.Snapshot.Tables.Select(static table => table.Group.Reader.Epoch.Number).Append(number).Max(), time.GetUtcNow());
+    }
+
+    [LoggerMessage(LogLevel.Warning, "Table {Table} was given up in a forced promotion, because no site that answers has all of it")]
+    private partial void LogGivenUp(string table);
+}

@@ -1,0 +1,63 @@
+using System.Text;
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.Replication;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Sites;
+
+/// <summary>
+/// The witnesses that the catalogue names, and the lease that they have granted to this node. Thread-safe. Between changes a read takes no
+/// lock and allocates nothing.
+/// </summary>
+/// <remarks>See docs/design/decisions/0063.</remarks>
+internal sealed class SiteLease(TableCatalogue catalogue, TimeProvider time)
+{
+    /// <summary>How long a grant counts, from before its request. Two round trips of two seconds fit into it.</summary>
+    public static readonly TimeSpan Duration = TimeSpan.FromSeconds(6);
+
+    private volatile Parsed? _parsed;
+    private volatile Grant? _grant;
+
+    /// <summary>Null: there are none, and a leader site needs no lease. Do not change it.</summary>
+    public WitnessSet? Witnesses => Record.Set is var set && set.Sites.Count + set.Former.Count > 0 ? set : null;
+
+    /// <summary>The catalogue's record, which may be empty, and the revision that wrote it.</summary>
+    public (WitnessSet Set, long Written) Record
+    {
+        get
+        {
+            // The place first: a record that is newer than its label is only read once more.
+            CataloguePlace place = catalogue.Place;
+            if (_parsed is not { } parsed || parsed.Place != place)
+                _parsed = parsed = new Parsed(place, catalogue.Read(Read));
+            return parsed.Record;
+        }
+    }
+
+    /// <summary>No other site can have been promoted by force, or there are no witnesses to tell.</summary>
+    public bool IsValid => Witnesses is null || Lasts(_grant);
+
+    public static byte[] Encode(WitnessSet set) => Encoding.UTF8.GetBytes(JsonFormatter.Default.Format(set));
+
+    /// <summary>As <see cref="IsValid"/>, and the witnesses have promised this epoch.</summary>
+    public bool Covers(SiteEpoch epoch) => Witnesses is null || (_grant is { } grant && grant.Epoch == epoch && Lasts(grant));
+
+    /// <summary>Call this from one task at a time.</summary>
+    /// <param name="asked">A majority has granted requests that were sent at this timestamp or later.</param>
+    public void Renew(SiteEpoch epoch, long asked) => _grant = new Grant(epoch, asked);
+
+    private static (WitnessSet, long) Read(ITableView view)
+    {
+        using ITableCursor cursor = view.Scan(KeyRange.Single(CatalogueKeys.Witnesses));
+        return cursor.MoveNext()
+            ? (WitnessSet.Parser.ParseJson(Encoding.UTF8.GetString(cursor.Value)), cursor.Header.ModRevision)
+            : (new(), 0);
+    }
+
+    private bool Lasts(Grant? grant) => grant is not null && time.GetElapsedTime(grant.Asked) < Duration;
+
+    private sealed record Parsed(CataloguePlace Place, (WitnessSet, long) Record);
+
+    private sealed record Grant(SiteEpoch Epoch, long Asked);
+}

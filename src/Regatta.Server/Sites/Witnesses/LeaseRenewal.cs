@@ -1,0 +1,97 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Protocol.Replication;
+using Regatta.Replication;
+using Regatta.Server.Catalogue;
+using Kind = Regatta.Protocol.Replication.VoteRequest.Types.Kind;
+
+namespace Regatta.Server.Sites.Witnesses;
+
+/// <summary>
+/// Renews this node's <see cref="SiteLease"/> while its site leads, and passes it on after a handover. Idle without witnesses. Thread-safe.
+/// </summary>
+internal sealed partial class LeaseRenewal(
+    SiteLease lease, SiteLeadership leadership, TableCatalogue catalogue, Polls polls, TimeProvider time, ILogger<LeaseRenewal> logger)
+{
+    private volatile Poll? _poll;
+    private bool _wasHeld;
+
+    /// <summary>The requests for the present epoch and witnesses; null: none are under way.</summary>
+    public Poll? Poll => _poll is { } poll && leadership.Current is { Leads: true, Own: var own }
+        && CommandMessages.Read(poll.Request.Epoch) == own && poll.Request.Set.Equals(lease.Witnesses) ? poll : null;
+
+    /// <summary>A voter will never grant this epoch again: a promotion was broken off, or this site's disks are old.</summary>
+    public bool IsOutranked => Poll is { } poll && (poll.Promised > catalogue.Epoch || (poll.NewerSet is not null && !lease.IsValid));
+
+    /// <summary>Runs until it is cancelled.</summary>
+    public async Task RunAsync(CancellationToken stopping)
+    {
+        await WorkLoop.RunAsync((next, _) => RenewAsync(next), [leadership.Changed], time, logger, stopping);
+        await ReplaceAsync(poll: null);
+    }
+
+    /// <summary>For the operator, the most urgent first.</summary>
+    public IEnumerable<string> Warnings()
+    {
+        if (leadership.Leads && !lease.Covers(catalogue.Epoch))
+            yield return "the leader site refuses writes, because no majority of its witnesses grants its lease";
+        if (IsOutranked)
+            yield return "a witness knows a later state than this site: unless another site leads, run `regatta site promote --force` here";
+        // A new poll has no answers yet.
+        if (Poll is { } poll && (poll.IsComplete || poll.Quorum is not { } held || time.GetElapsedTime(held.Since) > SiteLease.Duration))
+        {
+            foreach (string problem in poll.Problems())
+                yield return "witness " + problem;
+        }
+    }
+
+    private async Task<TimeSpan> RenewAsync(NextChange next)
+    {
+        next.Of(catalogue.Group);
+        SiteState state = leadership.Current;
+        if (!(state.Leads || (state.Role == SiteRole.HandedOver && lease.IsValid)) || lease.Witnesses is not { } set)
+        {
+            _wasHeld = false;
+            await ReplaceAsync(poll: null);
+            return Timeout.InfiniteTimeSpan;
+        }
+
+        VoteRequest request = polls.Request(Kind.Promise, set, state.Own);
+        // The first witnesses count only when all sites that may be promoted know of them.
+        SiteNodeRecord[] nodes = set is { IsChanging: true, Former: [] } ? polls.Promotable() : polls.NodesOf(set.AllNames());
+        if (_poll is not { } poll || !poll.Request.Equals(request) || !poll.Nodes.Select(Target).SequenceEqual(nodes.Select(Target)))
+            await ReplaceAsync(poll = polls.Start(request, nodes));
+        next.Of(poll.Changed);
+        if (state.Leads)
+            Renew(state.Own, poll);
+        return NextChange.Unsignalled;
+
+        static (string, long, string) Target(SiteNodeRecord node) => (node.Name, node.NodeId, node.Address);
+    }
+
+    private void Renew(SiteEpoch epoch, Poll poll)
+    {
+        bool wasHeld = lease.Covers(epoch);
+        if (_wasHeld && !lease.IsValid)
+            LogLost(string.Join("; ", poll.Problems()));
+        if (poll.Quorum is { } quorum)
+            lease.Renew(epoch, quorum.Asked);
+        _wasHeld = lease.Covers(epoch);
+        if (wasHeld || !_wasHeld)
+            return;
+        LogGranted(epoch.Number);
+        leadership.Changed.Raise();
+    }
+
+    private ValueTask ReplaceAsync(Poll? poll)
+    {
+        (Poll? former, _poll) = (_poll, poll);
+        return former?.DisposeAsync() ?? ValueTask.CompletedTask;
+    }
+
+    [LoggerMessage(LogLevel.Information, "Site lease granted by the witnesses for epoch {Epoch}")]
+    private partial void LogGranted(long epoch);
+
+    [LoggerMessage(LogLevel.Warning, "Site lease expired, so this node refuses writes: {Reasons}")]
+    private partial void LogLost(string reasons);
+}

@@ -1,0 +1,220 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.Replication;
+using Regatta.RaftLog;
+using Regatta.Replication;
+using Regatta.Replication.Pull;
+using Regatta.Server.Catalogue;
+
+namespace Regatta.Server.Sites.Witnesses;
+
+/// <summary>
+/// Repeats one request at some nodes until it is disposed, and tallies their grants. Each node is asked at its own pace, so a silent one
+/// delays nothing. Thread-safe.
+/// </summary>
+internal sealed class Poll : IAsyncDisposable
+{
+    private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan FirstRetry = TimeSpan.FromMilliseconds(20);
+
+    private readonly Lock _gate = new();
+    private readonly Dictionary<string, (VoteResponse? Answer, string Problem)> _latest = [];
+    private readonly Dictionary<ByteString, long> _grants = [];
+    private readonly CancellationTokenSource _ending = new();
+    private readonly TimeProvider _time;
+    private readonly Task _asking;
+    private (long Since, long Asked)? _quorum;
+    private SiteEpoch _promised;
+
+    /// <param name="ask">Sends the request to an address.</param>
+    public Poll(VoteRequest request, SiteNodeRecord[] nodes, Func<string, CancellationToken, Task<VoteResponse>> ask, TimeProvider time)
+    {
+        (Request, Nodes, _time) = (request, nodes, time);
+        _asking = Task.WhenAll(nodes.Select(static node => node.Address).Distinct().Select(address => RepeatAsync(address, ask)));
+    }
+
+    public VoteRequest Request { get; }
+
+    public SiteNodeRecord[] Nodes { get; }
+
+    /// <summary>Raised after each answer and each failure.</summary>
+    public Signal Changed { get; } = new();
+
+    /// <summary>
+    /// Timestamps: since when a quorum has granted the request without a gap, and when the oldest of its grants was asked for. Null: no
+    /// quorum has granted it within <see cref="SiteLease.Duration"/>.
+    /// </summary>
+    public (long Since, long Asked)? Quorum
+    {
+        get
+        {
+            lock (_gate)
+                return _quorum is { } held && Counts(held.Asked) ? held : null;
+        }
+    }
+
+    /// <summary>Each node has answered or failed at least once.</summary>
+    public bool IsComplete
+    {
+        get
+        {
+            lock (_gate)
+                return Nodes.All(node => _latest.ContainsKey(node.Address));
+        }
+    }
+
+    /// <summary>The latest answers, also refusals, of the nodes whose last call has succeeded.</summary>
+    public VoteResponse[] Answers
+    {
+        get
+        {
+            lock (_gate)
+                return [.. _latest.Values.Select(static one => one.Answer).OfType<VoteResponse>()];
+        }
+    }
+
+    /// <summary>The latest epoch that a voter has promised, even one that has fallen silent since.</summary>
+    public SiteEpoch Promised
+    {
+        get
+        {
+            lock (_gate)
+                return _promised;
+        }
+    }
+
+    /// <summary>A voter's set that is newer than the request's; null: none is known.</summary>
+    public WitnessSet? NewerSet => Answers.Select(static one => one.Voter.Set).FirstOrDefault(Request.Set.IsOlderThan);
+
+    /// <summary>Whether a voter's grant still counts.</summary>
+    public bool HasGranted(ByteString voter)
+    {
+        lock (_gate)
+            return _grants.TryGetValue(voter, out long asked) && Counts(asked);
+    }
+
+    public VoteResponse[] AnswersOf(string site) =>
+        [.. Answers.Where(one => SiteNodeRecord.NameOf(CommandMessages.Id(one.Node.Site), one.Node.SiteName) == site)];
+
+    /// <summary>A site's voters as its nodes tell them. A silent node keeps its place in the request's set.</summary>
+    /// <returns>Null: too few have answered, or they disagree about the site's nodes.</returns>
+    public Witness? VotersOf(string site)
+    {
+        VoteResponse[] answers = AnswersOf(site);
+        if (answers is not [var first, ..] || 2 * answers.Length <= first.SiteNodes.Count
+            || answers.Any(one => one.Node.Site != first.Node.Site || !one.SiteNodes.Equals(first.SiteNodes)))
+            return null;
+        (Witness? known, Witness found) = (Request.Set.Sites.FirstOrDefault(one => one.Name == site), new() { Name = site });
+        foreach (ulong node in first.SiteNodes)
+        {
+            if ((answers.FirstOrDefault(one => one.Node.NodeId == node)?.Voter.Id ?? known?.Voters.GetValueOrDefault(node)) is not { } id)
+                return null;
+            found.Voters[node] = id;
+        }
+
+        return found;
+    }
+
+    /// <summary>For the operator: why a node of a site does not grant the request; empty: all do.</summary>
+    public string ProblemOf(string name)
+    {
+        lock (_gate)
+        {
+            return (
+                from site in Request.Set.Sites.Concat(Request.Set.Former)
+                from voter in site.Voters
+                where site.Name == name && !HasGranted(voter.Value)
+                select (site.Voters.Count > 1 ? $"node {voter.Key}: " : "") + ProblemOf(name, (long)voter.Key, voter.Value))
+                .FirstOrDefault("");
+        }
+    }
+
+    /// <summary>The same for all sites of the request's set that have a problem, with their names.</summary>
+    public IEnumerable<string> Problems() =>
+        from site in Request.Set.AllNames() let problem = ProblemOf(site) where problem.Length > 0 select $"{site}: {problem}";
+
+    /// <summary>Waits until a condition on this poll holds.</summary>
+    /// <returns>False: the time is up.</returns>
+    public async Task<bool> UntilAsync(Func<bool> holds, TimeSpan longest, CancellationToken cancellationToken)
+    {
+        using TimeLimit limit = new(longest, _time, cancellationToken);
+        await Changed.UntilAsync(holds, _time, limit.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        cancellationToken.ThrowIfCancellationRequested();
+        return holds();
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        await _ending.CancelAsync();
+        await _asking;
+        _ending.Dispose();
+    }
+
+    /// <summary>The answer to a query is no lease, so it also counts if it has taken long.</summary>
+    private bool Counts(long asked) => Request.Kind == VoteRequest.Types.Kind.Query || _time.GetElapsedTime(asked) < SiteLease.Duration;
+
+    private string ProblemOf(string site, long node, ByteString voter) =>
+        Nodes.LastOrDefault(one => one.Name == site && one.NodeId == node) is not { } listed
+            ? "it was forgotten, has no address, or lacks the right 'promote'"
+            : _latest.GetValueOrDefault(listed.Address) switch
+            {
+                { Answer: { } answer } when answer.Voter.Id != voter => "its data directory was replaced, so its vote does not count yet",
+                { Problem: { Length: > 0 } problem } => problem,
+                _ => "it does not answer",
+            };
+
+    private async Task RepeatAsync(string address, Func<string, CancellationToken, Task<VoteResponse>> ask)
+    {
+        for (TimeSpan retry = FirstRetry; !_ending.IsCancellationRequested;)
+        {
+            long asked = _time.GetTimestamp();
+            (VoteResponse? Answer, string Problem) result = await AskAsync(address, ask);
+            Tally(address, asked, result);
+            Changed.Raise();
+            TimeSpan pause = result.Problem.Length == 0 ? Interval - _time.GetElapsedTime(asked) : retry;
+            retry = result.Problem.Length == 0 ? FirstRetry : TimeSpan.FromTicks(Math.Min(2 * retry.Ticks, Interval.Ticks / 2));
+            await Task.Delay(pause > FirstRetry ? pause : FirstRetry, _time, _ending.Token)
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    private async Task<(VoteResponse?, string)> AskAsync(string address, Func<string, CancellationToken, Task<VoteResponse>> ask)
+    {
+        using TimeLimit limit = new(RoundTrips.Longest, _time, _ending.Token);
+        try
+        {
+            if (await ask(address, limit.Token) is not { Node: not null, Voter.Set: not null } answer)
+                return (null, "its answer is incomplete");
+            // A malformed id must fail this answer, not its readers.
+            _ = (CommandMessages.Id(answer.Node.Site), CommandMessages.Read(answer.Voter.Promised), answer.Voter.Set.IsOlderThan(new()));
+            return (answer, answer.Refusal);
+        }
+        catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)
+        {
+            return (null, $"it refuses this site ({e.Message})");
+        }
+        catch (Exception e)
+            when (e is LeaderSiteException or ServerException or InvalidDataException or TableClosedException or OperationCanceledException)
+        {
+            return (null, e is OperationCanceledException ? "it does not answer" : $"it does not answer ({e.Message})");
+        }
+    }
+
+    private void Tally(string address, long asked, (VoteResponse? Answer, string Problem) result)
+    {
+        lock (_gate)
+        {
+            _latest[address] = result;
+            if (CommandMessages.Read(result.Answer?.Voter.Promised) is var promised && promised > _promised)
+                _promised = promised;
+            if (result is not { Answer.Voter.Id: var voter, Problem: "" })
+                return;
+            _grants[voter] = asked;
+            foreach (long oldest in _grants.Values.OrderDescending().Where(IsGrantedSince).Take(1))
+                _quorum = (Quorum?.Since ?? _time.GetTimestamp(), oldest);
+        }
+
+        bool IsGrantedSince(long least) =>
+            Request.Set.HasMajority(site => site.HasMajority(id => _grants.TryGetValue(id, out long at) && at >= least));
+    }
+}

@@ -1,0 +1,92 @@
+using System.Text;
+using Google.Protobuf;
+using Regatta.Protocol.Replication;
+using Regatta.Replication;
+using Regatta.Server.Sites.Members;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Files;
+
+namespace Regatta.Server.Sites.Witnesses;
+
+/// <summary>
+/// Answers requests for this node's vote by the rules of <see cref="VoterState"/>, and syncs each promise before it answers. The voter's id
+/// is in the same file. So a node that has lost its promises is another voter, and counts in no former set. Thread-safe.
+/// </summary>
+internal sealed class Voter(
+    NodeDirectory directory, SiteLeadership leadership, SiteLease lease, EpochGossip gossip, SiteRpc rpc, TimeProvider time)
+{
+    private readonly Lock _gate = new();
+    private readonly long _started = time.GetTimestamp();
+    private VoterRecord? _stored = Read(directory.VoterPath);
+    private VoterState? _state;
+
+    /// <exception cref="InvalidDataException">The request is malformed.</exception>
+    /// <exception cref="ServerException">The promise could not be stored.</exception>
+    public VoteResponse Answer(VoteRequest request)
+    {
+        if (request is { Set: null } or { Kind: VoteRequest.Types.Kind.Promise, Epoch: null }
+            || (CommandMessages.Read(request.Epoch) is { Number: > 0 } epoch && !SiteState.IsAnnounceable(epoch)))
+            throw new InvalidDataException("the request lacks the set of witnesses, or a valid epoch");
+        VoteResponse answer = new()
+        {
+            Node = gossip.Self,
+            SiteNodes = { rpc.Nodes.Select(static id => (ulong)id) },
+            CatalogueVersion = lease.Record.Set.Version,
+        };
+        lock (_gate)
+        {
+            _state ??= _stored is null
+                ? new VoterState(Promised: default, new WitnessSet())
+                : new VoterState(CommandMessages.Read(_stored.Promised), _stored.Set).Restart();
+            (VoterState next, string? refusal) = _state.Step(request, leadership.Latest, time.GetElapsedTime(_started));
+            answer.Voter = Store(next);
+            answer.Refusal = refusal ?? "";
+            _state = next;
+            return answer;
+        }
+    }
+
+    private static VoterRecord? Read(string path)
+    {
+        const string Remedy = "Delete it; the leader site then admits this node as a new voter.";
+        try
+        {
+            if (!File.Exists(path))
+                return null;
+            return VoterRecord.Parser.ParseJson(File.ReadAllText(path)) is { Id.IsEmpty: false, Promised: not null, Set: not null } read
+                ? read
+                : throw new InvalidDataException($"{path} is incomplete. {Remedy}");
+        }
+        catch (Exception e) when (e is InvalidJsonException or InvalidProtocolBufferException)
+        {
+            throw new InvalidDataException($"{path} is damaged: {e.Message} {Remedy}", e);
+        }
+    }
+
+    private VoterRecord Store(VoterState state)
+    {
+        VoterRecord record = new()
+        {
+            Id = _stored?.Id ?? NewId(),
+            Promised = CommandMessages.Of(state.Promised),
+            Set = state.Set,
+        };
+        try
+        {
+            if (!record.Equals(_stored))
+                DurableFile.Replace(directory.VoterPath, Encoding.UTF8.GetBytes(JsonFormatter.Default.Format(record)));
+            return _stored = record;
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            throw new ServerException(ErrorKind.Unavailable, $"it cannot store its vote: {e.Message}");
+        }
+    }
+
+    private static ByteString NewId()
+    {
+        Span<byte> id = stackalloc byte[16];
+        Random.Shared.NextBytes(id);
+        return ByteString.CopyFrom(id);
+    }
+}

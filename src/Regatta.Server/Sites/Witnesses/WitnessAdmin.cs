@@ -1,0 +1,153 @@
+using Regatta.Core;
+using Regatta.Protocol.Replication;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Tables;
+using Kind = Regatta.Protocol.Replication.VoteRequest.Types.Kind;
+
+namespace Regatta.Server.Sites.Witnesses;
+
+/// <summary>Serves <c>regatta site witnesses</c>. It refuses a change that would cost the leader site its lease. Thread-safe.</summary>
+internal sealed class WitnessAdmin(
+    Authorizer access, SiteLease lease, LeaseRenewal renewal, WitnessChanges changes, Polls polls, SiteLeadership leadership,
+    TableCatalogue catalogue, CallDeadlines deadlines, TimeProvider time)
+{
+    /// <summary>Lists the witnesses, or changes them and waits until the change is complete. Can be repeated.</summary>
+    public async Task<WitnessesResponse> RunAsync(Call call, WitnessesRequest request)
+    {
+        using CallDeadline deadline = deadlines.Start(call);
+        string[] names = [.. request.Sites.Distinct().Order(StringComparer.Ordinal)];
+        bool isChange = names.Length > 0 || request.Off;
+        if (isChange)
+        {
+            access.AuthorizeAccessChange(call, $"witnesses [{string.Join(", ", names)}]{(request.DryRun ? " (dry run)" : "")}");
+            access.CheckTablesToken(call);
+        }
+        else
+        {
+            access.Authorize(call, RequiredAccess.SiteAdmin);
+        }
+
+        try
+        {
+            WitnessesResponse reply = new() { Plan = { isChange ? await ChangeAsync(names, request, deadline) : [] } };
+            reply.Witnesses.AddRange(request.DryRun ? [] : await ListAsync(deadline.Token));
+            return reply;
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.Expired(changes.Waiting is { } waiting
+                ? $"the change goes on, and waits for {waiting}; `regatta status` shows it"
+                : "not all witnesses have answered; repeat the command");
+        }
+    }
+
+    private static ServerException Refusal(string reason) => ServerError.Precondition($"{reason}; nothing was changed").ToException();
+
+    private static string[] PlanOf(string[] names) => names.Length == 0
+        ? ["there will be no witnesses: after a forced promotion, a leader site that is cut off will accept writes that are then lost"]
+        :
+        [
+            $"the witnesses will be {string.Join(", ", names)}",
+            $"the leader site will accept writes and global reads only while it reaches {(names.Length / 2) + 1} of them, itself included",
+            "a forced promotion will need as many, and two sites will never accept writes at the same time",
+        ];
+
+    private async Task<IEnumerable<WitnessStatus>> ListAsync(CancellationToken cancellationToken)
+    {
+        if (lease.Witnesses is not { } set)
+            return [];
+        await using Poll poll = polls.Start(Kind.Query, set, leadership.Latest);
+        await poll.UntilAsync(() => poll.IsComplete, RoundTrips.Longest, cancellationToken);
+        return [.. set.AllNames().Select(site => new WitnessStatus { Name = site, Problem = poll.ProblemOf(site) })];
+    }
+
+    /// <returns>The plan.</returns>
+    private async Task<string[]> ChangeAsync(string[] names, WitnessesRequest request, CallDeadline deadline)
+    {
+        if (request.Off ? names.Length > 0 : names.Length is not (3 or 5))
+            throw ServerError.Invalid("name three or five different sites, or turn witnesses off; two sites need a third").ToException();
+        await catalogue.Group.BarrierBeforeWriteAsync(deadline);
+        if (!leadership.Leads)
+            throw Refusal("witnesses are changed at the leader site: send this to one of its nodes");
+        leadership.ThrowIfHeld();
+        (WitnessSet Set, long Written) present = lease.Record;
+        bool isNew = !present.Set.Sites.Names().SequenceEqual(names);
+        // The first witnesses may wait for a site that never returns.
+        if (isNew && present.Set.IsChanging && !(request.Off && present.Set.Former.Count == 0))
+            throw Refusal($"another change of witnesses is under way, and waits for {changes.Waiting}");
+        Witness[] sites = isNew && names.Length > 0 ? await FindAsync(present.Set, names, deadline.Token) : [];
+        if (request.DryRun)
+            return PlanOf(names);
+        if (isNew)
+            await BeginAsync(present, sites, deadline);
+
+        await NextChange.UntilAsync(
+            next =>
+            {
+                next.Of(catalogue.Group);
+                return !lease.Record.Set.IsChanging || !leadership.Leads;
+            },
+            time, deadline.Token);
+        return lease.Record.Set is { IsChanging: false } done && done.Sites.Names().SequenceEqual(names)
+            ? PlanOf(names)
+            : throw new ServerException(ErrorKind.Unknown, "the leader site or the witnesses have changed meanwhile; repeat the command");
+    }
+
+    private async Task BeginAsync((WitnessSet Set, long Written) present, Witness[] sites, CallDeadline deadline)
+    {
+        if (lease.Witnesses is not null)
+        {
+            await NextChange.UntilAsync(
+                next =>
+                {
+                    next.Of(renewal.Poll?.Changed ?? leadership.Changed);
+                    return renewal.Poll is { Quorum: not null };
+                },
+                time, deadline.Token);
+        }
+
+        ProposalOutcome outcome = await changes.BeginAsync(present, sites, deadline.Token);
+        if (outcome.Result is not TxnResult begun)
+            throw Failures.Proposal(outcome, deadline);
+        if (!begun.Succeeded)
+            throw Refusal("the witnesses have changed meanwhile: repeat the command");
+    }
+
+    /// <summary>Asks the sites for their voters, and whether they would grant this site's lease.</summary>
+    private async Task<Witness[]> FindAsync(WitnessSet present, string[] names, CancellationToken cancellationToken)
+    {
+        SiteNodeRecord[] named = polls.NodesOf(names);
+        if (names.Except(named.Select(static node => node.Name)).FirstOrDefault() is { } unfit)
+        {
+            throw Refusal(catalogue.AllSiteNodes().Any(node => node.Name == unfit)
+                ? $"site '{unfit}' cannot be a witness: that needs the right 'promote', and an address (replication.address)"
+                : $"there is no site '{unfit}' that another site knows: see `regatta site list`, and use the ID of a site without a name");
+        }
+
+        if (!named.Any(node => node.Site == leadership.Site))
+            throw Refusal("the leader site must be one of the witnesses");
+
+        VoteRequest query = polls.Request(Kind.Query, changes.After(present, present), catalogue.Epoch);
+        await using Poll poll = polls.Start(query, present.Sites.Count == 0 ? polls.Promotable() : named);
+        await poll.UntilAsync(() => poll.IsComplete, RoundTrips.Longest, cancellationToken);
+        if (poll.Nodes.Select(static node => node.Name).Except(names).FirstOrDefault(site => poll.AnswersOf(site) is []) is { } silent)
+        {
+            throw Refusal(
+                $"site {silent} does not answer, and could be promoted without knowing of the witnesses: start it, revoke its right "
+                    + "'promote', or forget it");
+        }
+
+        if (names.SelectMany(poll.AnswersOf).FirstOrDefault(static one => one.Refusal.Length > 0) is { } refusing)
+        {
+            throw Refusal(
+                $"site {refusing.Node.SiteName} would grant no lease, because {refusing.Refusal}: unless another site leads, begin a new "
+                    + $"epoch with `regatta site promote --force --bump-revision {catalogue.Bump + 1}`");
+        }
+
+        return [.. names.Select(name => poll.VotersOf(name) ?? throw Refusal(
+            $"not all nodes of site {name} answer this one: check `regatta status`, and this site's rights 'follow' and 'promote'"))];
+    }
+}

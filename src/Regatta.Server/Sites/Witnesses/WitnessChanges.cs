@@ -1,0 +1,88 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Protocol.Replication;
+using Regatta.Replication;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Options;
+using Regatta.Tables;
+
+namespace Regatta.Server.Sites.Witnesses;
+
+/// <summary>
+/// Changes the set of witnesses in two steps, through a joint set that needs a majority of the former and of the new sites. The operator
+/// begins a change of sites. This class begins one when a site has other nodes or disks, and completes all. Thread-safe.
+/// </summary>
+internal sealed partial class WitnessChanges(
+    SiteLease lease, LeaseRenewal renewal, SiteLeadership leadership, TableCatalogue catalogue, ServerOptions options, TimeProvider time,
+    ILogger<WitnessChanges> logger)
+{
+    /// <summary>What a change under way waits for; null: there is none.</summary>
+    public string? Waiting =>
+        leadership.Leads && lease.Witnesses is { IsChanging: true } ? ObstacleOf(renewal.Poll) ?? "its last step" : null;
+
+    /// <summary>Runs until it is cancelled.</summary>
+    public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(AdvanceAsync, [leadership.Changed], time, logger, stopping);
+
+    /// <summary>Writes the joint set. A quorum must have granted this node's lease for the present one, if there is one.</summary>
+    /// <param name="present">The <see cref="SiteLease.Record"/>. The transaction fails if it has changed.</param>
+    public ValueTask<ProposalOutcome> BeginAsync(
+        (WitnessSet Set, long Written) present, IEnumerable<Witness> sites, CancellationToken cancellationToken) =>
+        ProposeAsync(present, new WitnessSet { Sites = { sites }, Former = { present.Set.Sites }, IsChanging = true }, cancellationToken);
+
+    /// <summary>Gives a set its place after another one. The clock keeps a site on older disks from using a version again.</summary>
+    public WitnessSet After(WitnessSet present, WitnessSet next) => new(next)
+    {
+        Epoch = CommandMessages.Of(catalogue.Epoch),
+        Version = Math.Max(present.Version + 1, (ulong)time.GetUtcNow().ToUnixTimeMilliseconds()),
+    };
+
+    private async Task<TimeSpan> AdvanceAsync(NextChange next, CancellationToken stopping)
+    {
+        next.Of(catalogue.Group);
+        if (!leadership.Leads || lease.Witnesses is null)
+            return Timeout.InfiniteTimeSpan;
+        (WitnessSet Set, long Written) present = lease.Record;
+        if (catalogue.Group.LeaderNodeId != options.RaftNodeId || renewal.Poll is not { Quorum: not null } poll
+            || !poll.Request.Set.Equals(present.Set))
+            return NextChange.Unsignalled;
+
+        Witness[] found = [.. present.Set.Sites.Select(site => poll.VotersOf(site.Name) ?? site)];
+        if (present.Set.IsChanging && ObstacleOf(poll) is null)
+            await ProposeAsync(present, new WitnessSet { Sites = { present.Set.Sites } }, stopping);
+        else if (!present.Set.IsChanging && !found.SequenceEqual(present.Set.Sites))
+            await BeginAsync(present, found, stopping);
+        return NextChange.Unsignalled;
+    }
+
+    /// <summary>Why the poll's joint set must stay; null: the new sites can go on alone.</summary>
+    private string? ObstacleOf(Poll? poll)
+    {
+        if (poll?.Quorum is not { } quorum)
+            return "a majority of the former and of the new witnesses";
+        if (poll.Request.Set.Former.Count > 0)
+            return time.GetElapsedTime(quorum.Since) < VoterState.Hold ? "earlier leases to end" : null;
+        string[] unaware = [.. poll.Nodes.Select(static node => node.Name).Distinct().Where(site => !Knows(poll.AnswersOf(site)))];
+        return unaware.Length > 0 ? $"{string.Join(", ", unaware)} to learn of the witnesses" : null;
+
+        // A promotion begins with a read barrier, so one node speaks for its site. But a node of this site writes without one.
+        bool Knows(VoteResponse[] site) => site is [var any, ..]
+            && site.Count(node => node.CatalogueVersion == poll.Request.Set.Version)
+                >= (CommandMessages.Id(any.Node.Site) == leadership.Site ? any.SiteNodes.Count : 1);
+    }
+
+    private async ValueTask<ProposalOutcome> ProposeAsync(
+        (WitnessSet Set, long Written) present, WitnessSet next, CancellationToken cancellationToken)
+    {
+        Compare unchanged =
+            new(KeyRange.Single(CatalogueKeys.Witnesses), CompareOperator.Equal, CompareTarget.ModRevision, default, present.Written);
+        TxnOp.Put put = new(CatalogueKeys.Witnesses, SiteLease.Encode(After(present.Set, next)), WantPrevious: false);
+        ProposalOutcome outcome = await catalogue.Group.ProposeAsync(new TxnCommand([unchanged], [put], []), cancellationToken);
+        string names = string.Join(", ", next.Sites.Names());
+        if (outcome.Result is TxnResult { Succeeded: true })
+            LogChanged(next.IsChanging ? "begun" : "completed", names);
+        return outcome;
+    }
+
+    [LoggerMessage(LogLevel.Information, "Change of witnesses {Step}: [{Sites}]")]
+    private partial void LogChanged(string step, string sites);
+}
