@@ -36,8 +36,8 @@ type Cache(name: string, table: string, history: History) =
         }
 
 /// The clients of a sequence: for each table and API writers, readers, caches and holders of locks; sessions; and owners of tokens.
-/// `slowdown` multiplies their pauses.
-type Applications(sites: Endpoint list, tokens: Tokens, history: History, seed: int, slowdown: int) =
+/// `slowdown` multiplies their pauses. `readsGlobally` adds a client with global reads at each site.
+type Applications(sites: Endpoint list, tokens: Tokens, history: History, seed: int, slowdown: int, readsGlobally: bool) =
     let seeds = Random seed
     let working = new CancellationTokenSource()
     let watching = new CancellationTokenSource()
@@ -71,6 +71,12 @@ type Applications(sites: Endpoint list, tokens: Tokens, history: History, seed: 
         task {
             let! listing = (client site).List()
             history.Add(by, began, Listed(table, listing))
+        }
+
+    let readGlobally _ site (by: string) (began: int64) =
+        task {
+            let! listing = V1Table(site, Layout.kept, tokens.Admin).List V1.Consistency.Global
+            history.Add(by, began, ReadGlobally(Layout.kept, listing.Revision))
         }
 
     let hold table (client: Endpoint -> ITableClient) _ site (by: string) (began: int64) =
@@ -145,6 +151,8 @@ type Applications(sites: Endpoint list, tokens: Tokens, history: History, seed: 
               repeat $"{api} lock" sites 600 working (hold table client)
           for table in Layout.tables do
               repeat "session" sites 250 working (session table)
+          for site in (if readsGlobally then sites else []) do
+              repeat "global reader" [ site ] 150 working readGlobally
           repeat "guest" sites 250 working useTokens ]
 
     member _.Caches = List.map fst caches

@@ -35,6 +35,7 @@ type Evidence =
 type Event =
     | Written of table: string * revision: int64 * key: string * value: string
     | Listed of table: string * Listing
+    | ReadGlobally of table: string * revision: int64
     /// A cache after a message of its watch.
     | Cached of table: string * Listing
     /// A cache and the leader site's table, after all writes and faults.

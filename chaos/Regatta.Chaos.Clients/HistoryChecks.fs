@@ -179,6 +179,23 @@ let commands (history: Entry list) =
                   wrong $"{table} still has {survivor}"
           | _ -> () ]
 
+/// With witnesses: once a leader site has acknowledged a write, no former one answers a write or a global read that began later.
+/// `rankOf`: for a table's revision, a value that grows from each leader site to the next; None: unknown.
+let oneLeaderSite (rankOf: string -> int64 -> 'rank option when 'rank :> System.IComparable<'rank>) (history: Entry list) =
+    let answers =
+        [ for entry in history do
+              match entry.Event with
+              | Written(table, revision, _, _)
+              | ReadGlobally(table, revision) -> for rank in Option.toList (rankOf table revision) -> entry, table, rank
+              | _ -> () ]
+
+    [ for entry, table, rank in answers do
+          let isSuccessor (earlier: Entry, other, higher: 'rank) =
+              earlier.During.Ended < entry.During.Began && earlier.Event.IsWritten && other = table && higher.CompareTo rank > 0
+
+          for earlier, _, _ in Option.toList (List.tryFind isSuccessor answers) do
+              $"a former leader site has answered {who entry} with %0A{entry.Event}, after {who earlier} got %0A{earlier.Event}" ]
+
 let private all =
     [ "revisions", revisions
       "caches", caches

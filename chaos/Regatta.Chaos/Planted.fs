@@ -38,7 +38,8 @@ module Planted =
         [ "promotion-without-break", 33, "revisions"
           "missing-table-shown-empty", 6, "empty answers"
           "revert-changes-nothing", 33, "commands"
-          "revocation-given-up", 33, "tokens" ]
+          "revocation-given-up", 33, "tokens"
+          "site-lease-never-ends", 1, "one leader site" ]
 
     /// The bugs in staged releases, each with the check that must fail.
     let ofReleases: (string * string) list =

@@ -225,8 +225,10 @@ let private plantedCommand () =
                     found.IsSome
 
             let findInSequence (name: string, seed: int, check: string) =
+                let kind = if check = "one leader site" then Operators.Sequences.Witnesses else Operators.Sequences.Commands
+
                 findWith name (fun options ->
-                    let _, reasons = (Operators.Sequences.play options seed).GetAwaiter().GetResult()
+                    let _, reasons = (Operators.Sequences.play kind options seed).GetAwaiter().GetResult()
 
                     reasons
                     |> List.tryFind _.StartsWith($"{check} (", StringComparison.Ordinal)
@@ -314,7 +316,13 @@ let private seededCommand (name: string) (noun: string) (description: string) pl
 
 let private operatorsCommand () =
     let description = "Runs random sequences of operators' commands at three sites, and checks what clients see."
-    seededCommand "operators" "sequences" description Operators.Sequences.playMany
+    seededCommand "operators" "sequences" description (Operators.Sequences.playMany Operators.Sequences.Commands)
+
+let private witnessesCommand () =
+    let description =
+        "Runs partitions and forced promotions at three sites with witnesses, and checks that only one site leads."
+
+    seededCommand "witnesses" "sequences" description (Operators.Sequences.playMany Operators.Sequences.Witnesses)
 
 let private releasesCommand () =
     let description = "Runs staged releases at three sites under faults, and checks what the readers of each ring see."
@@ -370,6 +378,7 @@ let main arguments =
     root.Subcommands.Add(plantedCommand ())
     root.Subcommands.Add(alertsCommand ())
     root.Subcommands.Add(operatorsCommand ())
+    root.Subcommands.Add(witnessesCommand ())
     root.Subcommands.Add(releasesCommand ())
     root.Subcommands.Add(listCommand ())
     root.Subcommands.Add(reportCommand ())

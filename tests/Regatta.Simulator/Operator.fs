@@ -11,7 +11,7 @@ open Regatta.Testing.Simulation
 open Regatta.Testing.Simulation.Networking
 
 /// Performs the steps of a plan. Commands and faults of a set duration run in the background, so later steps overlap with them.
-type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
+type Operator(fleet: Fleet, oracle: Oracle, witnesses: Witnesses, team: Releases.Team option) =
     let world, journal = fleet.World, fleet.Journal
     let history = journal.History
     let backups = Path.Combine(world.Files, "backups")
@@ -261,6 +261,7 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
         | Promote target -> at target (fun site -> run site "site promote")
         | Force target -> at target force
         | Failover(loss, target) -> at target (fun site -> Task.WhenAll(lose (leader ()) loss, force site))
+        | ChangeWitnesses choice -> at Leader (fun _ -> witnesses.Change choice)
         | Recover(target, index) -> on target index recover
         | Rebuild target -> at target rebuild
         // Sites that do not believe the forced site would be left without an upstream, and would have to be set up again.
@@ -334,6 +335,8 @@ type Operator(fleet: Fleet, oracle: Oracle, team: Releases.Team option) =
     member _.Repair() =
         task {
             if needsForce () then do! force (leader ())
+
+            do! witnesses.Repair()
 
             for table in Option.toList (fleet.TableToGiveUp(leader ())) do
                 do! run (leader ()) $"site promote --force --yes --give-up-tables {table}"

@@ -41,6 +41,8 @@ type Step =
     | Force of Target
     /// The leader site is lost, and this site is promoted by force.
     | Failover of Loss * Target
+    /// The leader site names other witnesses.
+    | ChangeWitnesses of choice: int
     /// `site recover` on one disk of the site.
     | Recover of Target * node: int
     /// A follower site starts again with empty disks.
@@ -96,6 +98,7 @@ type Plan =
         HasShortChangelog: bool
         /// There is a staged table, and a team that releases changes to it.
         HasReleases: bool
+        HasWitnesses: bool
         /// Clients begin only after the sites have slowed down their probes.
         BeginsIdle: bool
         /// Each with its number in the seed's whole plan, and the milliseconds until the next one.
@@ -211,6 +214,25 @@ module Plan =
             BeginsIdle = faults.IsEmpty
             Steps = steps |> List.mapi (fun index (step, pause) -> index + 1, step, pause) }
 
+    /// Lets all sites lead, and adds attempts to get two leader sites.
+    let private withWitnesses (draw: Random) (plan: Plan) =
+        let rivalry () =
+            let standby, state = Standby(draw.Next 12), oneOf draw [ LinkState.Stalled; LinkState.Refusing ]
+
+            oneOf
+                draw
+                [ [ Failover(CutOff state, standby) ]
+                  [ Cut(standby, Leader, state); Cut(Leader, standby, state); Force standby ]
+                  [ Force standby; oneOf draw [ Force(Standby(draw.Next 12)); Lose(standby, Killed); Promote(Standby(draw.Next 12)) ] ]
+                  [ ChangeWitnesses(draw.Next 12); Failover(CutOff state, standby) ] ]
+
+        let add steps = steps |> List.insertManyAt (draw.Next(List.length steps)) [ for step in rivalry () -> 0, step, draw.Next 9000 ]
+
+        { plan with
+            HasWitnesses = true
+            Sites = [ for site in plan.Sites -> { site with MayLead = true; HasAddress = true } ]
+            Steps = add (add plan.Steps) |> List.mapi (fun index (_, step, pause) -> index + 1, step, pause) }
+
     let ofSeed (seed: int) =
         // Neighbouring seeds give Random similar first numbers.
         let draw = Random(BitConverter.ToInt32(Security.Cryptography.SHA256.HashData(BitConverter.GetBytes seed), 0))
@@ -224,11 +246,13 @@ module Plan =
           UsesTls = draw.Next 2 = 0
           HasShortChangelog = draw.Next 3 = 0
           HasReleases = false
+          HasWitnesses = false
           BeginsIdle = false
           Steps = [ for number in 1 .. draw.Next(4, 13) -> number, oneOf draw kinds (), pause () ] }
         |> if seed % 3 = 0 then withReleases draw
            elif seed % 10 = 0 then withChores draw
            elif seed % 10 = 6 then withRelayFaults draw
+           elif seed % 8 = 6 then withWitnesses draw
            else id
 
     let describe (plan: Plan) =
@@ -242,5 +266,6 @@ module Plan =
 
               $"""{site.Name}: {String.concat ", " notes}"""
           if plan.BeginsIdle then "idle at first"
+          if plan.HasWitnesses then "with witnesses"
           if plan.UsesTls then "with TLS"
           if plan.HasShortChangelog then "with a short changelog" ]

@@ -47,6 +47,8 @@ let private rareStates =
       "joined"
       "join refused"
       "rehearsed"
+      "Candidacy.LogReserved"
+      "LeaseRenewal.LogLost"
       "PromotionCatchUp.LogCatchingUp"
       "TableEraser.LogErased"
       "TableReconciler.LogQuarantined"

@@ -22,6 +22,13 @@ type Routes(fleet: Fleet, oracle: Oracle) =
     /// When a link between two sites was last too slow for a trace.
     let slowAt = Dictionary<Site * Site, float>()
 
+    /// Since when each node has held the lease of the witnesses.
+    let leasedSince = Dictionary<Node, float>()
+
+    /// Without its lease a leader site issues no watermarks, so it is no better an upstream than any other.
+    let hasLed (leader: Site) (from: float) =
+        leasedSince.Count = 0 || leader.Nodes |> Seq.forall (fun node -> leasedSince.GetValueOrDefault(node, infinity) < from)
+
     let relayOf (site: Site) = fleet.Sites |> List.tryFind (fun other -> site.Nodes |> Seq.forall (fun node -> node.Relay = other.Name))
 
     let isInCycle (site: Site) (from: float) =
@@ -40,6 +47,7 @@ type Routes(fleet: Fleet, oracle: Oracle) =
 
         if
             oracle.CouldAsk(site, leader, journal.Seconds - float bound)
+            && hasLed leader (journal.Seconds - float bound)
             && oracle.IsNear(site, leader)
             && not oracle.IsContested
             && not (journal.Reached.Contains "rolled back")
@@ -71,6 +79,12 @@ type Routes(fleet: Fleet, oracle: Oracle) =
 
     let logged (message: LoggedMessage) =
         let says (state: PullState) = message.Fields |> Seq.exists (fun field -> state.Equals field.Value)
+
+        match message.Name with
+        | "LeaseRenewal.LogGranted" -> leasedSince[message.Node] <- journal.Seconds
+        | "LeaseRenewal.LogLost"
+        | "SiteLeadership.RoleChanged" when leasedSince.Count > 0 -> leasedSince[message.Node] <- infinity
+        | _ -> ()
 
         if message.Name = "UpstreamSelector.LogMoved" && isInCycle message.Node.Site (journal.Seconds - 3.0) then
             journal.Finds("cycle", $"{message.Node.Name} closes a cycle of relays that all answer")

@@ -21,16 +21,18 @@ let private scenario (world: World) (plan: Plan) (journal: Journal) : Task =
         let fleet = Fleet(world, plan, journal)
         let oracle = Oracle fleet
         let team = if plan.HasReleases then Some(Releases.Team(fleet, oracle)) else None
-        let operator = Operator(fleet, oracle, team)
+        let witnesses = Witnesses(fleet, oracle)
+        let operator = Operator(fleet, oracle, witnesses, team)
         let routes = Routes(fleet, oracle)
         EpochTrace(fleet, oracle) |> ignore
         do! fleet.Found()
         if team.IsSome then do! team.Value.Begin()
         let! isFounded = Convergence.settle fleet oracle operator
+        if plan.HasWitnesses then do! witnesses.Begin()
         if plan.BeginsIdle then do! routes.Idle()
 
         let applications =
-            new Applications(fleet.Endpoints, fleet.Tokens, journal.History, plan.Seed, slowdown = if team.IsSome then 40 else 8)
+            new Applications(fleet.Endpoints, fleet.Tokens, journal.History, plan.Seed, (if team.IsSome then 40 else 8), plan.HasWitnesses)
 
         let timed = TimedClients fleet
         let mutable agrees = isFounded
@@ -47,6 +49,7 @@ let private scenario (world: World) (plan: Plan) (journal: Journal) : Task =
         if agrees then do! Convergence.conclude fleet oracle operator applications.Caches
         if agrees && team.IsSome then do! team.Value.Conclude()
         timed.Check operator.MayLoseWrites
+        witnesses.Check()
 
         for check, found in HistoryChecks.findings journal.History.Entries do
             journal.Finds(check, found.Head)

@@ -266,6 +266,8 @@ type Operator(sites: Deployment, tokens: Tokens, backupPlace: string, history: H
                 do! sites.Hosts[siteOf role].Kill()
             }
         | Start role -> start (siteOf role)
+        | Pause role -> Task.FromResult(sites.Hosts[siteOf role].Pause())
+        | Resume role -> Task.FromResult(sites.Hosts[siteOf role].Resume())
         | Rebuild role -> rebuild (siteOf role) (siteOf Leader)
         | Promote role -> promote isAlone (siteOf role) false
         | Force role -> promote isAlone (siteOf role) true
@@ -321,6 +323,11 @@ type Operator(sites: Deployment, tokens: Tokens, backupPlace: string, history: H
         }
 
     member _.LetClientsWork() = letClientsWork ()
+
+    /// Makes all sites witnesses.
+    member _.NameWitnesses(leader: int) : Task =
+        let names = sites.Endpoints |> List.map (_.Site >> Place.siteName) |> String.concat ","
+        Patience.until journal "the first witnesses" (fun () -> run leader $"site witnesses {names} --yes")
 
     /// Performs the steps of an episode that begins with this leader site.
     member _.Play(steps: Step list, leader: int) =

@@ -22,6 +22,13 @@ type SequenceOptions =
         Say: string -> unit
     }
 
+type SequenceKind =
+    | Commands
+    /// All sites are witnesses, and the steps try to get two leader sites.
+    | Witnesses
+
+let private episodesOf kind seed = if kind = Witnesses then Steps.withWitnesses seed else Steps.ofSeed seed
+
 /// Writes a megabyte that cannot be compressed, so that a fetch over a slow link takes seconds, and then the anchor.
 let private fill (leader: Endpoint) (token: string) (draw: Random) =
     task {
@@ -37,7 +44,7 @@ let private fill (leader: Endpoint) (token: string) (draw: Random) =
         do! put Layout.anchor "always"B
     }
 
-let private perform (sites: Deployment) (seed: int) (history: History) (journal: Journal) =
+let private perform kind (sites: Deployment) (seed: int) (history: History) (journal: Journal) =
     task {
         use scratch = new Scratch()
         let! _ = sites.Hosts.Head.Ready()
@@ -46,8 +53,12 @@ let private perform (sites: Deployment) (seed: int) (history: History) (journal:
         let operator = Operator(sites, tokens, scratch.Sub "backups", history, journal)
         let! first = operator.Settle()
         let mutable leader = first
-        use applications = new Applications(sites.Endpoints, tokens, history, seed, slowdown = 1)
-        let episodes = Steps.ofSeed seed
+        if kind = Witnesses && first.IsSome then do! operator.NameWitnesses first.Value
+
+        use applications =
+            new Applications(sites.Endpoints, tokens, history, seed, slowdown = 1, readsGlobally = (kind = Witnesses))
+
+        let episodes = episodesOf kind seed
 
         for number in 1 .. episodes.Length do
             if leader.IsSome then
@@ -78,7 +89,7 @@ let private account (history: Entry list) (sites: Deployment) =
               $"\n--- site {host.Place.Site} printed last:\n{node.Output}" ]
 
 /// Runs the sequence of a seed. Returns its verdict, and the reasons if it has not passed.
-let play (options: SequenceOptions) (seed: int) : Task<Verdict * string list> =
+let play kind (options: SequenceOptions) (seed: int) : Task<Verdict * string list> =
     task {
         let! server = ToxiproxyServer.StartAsync(Some seed, CancellationToken.None)
         use _ = server
@@ -95,7 +106,7 @@ let play (options: SequenceOptions) (seed: int) : Task<Verdict * string list> =
         use! sites = Deployment.Open(options.Regatta, server.Url, journal)
 
         try
-            do! perform sites seed history journal
+            do! perform kind sites seed history journal
         with e ->
             journal.Fails(string e)
 
@@ -105,8 +116,12 @@ let play (options: SequenceOptions) (seed: int) : Task<Verdict * string list> =
         for host in sites.Hosts do
             do! host.Kill()
 
+        // The sites share a clock and restore nothing, so a later leader site has higher revisions.
+        let rivals = if kind = Witnesses then HistoryChecks.oneLeaderSite (fun _ -> Some) entries else []
+
         let checks =
-            HistoryChecks.findings entries @ [ "nodes", journal.Findings; "the checker itself", journal.Failures ]
+            HistoryChecks.findings entries
+            @ [ "one leader site", rivals; "nodes", journal.Findings; "the checker itself", journal.Failures ]
             |> List.filter (snd >> List.isEmpty >> not)
 
         let verdict, reasons =
@@ -165,13 +180,13 @@ module Tally =
         verdict wanted tally
 
 /// Runs sequences from a seed on, and prints a line for each. When it is stopped, it ends the present one and says how to continue.
-let playMany (options: SequenceOptions) (seed: int) (wanted: int) (stop: CancellationToken) : Verdict =
+let playMany kind (options: SequenceOptions) (seed: int) (wanted: int) (stop: CancellationToken) : Verdict =
     let mutable tally = Tally.from seed
 
     while Tally.goesOn wanted tally && not stop.IsCancellationRequested do
         let clock = RunClock()
-        let verdict, reasons = (play options tally.NextSeed).GetAwaiter().GetResult()
-        let steps = Steps.ofSeed tally.NextSeed |> List.map Steps.show |> String.concat "; "
+        let verdict, reasons = (play kind options tally.NextSeed).GetAwaiter().GetResult()
+        let steps = episodesOf kind tally.NextSeed |> List.map Steps.show |> String.concat "; "
         printfn $"seed {tally.NextSeed}: {(string verdict).ToUpperInvariant()} after %.0f{clock.Seconds} s: {steps}"
 
         for reason in reasons do
@@ -179,4 +194,4 @@ let playMany (options: SequenceOptions) (seed: int) (wanted: int) (stop: Cancell
 
         tally <- Tally.add tally verdict
 
-    Tally.conclude "operators" "sequences" options seed wanted tally
+    Tally.conclude (if kind = Witnesses then "witnesses" else "operators") "sequences" options seed wanted tally

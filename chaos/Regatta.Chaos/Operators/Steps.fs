@@ -19,6 +19,9 @@ type Step =
     | Slow of Role
     | Kill of Role
     | Start of Role
+    /// Its process is stopped by a signal.
+    | Pause of Role
+    | Resume of Role
     /// It loses its disk, and starts as a new follower site.
     | Rebuild of Role
     | Promote of Role
@@ -85,6 +88,18 @@ module Steps =
           one draw [ Adopt Follower; Together(Adopt Follower, Adopt Third); Together(Adopt Follower, Kill Follower) ]
           one draw [ Backup Third; Revert Leader; Restore Leader; Promote Follower ] ]
 
+    /// The leader site is replaced, or nearly, while it runs or before it returns. It cannot hear of that at once.
+    let private rivalry (draw: Random) =
+        one
+            draw
+            [ [ Cut Leader; Cut Follower; Force Follower; Partition ]
+              [ Pause Leader; Force Follower; Partition; Resume Leader ]
+              [ Cut Leader; Pause Leader; Force Follower; Kill Third; Start Third; Cut Follower; Resume Leader ]
+              [ Cut Leader; Together(Force Follower, Force Third); Partition ]
+              [ Cut Follower; Cut Third; Force Follower ]
+              [ Promote Third; Cut Third; Cut Follower; Force Follower ]
+              [ Together(Force Follower, Kill(one draw [ Follower; Third ])); Partition; Force Third ] ]
+
     /// Hashes the seed, because neighbouring seeds give Random similar first numbers.
     let randomOf (seed: int) = Random(BitConverter.ToInt32(Security.Cryptography.SHA256.HashData(BitConverter.GetBytes seed), 0))
 
@@ -93,5 +108,10 @@ module Steps =
         let draw = randomOf seed
         let episode () = one draw [ disaster; disaster; fetch; mixture; mixture ] draw
         [ Backup Leader :: episode (); episode (); if draw.Next 5 = 0 then rollBack draw ]
+
+    /// The episodes of a seed for sites with witnesses.
+    let withWitnesses (seed: int) : Step list list =
+        let draw = randomOf seed
+        [ rivalry draw; rivalry draw ]
 
     let show (steps: Step list) = steps |> List.map (sprintf "%0A") |> String.concat ", "
