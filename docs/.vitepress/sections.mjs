@@ -25,6 +25,7 @@ export const sections = {
     'docs/how-to/install.md': 'Installation',
     'docs/how-to/services.md': 'systemd services',
     'docs/how-to/relays.md': 'Relays',
+    'docs/how-to/witnesses.md': 'Witnesses',
     'docs/how-to/security.md': 'Security',
     'docs/how-to/tables-per-site.md': 'Tables per site',
     'docs/how-to/quotas.md': 'Quotas',
