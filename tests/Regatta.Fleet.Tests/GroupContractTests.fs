@@ -134,6 +134,30 @@ let private compacted =
             Expect.equal found [ false; true; true ] "the chain hashes of the revisions 5, 7 and 10"
         })
 
+let private pinned =
+    contract "the changelog keeps the changes after a snapshot until its site has caught up" (fun fleet ->
+        task {
+            let! source, group = start (fleet.Hosts(1, ChangelogLimits(Nullable 4L, Nullable(), Nullable())).Head)
+            let! host, copy = start (alone fleet)
+            do! passesBarrier copy
+            let fetch = Guid.NewGuid()
+
+            let serve call request token =
+                task {
+                    let! reply = source.ServeFilesAsync(fetch, 7L, call, request, token)
+                    source.Pins.Note(fetch, 7L, call, reply.Span)
+                    return reply
+                }
+
+            for number in 1..10 do
+                do! applied group (put $"{number}") :> Task
+                if number = 3 then do! host.StageAsync(7L, RemoteSiteCall serve, 1L, Nullable(), never) :> Task
+
+            do! until "the changelog is compacted up to the snapshot" (fun () -> Task.FromResult(group.Status.OldestRevision = 3L))
+            source.Pins.Release(7L, 3L)
+            do! until "the changelog is compacted to its limit" (fun () -> Task.FromResult(group.Status.OldestRevision = 7L))
+        })
+
 let private history =
     contract "a table with history shows the revision up to which it is compacted" (fun fleet ->
         task {
@@ -180,4 +204,4 @@ let private snapshot =
             do! throws<InvalidDataException> "another incarnation is refused" (fun () -> stage other)
         })
 
-let tests = testList "contract of groups" [ replicated; restarted; closed; compacted; history; snapshot ]
+let tests = testList "contract of groups" [ replicated; restarted; closed; compacted; pinned; history; snapshot ]

@@ -234,6 +234,7 @@ type FaultyHost(inner: IGroupHost) =
     member val FilesAsked = 0 with get, set
 
     interface IGroupHost with
+        member _.Pins = inner.Pins
         member _.add_LeaderChanged handler = inner.add_LeaderChanged handler
         member _.remove_LeaderChanged handler = inner.remove_LeaderChanged handler
         member _.Site = inner.Site

@@ -203,7 +203,10 @@ type MemoryTableStore(incarnation: Incarnation) =
     member _.IsClosed = ending.IsCancellationRequested
 
     /// Keeps so many revisions of the changelog.
-    member _.CompactChangelog(kept: int64) =
+    member store.CompactChangelog(kept: int64) = store.CompactChangelog(kept, Int64.MaxValue)
+
+    /// Also keeps all revisions from `pinned` on.
+    member _.CompactChangelog(kept: int64, pinned: int64) : unit =
         if int64 state.Changes.Count >= kept / 2L then
             let revisions = [| for struct (revision, _) in state.Changes.Keys -> revision |] |> Array.distinct |> Array.rev
 
@@ -212,7 +215,7 @@ type MemoryTableStore(incarnation: Incarnation) =
                 elif count < revisions.Length then revisions[int count] + 1L
                 else state.Floor
 
-            let floor = floorFor kept
+            let floor = min (floorFor kept) (max pinned state.Floor)
             savesBefore <- floorFor (kept / 2L)
 
             state <-

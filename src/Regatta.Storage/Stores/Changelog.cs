@@ -68,8 +68,9 @@ internal sealed class Changelog
     {
         long floor = _floor;
         if (limits.Revisions is { } count) floor = Math.Max(floor, FloorForCount(count, applied));
-        if (limits.Bytes is { } bytes) floor = Math.Max(floor, _marks.FloorForBytes(bytes, _floor));
         if (limits.Age is { } age) floor = Math.Max(floor, _marks.FloorForTime(Now() - (long)age.TotalMilliseconds));
+        if (limits.Pinned is { } pinned) floor = Math.Clamp(pinned, _floor, floor);
+        if (limits.Bytes is { } bytes) floor = Math.Max(floor, _marks.FloorForBytes(bytes, _floor));
         return floor;
     }
 

@@ -16,6 +16,9 @@ public sealed record ChangelogLimits(long? Revisions, long? Bytes, TimeSpan? Age
 {
     public static ChangelogLimits Unlimited { get; } = new(null, null, null);
 
+    /// <summary>Only <see cref="Bytes"/> compacts this revision and later ones; null: none is pinned.</summary>
+    public long? Pinned { get; init; }
+
     /// <summary>The same limits with a sixteenth of the bytes, for a full disk.</summary>
     public ChangelogLimits Tightened => this with { Bytes = Bytes / 16 };
 

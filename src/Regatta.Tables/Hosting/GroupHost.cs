@@ -85,6 +85,8 @@ public sealed class GroupHost : IGroupHost
 
     ISiteMembership IGroupHost.Membership => Membership;
 
+    public ChangelogPins Pins => _lifecycle.Pins;
+
     public IReadOnlyCollection<long> OnDisk => _lifecycle.OnDisk;
 
     public Task<string> Failure => Context.FailStop.Failure;

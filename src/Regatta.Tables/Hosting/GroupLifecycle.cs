@@ -35,6 +35,9 @@ internal sealed partial class GroupLifecycle(
         context.Log.Groups().Union(Numbers(directory.TablesPath)).Union(Numbers(directory.SnapshotsPath))
             .Select(static group => KeyValuePair.Create(group, (byte)0)));
 
+    /// <inheritdoc cref="IGroupHost.Pins"/>
+    public ChangelogPins Pins { get; } = new(context.Time);
+
     /// <inheritdoc cref="IGroupHost.OnDisk"/>
     public IReadOnlyCollection<long> OnDisk => [.. _onDisk.Keys.Order()];
 
@@ -268,6 +271,7 @@ internal sealed partial class GroupLifecycle(
         slot.State = StoredGroupState.Open(
             spec, directory, StateOf(spec.GroupId), environment,
             spec.KeepsOldChanges ? options.Changelog with { Age = null } : options.Changelog, () => context.Disk.Level != DiskLevel.Normal);
+        slot.State.Pinned = () => Pins.Oldest(spec.GroupId);
         slot.Spec = spec;
         return await TableGroup.StartAsync(spec, context, slot.State, isLost || spec.IsServedUncompared, first).ConfigureAwait(false);
     }

@@ -25,6 +25,9 @@ public interface IGroupHost : IAsyncDisposable
     /// <summary>Changes the nodes of the site.</summary>
     ISiteMembership Membership { get; }
 
+    /// <summary>What the changelogs keep for other sites, beyond their limits of count and age.</summary>
+    ChangelogPins Pins { get; }
+
     /// <summary>Groups that have state or log on this node's disk, started or not.</summary>
     IReadOnlyCollection<long> OnDisk { get; }
 

@@ -68,6 +68,9 @@ internal sealed class StoredGroupState : IGroupState
 
     public ITableStore Store => _store;
 
+    /// <summary>Returns <see cref="ChangelogLimits.Pinned"/>. Set it before the group starts.</summary>
+    public Func<long?>? Pinned { get; set; }
+
     /// <summary>The directory of the table's state.</summary>
     public string Directory => _store.Current.Directory;
 
@@ -111,7 +114,7 @@ internal sealed class StoredGroupState : IGroupState
         _store.Use(store =>
         {
             store.PlanCompaction(_limits);
-            return store.CompactChangelog(_limits);
+            return store.CompactChangelog(_limits with { Pinned = Pinned?.Invoke() });
         });
         if (_isDiskLow() && _environment.Clock.GetElapsedTime(_releasedAt) >= ReleaseInterval)
         {

@@ -48,9 +48,7 @@ internal sealed class Replica : ICommandResults
         _host.Disk.Tables[Spec.GroupId] = _host.Disk.Tables[Spec.GroupId] with { Logged = Store.State };
         _host.Scheduler.Trace(_host.Machine.Name, Spec.Name, Applied.Revision);
         _host.Applied(new AppliedEntry(Spec, before, Store, installs, entry.Proposed));
-        if (!_isMaintenanceDue)
-            _host.Machine.After(_host.Options.MaintenanceInterval, Maintain);
-        _isMaintenanceDue = true;
+        ScheduleMaintenance();
         return install is null ? _result : new ReplicatedResult(Applied.Revision, installs);
     }
 
@@ -71,13 +69,23 @@ internal sealed class Replica : ICommandResults
         Flush();
     }
 
+    private void ScheduleMaintenance()
+    {
+        if (!_isMaintenanceDue)
+            _host.Machine.After(_host.Options.MaintenanceInterval, Maintain);
+        _isMaintenanceDue = true;
+    }
+
     private void Maintain()
     {
         _isMaintenanceDue = false;
         if (Store.IsClosed)
             return;
+        long? pinned = _host.Pins.Oldest(Spec.GroupId);
         if (_host.Options.Changelog.Revisions is { } kept)
-            Store.CompactChangelog(kept);
+            Store.CompactChangelog(kept, pinned ?? long.MaxValue);
+        if (pinned is not null)
+            ScheduleMaintenance();
         if (Spec.FlushesAtOnce || _host.Scheduler.Random.Next(4) == 0)
             Flush();
     }

@@ -44,6 +44,8 @@ internal sealed partial class SimulatedHost(
 
     public ISiteMembership Membership => this;
 
+    public ChangelogPins Pins { get; } = new(machine);
+
     public IReadOnlyCollection<long> OnDisk => [.. Disk.Tables.Keys];
 
     public Task<string> Failure { get; } = new TaskCompletionSource<string>().Task;

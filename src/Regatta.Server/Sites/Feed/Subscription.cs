@@ -15,6 +15,7 @@ internal sealed class Subscription(ulong id, long credit, Action<Subscription> m
     private long _toldCompacted = NotTold;
     private FeedPosition _position;
     private Action<FeedItem>? _check;
+    private Action? _unpin;
     private volatile SharedFeed? _feed;
     private volatile ServerError? _failure;
     private volatile bool _hasPassedBarrier;
@@ -35,6 +36,8 @@ internal sealed class Subscription(ulong id, long credit, Action<Subscription> m
             if (_position.Incarnation is null)
                 throw ServerError.Invalid("history_id must be set").ToException();
             (ServedTable table, _check) = gate.Admit(call, from.Table, _position);
+            long had = _position.Next - 1;
+            _unpin = () => gate.Unpin(table, had);
             _feed = feeds.Of(table);
             _ = CatchUpAsync(call, gate, _feed);
             _feed.Join(this);
@@ -127,6 +130,8 @@ internal sealed class Subscription(ulong id, long credit, Action<Subscription> m
         Interlocked.Add(ref _credit, -update.CalculateSize());
         if (read.Next <= (long)update.State.LeaderIndex)
             Wake();
+        else
+            Interlocked.Exchange(ref _unpin, null)?.Invoke();
         return update;
     }
 }

@@ -169,7 +169,9 @@ internal sealed class TableFeeds(
             throw ServerError.Precondition($"the table's incarnation here is {table.Incarnation}, not {asked}").ToException();
         try
         {
-            return await groups.ServeFilesAsync(fetch, table.Group.GroupId, method, request, cancellationToken);
+            ReadOnlyMemory<byte> reply = await groups.ServeFilesAsync(fetch, table.Group.GroupId, method, request, cancellationToken);
+            groups.Pins.Note(fetch, table.Group.GroupId, method, reply.Span);
+            return reply;
         }
         catch (InvalidDataException e)
         {
@@ -181,6 +183,9 @@ internal sealed class TableFeeds(
             throw ServerError.Unavailable($"this node cannot send the table's files: {e.Message}").ToException();
         }
     }
+
+    /// <summary>A follower that began after this revision has been sent all changes.</summary>
+    public void Unpin(ServedTable table, long revision) => groups.Pins.Release(table.Group.GroupId, revision);
 
     /// <summary>The follower may have a later state than a node that lags, and must not get an older one.</summary>
     private async Task BarrierAsync(Call call, ServedTable table)
