@@ -143,5 +143,61 @@ let private crowd =
             printfn $"{followers} followers of {tables} tables: the slowest write took {Seq.max waits} ms"
         })
 
+let private admission =
+    onlySimulated "a node admits 50 new streams a second, and the others stay open until it is their turn" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let elapsed = stopwatch ()
+            let clients = [ for _ in 1..600 -> new FollowClient(dial leader.Ports.Replication None, clock ()) ]
+
+            let admitted (client: FollowClient) =
+                task {
+                    let! _ = client.ProbeAsync Threading.CancellationToken.None
+                    return int (elapsed().TotalSeconds)
+                }
+
+            let! seconds = Task.WhenAll(List.map admitted clients)
+            clients |> List.iter _.Dispose()
+            Expect.equal (Array.countBy id seconds |> Array.sort) [| for second in 0..11 -> second, 50 |] "the streams of each second"
+        })
+
+let private flood =
+    onlySimulated "a site that opens a thousand streams does not delay the admission of another site" (fun _ ->
+        task {
+            use ending = new Threading.CancellationTokenSource()
+            use admission = new Regatta.Server.Sites.Feed.StreamAdmission(clock ())
+            let admitted = ResizeArray<string>()
+            let enter site = admission.RunAsync(site, (fun () -> admitted.Add site), (fun () -> true), ending.Token)
+            let places = List.map enter (List.replicate 1000 "stolen" @ [ "honest" ])
+            Expect.contains admitted "honest" "the sites that are admitted at once"
+            do! ending.CancelAsync()
+            do! Task.WhenAny [ Task.WhenAll places ] :> Task
+        })
+
+let private slowSnapshot =
+    onlySimulated "a site follows after one snapshot, although its transfer takes longer than the changelog is kept" (fun fleet ->
+        task {
+            let! leader = fleet.Leader [ "--changelog.max-count"; "12" ]
+            leader.Link.Delay(TimeSpan.FromSeconds 1.)
+            let far = fleet.FollowerSite([ leader ], 1, []).Head
+            far.Launch()
+
+            for _ in 1..800 do
+                do! putBytes leader "default" 1
+                do! sleep 50.
+
+            let snapshots = Text.RegularExpressions.Regex.Count(far.Log, "Table default .* was replaced by a snapshot")
+            Expect.equal snapshots 1 "snapshots in 40 seconds"
+        })
+
 let tests =
-    testList "stream" [ tablesApart; Tier.medium repeated; Tier.medium idle; Tier.medium compaction; Tier.medium crowd ]
+    testList
+        "stream"
+        [ tablesApart
+          admission
+          flood
+          Tier.medium slowSnapshot
+          Tier.medium repeated
+          Tier.medium idle
+          Tier.medium compaction
+          Tier.medium crowd ]

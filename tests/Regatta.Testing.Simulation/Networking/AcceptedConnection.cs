@@ -29,6 +29,7 @@ internal sealed class AcceptedConnection(Listener port, Connection client, ITlsC
             client.ToClient(() => call.End(Connection.NeverSent(new IOException("the server is going away")), []));
             return null;
         }
+        Machine.ServedCalls++;
         DefaultHttpContext http = new();
         http.Features.Set(Features.Get<ClientConnection>());
         http.Features.Set(tls);

@@ -46,6 +46,7 @@ internal sealed class ServerCall : ServerCallContext
     public void Send<T>(T reply)
     {
         byte[] bytes = Inbox.Encode(reply);
+        _client.Connection.Server!.Machine.ServedBytes += bytes.Length;
         ToClient(() =>
         {
             _client.Headers.TrySetResult([]);

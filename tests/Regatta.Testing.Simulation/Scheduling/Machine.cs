@@ -21,6 +21,12 @@ public sealed class Machine(Scheduler scheduler, string name, string site, strin
     /// <summary>By how much its time of day is wrong.</summary>
     public TimeSpan Skew { get; set; }
 
+    /// <summary>How many gRPC calls it has accepted.</summary>
+    public long ServedCalls { get; internal set; }
+
+    /// <summary>The size of all its replies to them.</summary>
+    public long ServedBytes { get; internal set; }
+
     public bool IsPaused
     {
         get;

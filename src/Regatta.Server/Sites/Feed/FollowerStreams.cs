@@ -10,6 +10,11 @@ internal sealed class FollowerStreams(
     Authorizer access, AccessControl rules, TableFeeds gate, SharedFeeds feeds, WatermarkRounds rounds, Freshness freshness,
     TimeProvider time) : IDisposable
 {
+    /// <summary>A follower takes 2.5 seconds of silence for a stalled stream.</summary>
+    private static readonly TimeSpan HeartbeatInterval = TimeSpan.FromSeconds(1);
+
+    private readonly StreamAdmission _admission = new(time);
+
     /// <summary>Streams take turns to read changelogs, so that hundreds that catch up leave threads for writes.</summary>
     private readonly SemaphoreSlim _turns = new(Math.Max(2, Environment.ProcessorCount / 2));
 
@@ -20,17 +25,26 @@ internal sealed class FollowerStreams(
     {
         using FollowerStream stream = new(call, access, rules, gate, feeds);
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        Task[] directions = [ReceiveAsync(stream, requests, ending.Token), SendAsync(stream, send, ending.Token)];
+        TaskCompletionSource admitted = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        Task place = _admission.RunAsync(call.Site?.Name, admitted.SetResult, () => stream.HasDueTables, ending.Token);
+        Task[] directions =
+            [ReceiveAsync(stream, admitted.Task, requests, ending.Token), SendAsync(stream, admitted.Task, send, ending.Token)];
         Task first = await Task.WhenAny(directions);
         await ending.CancelAsync();
-        await Task.WhenAll(directions).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await Task.WhenAll([place, .. directions]).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         await first;
     }
 
-    public void Dispose() => _turns.Dispose();
-
-    private async Task ReceiveAsync(FollowerStream stream, IAsyncEnumerable<FollowRequest> requests, CancellationToken ending)
+    public void Dispose()
     {
+        _turns.Dispose();
+        _admission.Dispose();
+    }
+
+    private async Task ReceiveAsync(
+        FollowerStream stream, Task admitted, IAsyncEnumerable<FollowRequest> requests, CancellationToken ending)
+    {
+        await admitted.WaitAsync(ending);
         bool isFirstProbe = true;
         await foreach (FollowRequest request in requests.WithCancellation(ending))
         {
@@ -45,8 +59,17 @@ internal sealed class FollowerStreams(
         }
     }
 
-    private async Task SendAsync(FollowerStream stream, Func<FollowResponse, CancellationToken, Task> send, CancellationToken ending)
+    private async Task SendAsync(
+        FollowerStream stream, Task admitted, Func<FollowResponse, CancellationToken, Task> send, CancellationToken ending)
     {
+        while (!admitted.IsCompleted)
+        {
+            await admitted.WaitAsync(HeartbeatInterval, time, ending).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            ending.ThrowIfCancellationRequested();
+            if (!admitted.IsCompleted)
+                await send(new FollowResponse(), ending);
+        }
+
         while (true)
         {
             await stream.WaitForWorkAsync(ending);
