@@ -14,7 +14,7 @@ public sealed record PullTarget(string Name, Incarnation Incarnation, ITableGrou
     public SiteEpoch Epoch { get; init; }
 
     /// <summary>See <see cref="TablePuller.Hold"/>.</summary>
-    public Func<PullHold?>? Hold { get; init; }
+    public Func<long, PullHold?>? Hold { get; init; }
 }
 
 /// <summary>

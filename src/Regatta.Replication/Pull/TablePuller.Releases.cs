@@ -25,7 +25,7 @@ public sealed partial class TablePuller
     /// <exception cref="IOException">A release was aborted meanwhile. The next attempt asks for a later snapshot.</exception>
     private async Task<InstallCommand> StageUnretractedAsync(ISnapshotSource snapshots, long least, CancellationToken cancellationToken)
     {
-        InstallCommand install = await snapshots.StageAsync(group, name, incarnation, least, cancellationToken).ConfigureAwait(false);
+        InstallCommand install = await StageAsync(snapshots, least, cancellationToken).ConfigureAwait(false);
         FeedPosition next = new(install.Revision + 1, incarnation, install.Chain) { FollowedEpoch = Epoch };
         await foreach (PulledItem item in site.PullAsync(name, next, cancellationToken).ConfigureAwait(false))
         {

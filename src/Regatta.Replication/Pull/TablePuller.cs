@@ -32,8 +32,11 @@ public sealed partial class TablePuller(
     /// </summary>
     public SiteEpoch Epoch { get; init; }
 
-    /// <summary>Asked before the table takes changes or a snapshot. It returns null if nothing holds them back.</summary>
-    public Func<PullHold?>? Hold { get; init; }
+    /// <summary>
+    /// Asked before the table takes changes or a snapshot, with the timestamp at which their sender first answered. It returns null if
+    /// nothing holds them back.
+    /// </summary>
+    public Func<long, PullHold?>? Hold { get; init; }
 
     /// <summary>Called after each stream, when <see cref="Status"/> says why it has ended. It must not block.</summary>
     public Action? StreamEnded { get; init; }
@@ -127,12 +130,14 @@ public sealed partial class TablePuller(
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         PullWindow window = new(group, options.WindowBytes, ending, cancellationToken);
         (long compacted, Task compacting) = (0, Task.CompletedTask);
+        long? answered = null;
         try
         {
             await foreach (PulledItem item in site.PullAsync(name, Position(history.Revision), ending.Token).ConfigureAwait(false))
             {
+                answered ??= time.GetTimestamp();
                 if (item.Item is FeedItem.Commands)
-                    await WaitWhileHeldAsync(ending.Token).ConfigureAwait(false);
+                    await WaitWhileHeldAsync(answered.Value, ending.Token).ConfigureAwait(false);
                 Interruption? overflow = HoldBack(window, item);
                 if ((FindInterruption(item, history.Revision) ?? overflow) is { } interruption)
                 {
@@ -149,7 +154,7 @@ public sealed partial class TablePuller(
                             Reason = $"adopting the leader site's table, which replaces revision {history.Revision} of this site",
                         };
                     if (interruption.State == PullState.Snapshot)
-                        await WaitWhileHeldAsync(ending.Token).ConfigureAwait(false);
+                        await WaitWhileHeldAsync(answered.Value, ending.Token).ConfigureAwait(false);
 
                     // Revisions of another history cannot be compared with this one's.
                     SetState(interruption, interruption.State is PullState.Snapshot or PullState.LeaderBehind && !adopts ? item : null);
@@ -202,11 +207,13 @@ public sealed partial class TablePuller(
         await over.Task.ConfigureAwait(false);
     }
 
-    private async ValueTask WaitWhileHeldAsync(CancellationToken cancellationToken)
+    private async ValueTask WaitWhileHeldAsync(long answered, CancellationToken cancellationToken)
     {
-        while (Hold?.Invoke() is { } hold)
+        while (Hold?.Invoke(answered) is { } hold)
         {
-            SetState(PullState.CatchingUp, hold.Reason);
+            // A routine wait does not end the need for a snapshot.
+            if (hold.Reason.Length > 0 || _current.State != PullState.Snapshot)
+                SetState(PullState.CatchingUp, hold.Reason);
             await hold.Changed.WaitAsync(cancellationToken).ConfigureAwait(false);
         }
     }
@@ -230,7 +237,7 @@ public sealed partial class TablePuller(
         {
             InstallCommand install = await (heard.IsStaged
                 ? StageUnretractedAsync(snapshots, Math.Max(least, Math.Max(heard.Compacted, _retracted)), cancellationToken)
-                : snapshots.StageAsync(group, name, incarnation, least, cancellationToken)).ConfigureAwait(false);
+                : StageAsync(snapshots, least, cancellationToken)).ConfigureAwait(false);
             if (adopts is { } given && given != group.Reader.Revision)
                 throw new IOException($"it was to replace revision {given}, but the table has changed since");
             ProposalOutcome outcome = await group.ProposeAsync(install, cancellationToken).ConfigureAwait(false);
@@ -242,6 +249,14 @@ public sealed partial class TablePuller(
         {
             throw new LeaderSiteException(LeaderSiteFailure.NoSnapshot, $"the table needs a snapshot and cannot get one: {e.Message}", e);
         }
+    }
+
+    /// <summary>A transfer resumes after a lost connection, so its last sender may have another history than its first.</summary>
+    private async Task<InstallCommand> StageAsync(ISnapshotSource snapshots, long least, CancellationToken cancellationToken)
+    {
+        InstallCommand install = await snapshots.StageAsync(group, name, incarnation, least, cancellationToken).ConfigureAwait(false);
+        await WaitWhileHeldAsync(time.GetTimestamp(), cancellationToken).ConfigureAwait(false);
+        return install;
     }
 
     /// <summary>

@@ -144,9 +144,8 @@ internal sealed class TableMaintenance(
             {
                 await Task.Delay(OrderInterval, time, deadline.Token);
                 await table.Group.BarrierAsync(deadline);
-                // A new puller refuses until it has compared the histories.
                 if (table.Group.Reader.Revision == revision)
-                    _ = await following.AdoptAsync(table, deadline.Token);
+                    await following.AdoptAgainAsync(table, deadline.Token);
             }
 
             return table.Header(revision);

@@ -9,7 +9,8 @@ namespace Regatta.Server.Sites.FollowerSite;
 
 /// <summary>
 /// Holds back the changes of all tables while this site does not follow the catalogue. The catalogue has the access rules, and new data
-/// must not meet old rules. A node that starts holds them back until it knows. Thread-safe.
+/// must not meet old rules. An upstream may return with another history at any time, so each new stream waits for a new verdict.
+/// Thread-safe.
 /// </summary>
 /// <param name="status">Of this node's puller of the catalogue; null: another node pulls it.</param>
 internal sealed class CatalogueGate(
@@ -22,18 +23,41 @@ internal sealed class CatalogueGate(
     private static readonly TimeSpan ShortestInterval = TimeSpan.FromMilliseconds(10);
 
     private readonly Signal _changed = new();
+    private readonly Signal _wanted = new();
 
-    // Null: the gate is open.
-    private volatile string? _reason = "";
+    private volatile Look _last = new(Reason: "", time.GetTimestamp());
+
+    // Timestamps: of the last change of the reason, and of the last call that needed a newer verdict.
     private long _closed = time.GetTimestamp();
+    private long _asked = long.MinValue;
 
-    /// <summary>Null: tables may take new data.</summary>
-    public PullHold? Hold() => _reason is not null && _changed.Next is var changed && _reason is { } reason && !leadership.Leads
-        ? new PullHold(reason, changed)
+    /// <summary>The error for a command that needs new data, if only an operator can open the gate.</summary>
+    public ServerError? Refusal => _last.Reason is { Length: > 0 } reason && !IsNeedless
+        ? ServerError.Precondition($"{reason}; `regatta status` shows what to do")
         : null;
 
+    private bool IsNeedless => leadership.Leads || catalogue.FollowsGoRegatta;
+
+    /// <summary>Null: a table may take new data.</summary>
+    /// <param name="answered">Timestamp of the first answer of the stream that has the data.</param>
+    public PullHold? Hold(long answered)
+    {
+        if (_last.Admits(answered))
+            return null;
+        (Task changed, Look last) = (_changed.Next, _last);
+        if (last.Admits(answered) || IsNeedless)
+            return null;
+        if (last.Reason is null)
+        {
+            Volatile.Write(ref _asked, time.GetTimestamp());
+            _wanted.Raise();
+        }
+
+        return new PullHold(last.Reason ?? "", changed);
+    }
+
     /// <summary>Runs until it is cancelled.</summary>
-    public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(LookAsync, [leadership.Changed], time, logger, stopping);
+    public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(LookAsync, [leadership.Changed, _wanted], time, logger, stopping);
 
     /// <summary>What this node's puller says about the catalogue.</summary>
     /// <returns>Null: nothing yet.</returns>
@@ -48,9 +72,10 @@ internal sealed class CatalogueGate(
 
     private async Task<TimeSpan> LookAsync(CancellationToken stopping)
     {
-        if (leadership.Leads || catalogue.FollowsGoRegatta)
+        long began = time.GetTimestamp();
+        if (IsNeedless)
         {
-            Become(reason: null);
+            Become(new Look(Reason: null, began));
             return leadership.Leads ? Timeout.InfiniteTimeSpan : Interval;
         }
 
@@ -59,19 +84,28 @@ internal sealed class CatalogueGate(
             ? Verdict()
             : (await rpc.TryAskAsync(puller, new NodeRequest { Catalogue = new() }, Interval, stopping))?.Catalogue;
         if (verdict is not null)
-            Become(verdict.HasHold ? verdict.Hold : null);
+            Become(new Look(verdict.HasHold ? verdict.Hold : null, began));
 
         // Most holds end within a round trip.
-        return _reason is null
+        long asked = Volatile.Read(ref _asked);
+        TimeSpan waited = time.GetElapsedTime(Math.Max(_closed, asked));
+        return _last.Admits(asked)
             ? Interval
-            : TimeSpan.FromTicks(Math.Clamp(time.GetElapsedTime(_closed).Ticks / 8, ShortestInterval.Ticks, Interval.Ticks / 4));
+            : TimeSpan.FromTicks(Math.Clamp(waited.Ticks / 8, ShortestInterval.Ticks, Interval.Ticks / 4));
     }
 
-    private void Become(string? reason)
+    private void Become(Look look)
     {
-        if (reason == _reason)
-            return;
-        (_reason, _closed) = (reason, time.GetTimestamp());
-        _changed.Raise();
+        bool differs = look.Reason != _last.Reason;
+        (_last, _closed) = (look, differs ? look.Began : _closed);
+        if (differs || look.Reason is null)
+            _changed.Raise();
+    }
+
+    /// <param name="Reason">Null: the site followed the catalogue.</param>
+    /// <param name="Began">A timestamp from before the verdict.</param>
+    private sealed record Look(string? Reason, long Began)
+    {
+        public bool Admits(long answered) => Reason is null && Began >= answered;
     }
 }

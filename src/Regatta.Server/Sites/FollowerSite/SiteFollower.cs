@@ -116,8 +116,8 @@ internal sealed class SiteFollower
     {
         if (_catalogue.FollowsGoRegatta)
             return new ServerError(ErrorKind.FailedPrecondition, "the leader site runs Go Regatta, which has no history ids");
-        if (Gate.Hold() is { Reason.Length: > 0 } hold)
-            return ServerError.Precondition($"{hold.Reason}; `regatta status` shows what to do");
+        if (Gate.Refusal is { } refusal)
+            return refusal;
         if (_puller.Find(groupId) is not { } puller)
             return new ServerError(ErrorKind.Unavailable, "the table's leader is changing; try again");
         return puller.Adopt() is { } obstacle ? new ServerError(ErrorKind.FailedPrecondition, obstacle) : null;

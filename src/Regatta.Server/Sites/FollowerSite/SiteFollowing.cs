@@ -83,6 +83,16 @@ internal sealed class SiteFollowing(
         }
     }
 
+    /// <summary>Repeats an accepted order, which is lost when another node becomes the puller.</summary>
+    /// <exception cref="ServerException">It cannot complete any more.</exception>
+    public async Task AdoptAgainAsync(ServedTable table, CancellationToken deadline)
+    {
+        if ((leadership.Leads ? AdoptHere(table) : follower.Gate.Refusal) is { } refusal)
+            throw refusal.ToException();
+        // A new puller refuses until it has compared the histories.
+        _ = await AdoptAsync(table, deadline);
+    }
+
     /// <summary>As <see cref="AdoptAsync"/>, if this node pulls the table.</summary>
     public ServerError? AdoptHere(ServedTable table) => leadership.Leads
         ? new ServerError(ErrorKind.FailedPrecondition, "this is the leader site: there is nothing to adopt; ask a node of a follower site")
