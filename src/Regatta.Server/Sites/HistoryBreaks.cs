@@ -56,9 +56,10 @@ internal sealed partial class HistoryBreaks(
         await table.Group.BarrierBeforeWriteAsync(deadline);
         while (table.Group.Reader.Break.Revision <= next)
         {
+            _ = leadership.Writable(table);
             if (!mayBreak)
                 throw NotTrusted.ToException();
-            ProposalOutcome outcome = await ProposeAsync(leadership.Writable(table), next, deadline.Token);
+            ProposalOutcome outcome = await ProposeAsync(table, next, deadline.Token);
             if (outcome.Result is null)
                 throw Failures.Proposal(outcome, deadline);
         }

@@ -128,7 +128,10 @@ internal sealed class FollowerRequests(
         return await ReadableAsync(async () =>
         {
             ThrowUnlessOwnHistory(request.HistoryId);
-            ServedTable table = leadership.Writable(served.Get(request.Table));
+            // A site that has handed over still confirms the breaks that it has made. Its successor can ask nobody else.
+            ServedTable table = served.Get(request.Table);
+            if (leadership.Role != SiteRole.HandedOver)
+                _ = leadership.Writable(table);
             await breaks.EnsureAboveAsync(table, request.Above, access.Allows(call, RequiredAccess.OfSite(AccessRights.Promote)), deadline);
             return new BreakResponse();
         });
