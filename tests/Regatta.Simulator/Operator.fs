@@ -210,21 +210,24 @@ type Operator(fleet: Fleet, oracle: Oracle, witnesses: Witnesses, team: Releases
             if outcome.Code = 0 then history.Add("operator", began, Revoked owner)
         }
 
+    let isGone id = fleet.Sites |> List.forall (fun site -> site.Id <> id)
+
     /// `site recover` has used a disk that lacks the site's promotion, or the end of its handover. Then no site leads all tables.
     let needsForce () =
         let node, epoch = (leader ()).Nodes[0], oracle.Latest
-        let isGone id = fleet.Sites |> List.forall (fun site -> site.Id <> id)
         let lacksEpoch (struct (_, store: Regatta.Core.ITableStore)) = store.Epoch <> epoch
 
         (epoch.Number > 0L && node.IsServing)
         && if isGone epoch.Site then Seq.forall lacksEpoch node.Tables else isGone epoch.By && Seq.exists lacksEpoch node.Tables
 
-    /// Follows the advice of `status` to begin a new epoch, at most every 15 seconds.
+    /// Follows the advice of `status` to replace a leader site that is lost for good, or to begin a new epoch, at most every 15 seconds.
     let renewIfAsked () : Task =
         task {
             let! status = fleet.Run(leader (), "status --all")
 
-            if status.Output.Contains "--bump-revision" && journal.Seconds > renewedAt + 15.0 then
+            if oracle.Latest.Number > 0L && isGone oracle.Latest.Site && status.Output.Contains "site promote --force --dry-run" then
+                do! force (leader ())
+            elif status.Output.Contains "--bump-revision" && journal.Seconds > renewedAt + 15.0 then
                 renewedAt <- journal.Seconds
                 note Split
                 journal.Reaches "new epoch at the leader site"

@@ -29,7 +29,11 @@ internal static class Diagnosis
         bool isInterrupted = own.Findings.Any(static one => one.Kind == Kind.LeaderSiteUnreachable);
         // Reports of other follower sites come by way of the leader site.
         bool lacksLeaderSite = !own.Leads && (isPartial || !others.Any(static site => site.Leads && !IsSilent(site)) || isInterrupted);
-        if (!own.Leads && !others.Any(static site => site.Leads || !site.HasAgeMs))
+        // Sites can follow each other without any error after the leader site was rebuilt, or recovered from a disk without its epoch.
+        if (!own.Leads && !isInterrupted && !isRefused && !lacksMajority && own.StalenessMs > SilentMilliseconds
+            && !others.Any(static site => site.Leads))
+            health.Sites[0].Findings.Add(Findings.Of(Kind.LeaderSiteUnreachable, "no site reports that it leads, and no changes arrive"));
+        else if (!own.Leads && !others.Any(static site => site.Leads || !site.HasAgeMs))
             health.Sites[0].Findings.Add(Findings.Of(Kind.Unchecked, "no report of the leader site has arrived"));
 
         // A site reports by way of its upstream, and this site hears of the sites above it by way of its own.
