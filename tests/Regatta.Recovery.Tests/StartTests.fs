@@ -4,6 +4,7 @@ module Regatta.Recovery.Tests.StartTests
 open System
 open Expecto
 open Regatta.Core
+open Regatta.Protocol
 open Regatta.Recovery.Tests.EdgeTrustTests
 open Regatta.Testing
 open Regatta.Testing.Sites
@@ -208,27 +209,128 @@ let private frozenRules (nodes: int) =
             Expect.stringContains denied.Errors "the token is unknown" "the deleted token"
         })
 
-let private cutOff =
-    onlySimulated "a site that was cut off during a restore from copies takes no data when it reconnects" (fun fleet ->
+/// The edge notices a stalled link after 2.5 s, and looks at its catalogue once a second. One of the short cuts ends between two looks.
+let private cutOff (milliseconds: int) =
+    onlySimulated
+        $"a site that was cut off during a restore from copies takes no data when it reconnects {milliseconds} ms later"
+        (fun fleet ->
+            task {
+                let! leader = fleet.Leader()
+                let! _ = leader.Put("key", "old")
+                do! leader.Stop()
+                let restore, link = leader.ImageDisk(), fleet.Link()
+                do! leader.Start()
+                do! leader.Run "table create lost" |> succeeds
+                link.LeadTo(Some leader.Ports.Replication)
+                let edge = fleet.Site("follower", 1, [ "--replication.leader-address"; link.Address; "--replication.enabled=false" ]).Head
+                do! edge.Start()
+                do! untilPrints "lost" (fun () -> edge.Run "table list")
+                link.Delay(TimeSpan.FromHours 1.)
+                do! leader.Stop()
+                restore ()
+                do! leader.Start()
+                do! runAll leader.Run [ "table create new"; "kv put key secret" ]
+
+                // So the table always reconnects before the catalogue.
+                edge.BlockBarriers("catalogue", TimeSpan.FromSeconds 15.)
+                do! sleep (float milliseconds)
+                link.Break()
+                link.Delay TimeSpan.Zero
+                do! untilPrints "restored from an older backup" (fun () -> edge.Run "status")
+                let! value = edge.Run "kv get key" |> output
+                Expect.equal value "old" "the value at the edge"
+                do! untilPrints "takes no new data" (fun () -> edge.Run "status")
+            })
+
+/// The follower site has a write, and the effects of `lines`, that the stopped leader site has lost in a restore from copies.
+let private forked (fleet: Fleet) (lines: string list) =
+    task {
+        let! leader = fleet.Leader()
+        let! _ = leader.Put("key", "old")
+        let! follower = fleet.Follower leader
+        do! untilPrints "Healthy: 2 sites" (fun () -> leader.Run "status")
+        do! leader.Stop()
+        let restore = leader.CopyDisk()
+        do! leader.Start()
+        do! runAll leader.Run lines
+        let! lost = leader.Put("key", "lost")
+        do! follower.Reaches lost
+        do! leader.Stop()
+        restore ()
+        return leader, follower
+    }
+
+let private heldAdoption =
+    onlySimulated "table adopt fails when the catalogue turns out to be fenced, and does not wait for its deadline" (fun fleet ->
         task {
-            let! leader = fleet.Leader()
-            let! _ = leader.Put("key", "old")
-            let! edge = fleet.Follower(leader, [ "--replication.enabled=false" ])
-            do! leader.Stop()
-            let restore = leader.ImageDisk()
+            let! leader, follower = forked fleet [ "table create lost" ]
+            follower.BlockBarriers("catalogue", TimeSpan.FromSeconds 20.)
             do! leader.Start()
-            do! leader.Run "table create lost" |> succeeds
-            do! untilPrints "lost" (fun () -> edge.Run "table list")
-            do! leader.Stop()
-            restore ()
-            launchUnheard leader
-            do! leader.Ready()
-            do! runAll leader.Run [ "table create new"; "kv put key secret" ]
-            do! sleep 3000.
-            leader.Reconnect()
-            do! untilPrints "takes no new data" (fun () -> edge.Run "status")
-            let! value = edge.Run "kv get key" |> output
-            Expect.equal value "old" "the value at the edge"
+            do! fleet.Logs "is interrupted (Fenced)"
+
+            let adopting =
+                V1Ext.Site.SiteClient(follower.V1).AdoptAsync(V1Ext.AdoptRequest(Table = bytes "default", Wait = true), patiently ())
+
+            let! status = fullStatusOf adopting.ResponseAsync
+            Expect.stringContains status.Detail "takes no new data" "the error"
+        })
+
+/// What `site promote` asks of the leader site, once its own site seems to be up to date.
+let private appoint (leader: Node) (successor: Node) : Threading.Tasks.Task =
+    task {
+        use port = dial leader.Ports.Replication None
+        let metadata = Replication.Metadata.MetadataClient port.Current.Invoker
+        let! tables = metadata.GetAsync(Replication.MetadataRequest(), patiently ())
+        let! sites = V1Ext.Site.SiteClient(leader.V1).SitesAsync(V1Ext.SitesRequest(), patiently ())
+        let other = sites.Sites |> Seq.find _.Endpoint.EndsWith(successor.Endpoint)
+        let node = Replication.SiteNode(Site = other.Id, NodeId = 1UL, SiteName = other.Name, Address = successor.AddressForSites)
+        let! _ = metadata.AppointAsync(Replication.AppointRequest(HistoryId = tables.HistoryId, Node = node), patiently ())
+        ()
+    }
+
+let private forkedSuccessor =
+    simulated "a handover completes although the successor has writes that the leader site lost in a restore" (fun fleet ->
+        task {
+            let! leader, follower = forked fleet []
+            do! leader.Start()
+            do! untilPrints "table adopt" (fun () -> leader.Run "status")
+            do! appoint leader follower
+            do! untilPrints "old" (fun () -> follower.Run "kv get key")
+            do! follower.Run "kv put key new" |> succeeds
+        })
+
+let private lostSuccessor =
+    onlySimulated "the status suggests a forced promotion if the successor was recovered before it heard of the handover" (fun fleet ->
+        task {
+            let! home = fleet.Leader(named "home")
+            let! east = fleet.Follower(home, named "east")
+            let! standby = fleet.Follower(east, named "standby")
+            do! runAll east.Run [ "site promote"; "kv put key old" ]
+            do! untilPrints "Healthy: 3 sites" (fun () -> east.Run "status")
+            do! standby.Stop()
+            do! appoint east standby
+            do! standby.Recover()
+            standby.Launch()
+            do! untilPrints "no site reports that it leads" (fun () -> standby.Run "status")
+            do! runAll standby.Run [ promote; "kv put key new" ]
+        })
+
+let private farGossip =
+    onlySimulated "a running leader site hears of its successor at a round trip of five seconds" (fun fleet ->
+        task {
+            let! ca, home, standby, edge = threeSites fleet "edge" []
+            do! edge.Stop()
+
+            for site in [ home; standby ] do
+                site.Link.Close()
+
+            do! ca.Root standby promote |> succeeds
+
+            for site in [ home; standby ] do
+                site.Link.Delay(TimeSpan.FromSeconds 2.5)
+                site.Reconnect()
+
+            do! fleet.Logs "Site role is Follower after Hear"
         })
 
 let private farEdge =
@@ -271,7 +373,13 @@ let tests =
       image
       frozenRules 1
       frozenRules 3
-      cutOff
+      cutOff 0
+      cutOff 500
+      cutOff 4000
+      heldAdoption
+      forkedSuccessor
+      lostSuccessor
+      farGossip
       farEdge ]
     |> List.map Tier.medium
     |> List.append [ tie ]

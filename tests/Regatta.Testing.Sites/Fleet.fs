@@ -83,6 +83,9 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
     /// For so long, this node's site commits nothing to the table.
     member _.DelayCommits(table, duration) = machine.Stall(table, Regatta.Testing.Simulation.Groups.GroupStall.CommitsLate, duration)
 
+    /// For so long, no read barrier of the table succeeds at this node's site. So its puller opens no new stream.
+    member _.BlockBarriers(table, duration) = machine.Stall(table, Regatta.Testing.Simulation.Groups.GroupStall.BlocksBarriers, duration)
+
     /// Puts a key through etcd's API, and returns the revision.
     member node.Put(key: string, value: string, ?lease: int64) =
         task {

@@ -100,7 +100,9 @@ internal sealed class SimulatedGroup : ITableGroup
     {
         await Task.Delay(TimeSpan.FromMilliseconds(1), _host.Machine, CancellationToken.None);
         long? index = null;
-        return await AwaitLeaderAsync(() => Replica.Applied.Index >= (index ??= HasContact ? Log.Commit : null), cancellationToken);
+        return await AwaitLeaderAsync(
+            () => Log.Stall != GroupStall.BlocksBarriers && Replica.Applied.Index >= (index ??= HasContact ? Log.Commit : null),
+            cancellationToken);
     }
 
     public async ValueTask<long?> LastQuorumContactAsync(CancellationToken cancellationToken)
