@@ -96,6 +96,7 @@ let main arguments =
     let seeds = add "--seeds" "How many seeds to run. A single one is shrunk if it has a finding." 1
     let samePlan = add "--plan" "Take the sites and steps of this seed. The seeds then decide only the order of work." 0
     let steps = add "--steps" "Only these steps of the seed, such as 2,5." ""
+    let having = add "--having" "With --seeds: skip the plans that have none of these steps, such as RollBack,Recover." ""
     let logs = add "--logs" "Print the steps, the commands and the nodes' logs." false
     let trace = add "--trace" "Also print every call and every applied entry." false
     let output = add "--output" "The directory for reports." "chaos-report/sim"
@@ -111,6 +112,10 @@ let main arguments =
         let plan = planOf (seed parsed)
         let isChosen (number: int, _, _) = steps parsed = "" || Array.contains (string number) ((steps parsed).Split ',')
 
+        let isWanted (plan: Plan) =
+            let kinds = (having parsed).Split ','
+            having parsed = "" || plan.Steps |> List.exists (fun (_, step, _) -> Array.contains ($"%0A{step}".Split(' ')[0]) kinds)
+
         let verbosity =
             if trace parsed then Run.Trace
             elif logs parsed then Run.Logs
@@ -121,7 +126,7 @@ let main arguments =
                 Scale.run (tree parsed)
                 true
             elif seeds parsed > 1 then
-                many (Seq.init (seeds parsed) ((+) plan.Seed >> planOf)) verbosity (until parsed) (epochs parsed)
+                many (Seq.init (seeds parsed) ((+) plan.Seed >> planOf) |> Seq.filter isWanted) verbosity (until parsed) (epochs parsed)
             else
                 one { plan with Steps = List.filter isChosen plan.Steps } verbosity (until parsed) (output parsed)
 
