@@ -315,6 +315,21 @@ let private lostSuccessor =
             do! runAll standby.Run [ promote; "kv put key new" ]
         })
 
+let private undoneRestore =
+    onlySimulated "a site keeps running when a forced promotion undoes a restore whose table has not arrived" (fun fleet ->
+        task {
+            let! ca, home, standby, edge = threeSites fleet "edge" [ $"""backup create {fleet.Path "backups"}""" ]
+            do! standby.Stop()
+            home.Link.Delay(TimeSpan.FromSeconds 1.)
+            do! ca.Root home $"""backup restore {fleet.Path "backups"} --replace --yes""" |> succeeds
+            let opened () = Text.RegularExpressions.Regex.Count(edge.Log, "Table default .* opened")
+            do! until "the edge has opened the restored table" (fun () -> Threading.Tasks.Task.FromResult(opened () = 2))
+            do! home.Stop()
+            do! standby.Start()
+            do! runAll (ca.Root standby) [ promote; "kv put tea continued" ]
+            do! untilPrints "continued" (fun () -> ca.Root edge "kv get tea")
+        })
+
 let private farGossip =
     onlySimulated "a running leader site hears of its successor at a round trip of five seconds" (fun fleet ->
         task {
@@ -379,6 +394,7 @@ let tests =
       heldAdoption
       forkedSuccessor
       lostSuccessor
+      undoneRestore
       farGossip
       farEdge ]
     |> List.map Tier.medium

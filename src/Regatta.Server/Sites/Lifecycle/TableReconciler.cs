@@ -114,8 +114,9 @@ internal sealed partial class TableReconciler(
     public async Task PassAsync(CancellationToken cancellationToken)
     {
         CatalogueState state = await OpenListedAsync(cancellationToken);
-        Dictionary<long, ServedTable> before =
-            _running.Values.Concat(Replacing.Select(static table => table.Replaced!)).ToDictionary(static table => table.Group.GroupId);
+        // If a recovery has undone a restore, the replaced table is running again.
+        Dictionary<long, ServedTable> before = _running.Values.Concat(Replacing.Select(static table => table.Replaced!))
+            .DistinctBy(static table => table.Group.GroupId).ToDictionary(static table => table.Group.GroupId);
         ImmutableArray<long> gone = [.. _running.Keys.Except(state.Groups.Select(table => table.GroupId))];
         foreach (long groupId in gone)
             _running.Remove(groupId);
