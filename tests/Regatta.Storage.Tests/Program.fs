@@ -16,6 +16,7 @@ let private all =
           PastTests.tests
           StagingTests.tests
           KeyHistoryTests.tests
+          PurgeTests.tests
           Tier.medium EtcdModelTests.tests
           ConcurrencyTests.tests
           Tier.medium CorruptionTests.tests

@@ -75,6 +75,15 @@ internal static unsafe partial class LibRocksDb
     internal static partial void rocksdb_flushoptions_destroy(nint options);
 
     [LibraryImport(Library)]
+    internal static partial nint rocksdb_compactoptions_create();
+
+    [LibraryImport(Library)]
+    internal static partial void rocksdb_compactoptions_set_bottommost_level_compaction(nint options, byte mode);
+
+    [LibraryImport(Library)]
+    internal static partial void rocksdb_compactoptions_destroy(nint options);
+
+    [LibraryImport(Library)]
     internal static partial nint rocksdb_compaction_options_create();
 
     [LibraryImport(Library)]

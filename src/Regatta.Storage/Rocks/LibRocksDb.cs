@@ -120,6 +120,22 @@ internal static unsafe partial class LibRocksDb
         nint database, nint family, byte* start, nuint startLength, byte* end, nuint endLength);
 
     [LibraryImport(Library)]
+    internal static partial void rocksdb_compact_range_cf_opt(
+        nint database, nint family, nint options, byte* start, nuint startLength, byte* end, nuint endLength);
+
+    [LibraryImport(Library)]
+    internal static partial void rocksdb_disable_manual_compaction(nint database);
+
+    [LibraryImport(Library)]
+    internal static partial void rocksdb_enable_manual_compaction(nint database);
+
+    [LibraryImport(Library)]
+    internal static partial ulong rocksdb_get_latest_sequence_number(nint database);
+
+    [LibraryImport(Library, StringMarshalling = StringMarshalling.Utf8)]
+    internal static partial int rocksdb_property_int(nint database, string name, out ulong value);
+
+    [LibraryImport(Library)]
     internal static partial void rocksdb_suggest_compact_range_cf(
         nint database, nint family, byte* start, nuint startLength, byte* end, nuint endLength, out nint error);
 

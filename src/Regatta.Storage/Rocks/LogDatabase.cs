@@ -103,12 +103,27 @@ public sealed unsafe class LogDatabase : IDisposable
     /// <summary>Flushes, and frees the disk space of the deleted keys in [first, last].</summary>
     public void ReleaseSpace(ReadOnlySpan<byte> first, ReadOnlySpan<byte> last)
     {
+        Flush();
+        DeletedKeys.Compact(_database, _family, first, last);
+    }
+
+    /// <summary>Flushes, and rewrites the files that have keys in [first, last] without the deleted ones. Blocks meanwhile.</summary>
+    public void RewriteFiles(ReadOnlySpan<byte> first, ReadOnlySpan<byte> last, CancellationToken cancellationToken)
+    {
+        Flush();
+        FileRewrite.Run(_database, _family, first, last, cancellationToken);
+    }
+
+    /// <summary>The names of the files in the database's directory that it no longer uses, or does not use yet.</summary>
+    public HashSet<string> UnusedFiles(string directory) => FileRewrite.UnusedFiles(_database, directory);
+
+    private void Flush()
+    {
         nint options = rocksdb_flushoptions_create();
         rocksdb_flushoptions_set_wait(options, 1);
         rocksdb_flush_cfs(_database, options, [_family], 1, out nint error);
         rocksdb_flushoptions_destroy(options);
         ThrowOn(error);
-        DeletedKeys.Compact(_database, _family, first, last);
     }
 
     /// <summary>Call it once.</summary>

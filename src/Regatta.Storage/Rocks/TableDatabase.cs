@@ -193,6 +193,38 @@ internal sealed unsafe class TableDatabase : SafeHandle
     internal void CompactDeleted(Family family, ReadOnlySpan<byte> first, ReadOnlySpan<byte> last) =>
         DeletedKeys.Compact(handle, Handle(family), first, last);
 
+    /// <summary>RocksDB's number of the last write. Needs a reference.</summary>
+    internal long Sequence => (long)rocksdb_get_latest_sequence_number(handle);
+
+    /// <summary>Whether a view is open that does not see this write. Needs a reference.</summary>
+    internal bool HasSnapshotBefore(long sequence) =>
+        Property(Family.Data, "rocksdb.oldest-snapshot-sequence") is > 0 and var oldest && oldest < sequence;
+
+    /// <summary>As <see cref="FileRewrite.Run"/>, for all keys. <see cref="EndViews"/> cancels it. Needs a reference.</summary>
+    internal void RewriteFiles(CancellationToken cancellationToken)
+    {
+        using var either = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, Ending);
+        foreach (nint family in _families) FileRewrite.Run(handle, family, default, default, either.Token);
+    }
+
+    /// <summary>As <see cref="FileRewrite.UnusedFiles"/>. Needs a reference.</summary>
+    internal HashSet<string> UnusedFiles() => FileRewrite.UnusedFiles(handle, Directory);
+
+    /// <summary>Starts a new MANIFEST, which lists only the current files. Needs a reference.</summary>
+    /// <param name="flush">Must write a file: RocksDB checks the size of its MANIFEST only then.</param>
+    internal void RollManifest(Action flush)
+    {
+        Limit(bytes: 1, growthPercent: 0);
+        flush();
+        Limit(TableDatabaseOptions.ManifestBytes, TableDatabaseOptions.ManifestGrowthPercent);
+
+        void Limit(int bytes, int growthPercent)
+        {
+            SetOption("max_manifest_file_size", bytes);
+            SetOption("max_manifest_space_amp_pct", growthPercent);
+        }
+    }
+
     /// <summary>Grows with every flush and compaction. Needs a reference.</summary>
     internal long FilesVersion => Enum.GetValues<Family>().Sum(family => Property(family, "rocksdb.current-super-version-number"));
 
@@ -212,7 +244,8 @@ internal sealed unsafe class TableDatabase : SafeHandle
         if (error == 0) return true;
         string text = RocksError.Text(error);
         // The C API has no status codes. Aborted: a file is being compacted. Invalid argument: it is gone, or at another level.
-        if (text.StartsWith("Operation aborted", StringComparison.Ordinal) || text.StartsWith("Invalid argument", StringComparison.Ordinal))
+        // Incomplete: RewriteFiles was cancelled, which ends all manual compactions.
+        if (text.Split(':')[0] is "Operation aborted" or "Invalid argument" or "Result incomplete")
             return false;
         throw RocksError.Of(text, Directory);
     }
@@ -223,9 +256,14 @@ internal sealed unsafe class TableDatabase : SafeHandle
     private void LimitOpenFiles(int limit)
     {
         if (limit == _maxOpenFiles) return;
-        rocksdb_set_db_options(handle, 1, ["max_open_files"], [limit.ToString(CultureInfo.InvariantCulture)], out nint error);
-        if (error != 0) RocksError.Throw(error, Directory);
+        SetOption("max_open_files", limit);
         _maxOpenFiles = limit;
+    }
+
+    private void SetOption(string name, int value)
+    {
+        rocksdb_set_db_options(handle, 1, [name], [value.ToString(CultureInfo.InvariantCulture)], out nint error);
+        if (error != 0) RocksError.Throw(error, Directory);
     }
 
     /// <summary>Reads every block of every file. Needs a reference.</summary>

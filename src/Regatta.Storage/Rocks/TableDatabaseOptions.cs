@@ -11,6 +11,10 @@ internal sealed class TableDatabaseOptions : IDisposable
     /// <summary>Data is RocksDB's default family, which exists in any case; a fourth, empty one would cost memory per table.</summary>
     internal static readonly string[] FamilyNames = ["default", "changelog", "meta"];
 
+    // RocksDB starts a new MANIFEST when the current one exceeds both.
+    internal const int ManifestBytes = 4 << 20;
+    internal const int ManifestGrowthPercent = 500;
+
     // A file is compacted soon if half of this many consecutive entries are deletions.
     private const int DeletionWindow = 10_000;
 
@@ -58,8 +62,8 @@ internal sealed class TableDatabaseOptions : IDisposable
             $"max_background_jobs={_wanted.CompactionThreads + _wanted.FlushThreads}",
             // Idle tables must cost little memory and disk space, and no wake-ups.
             "info_log_level=WARN_LEVEL", "keep_log_file_num=2", "max_log_file_size=1M", "stats_dump_period_sec=0",
-            "stats_persist_period_sec=0", "manifest_preallocation_size=64K", "max_manifest_file_size=4M",
-            "skip_stats_update_on_db_open=true",
+            "stats_persist_period_sec=0", "manifest_preallocation_size=64K", $"max_manifest_file_size={ManifestBytes}",
+            $"max_manifest_space_amp_pct={ManifestGrowthPercent}", "skip_stats_update_on_db_open=true",
         ]);
         rocksdb_options_set_env(options, _shared.Env);
         rocksdb_options_set_write_buffer_manager(options, _shared.WriteBuffers);

@@ -92,12 +92,12 @@ internal sealed class Changelog
         batch.PutRaw(Family.Meta, key, record);
     }
 
-    /// <summary>Adds the deletion of everything below <paramref name="floor"/> to a batch.</summary>
-    internal void PrepareCompaction(TableBatch batch, long floor)
+    /// <summary>Adds the deletion of the revisions in [from, floor) to a batch.</summary>
+    internal void PrepareCompaction(TableBatch batch, long from, long floor)
     {
         Span<byte> first = stackalloc byte[ChangelogRecord.KeyBytes];
         Span<byte> end = stackalloc byte[ChangelogRecord.KeyBytes];
-        ChangelogRecord.EncodeKey(first, _floor, 0);
+        ChangelogRecord.EncodeKey(first, from, 0);
         ChangelogRecord.EncodeKey(end, floor, 0);
         batch.DeleteRange(Family.Changelog, first, end);
 

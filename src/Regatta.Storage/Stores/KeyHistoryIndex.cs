@@ -61,11 +61,7 @@ internal sealed class KeyHistoryIndex(TableDatabase database)
         if (_next is null)
         {
             if (!IsKept || oldest - _sweptTo < LeastUseless) return false;
-            _sweeps = oldest;
-            _next = new byte[1];
-            HistoryRecord.EncodeBound(_next, []);
-            // Before anything is deleted.
-            Begin(oldest, batch);
+            StartSweep(oldest, batch);
             return true;
         }
 
@@ -86,6 +82,16 @@ internal sealed class KeyHistoryIndex(TableDatabase database)
 
         _next = records.Key.ToArray();
         return any;
+    }
+
+    /// <summary>Starts a pass at the first record, also if one is running. <see cref="Sweep"/> continues it.</summary>
+    internal void StartSweep(long oldest, TableBatch batch)
+    {
+        _sweeps = Math.Max(_sweeps, oldest);
+        _next = new byte[1];
+        HistoryRecord.EncodeBound(_next, []);
+        // Before anything is deleted.
+        Begin(oldest, batch);
     }
 
     /// <summary>Revisions before <paramref name="oldest"/> can no longer be read, whatever the limits are after a restart.</summary>

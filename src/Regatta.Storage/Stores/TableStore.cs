@@ -15,7 +15,7 @@ namespace Regatta.Storage.Stores;
 /// Disposing without <see cref="Flush"/> loses unflushed writes, like a crash. Open views and running calls keep the
 /// files open until they end, see <see cref="Closed"/>; <see cref="EndViews"/> asks them to end.
 /// </remarks>
-public sealed class TableStore : ITableStore, IDisposable
+public sealed partial class TableStore : ITableStore, IDisposable
 {
     /// <summary>A range read needs some milliseconds to skip this many deleted records.</summary>
     private const int ManyDeletions = 10_000;
@@ -53,6 +53,7 @@ public sealed class TableStore : ITableStore, IDisposable
         _pointReads = reads;
         _pending = _published = applied.Revision;
         _latest = new LatestView(database, this);
+        _purged = PurgedFile.Read(database.Directory).FirstOrDefault(NotPurged);
     }
 
     /// <summary>The directory of the table.</summary>
@@ -428,7 +429,11 @@ public sealed class TableStore : ITableStore, IDisposable
     {
         using DatabaseLease lease = _database.Lease();
         Volatile.Write(ref _deletions, 0);
-        _durability.Flush(_ => _changelog.DeleteFiles());
+        _durability.Flush(_ =>
+        {
+            // It could drop a purge's range tombstone before that has met the records.
+            if (_purge is null) _changelog.DeleteFiles();
+        });
     }
 
     /// <summary>
@@ -464,7 +469,7 @@ public sealed class TableStore : ITableStore, IDisposable
     }
 
     /// <summary>The changelog has the values of its newer half, and while nothing was compacted those of all revisions.</summary>
-    private long OldestReadable => Math.Max(_history.Start, _changelog.Floor <= 1 ? 0 : SavesBefore);
+    private long OldestReadable => Math.Max(_history.Start, _changelog.Floor <= 1 ? 0 : Math.Min(SavesBefore, Revision));
 
     /// <summary>Says to which limits the changelog will be compacted, so that what it will lose is saved in time.</summary>
     public void PlanCompaction(ChangelogLimits limits)
@@ -497,7 +502,7 @@ public sealed class TableStore : ITableStore, IDisposable
             if (floor > _changelog.Floor)
             {
                 _history.Begin(Math.Min(OldestReadable, _published), batch);
-                _changelog.PrepareCompaction(batch, floor);
+                _changelog.PrepareCompaction(batch, _changelog.Floor, floor);
                 _changelog.Raise(floor);
             }
 

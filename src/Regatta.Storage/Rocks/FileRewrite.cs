@@ -1,0 +1,58 @@
+using static Regatta.Storage.Rocks.LibRocksDb;
+
+namespace Regatta.Storage.Rocks;
+
+/// <summary>Removes the bytes of deleted and overwritten records from the files of a RocksDB database.</summary>
+internal static unsafe class FileRewrite
+{
+    /// <summary>By default RocksDB moves files to the last level without reading them, and leaves that level alone.</summary>
+    private const byte ForceLastLevel = 2;
+
+    /// <summary>
+    /// Rewrites the files that have keys in [first, last], and blocks meanwhile. A record survives if its deletion is not flushed, or if a
+    /// RocksDB snapshot can see it.
+    /// </summary>
+    /// <param name="first">Empty: no bound, as for <paramref name="last"/>.</param>
+    /// <exception cref="StorageException">The compaction failed.</exception>
+    internal static void Run(nint database, nint family, ReadOnlySpan<byte> first, ReadOnlySpan<byte> last, CancellationToken token)
+    {
+        nint options = rocksdb_compactoptions_create();
+        rocksdb_compactoptions_set_bottommost_level_compaction(options, ForceLastLevel);
+        bool isDisabled = false;
+        using (token.Register(Disable))
+        {
+            fixed (byte* start = first, limit = last)
+                rocksdb_compact_range_cf_opt(database, family, options, start, (nuint)first.Length, limit, (nuint)last.Length);
+        }
+
+        rocksdb_compactoptions_destroy(options);
+        if (isDisabled) rocksdb_enable_manual_compaction(database);
+        // The C API drops the status of the compaction.
+        token.ThrowIfCancellationRequested();
+        if (rocksdb_property_int(database, "rocksdb.background-errors", out ulong errors) != 0 || errors > 0)
+            throw new StorageException("RocksDB could not rewrite its files; see its file LOG");
+
+        void Disable()
+        {
+            isDisabled = true;
+            rocksdb_disable_manual_compaction(database);
+        }
+    }
+
+    /// <summary>
+    /// The files that the database does not use: a reader holds them, RocksDB is about to delete them, or they are still being written.
+    /// </summary>
+    internal static HashSet<string> UnusedFiles(nint database, string directory)
+    {
+        return
+        [
+            .. Named("*.sst").Except(SmallFiles.List(database).Select(static file => Path.GetFileName(file.Name))),
+            .. Named("*.log").SkipLast(1),
+            .. Named("MANIFEST-*").SkipLast(1),
+        ];
+
+        // In the order of their numbers.
+        IEnumerable<string> Named(string pattern) => Directory.GetFiles(directory, pattern).Select(static path => Path.GetFileName(path))
+            .OrderBy(static name => name.Length).ThenBy(static name => name, StringComparer.Ordinal);
+    }
+}
