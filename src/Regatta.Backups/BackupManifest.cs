@@ -110,6 +110,10 @@ public sealed record BackedUpTable(
     /// <summary>Number of the site epoch that the table had reached.</summary>
     public ulong Epoch { get; init; }
 
+    /// <summary>The files have no history up to this revision; 0: not known.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
+    public ulong PurgedThrough { get; init; }
+
     [JsonIgnore]
     public long Bytes => Files.Sum(static file => file.Bytes);
 
@@ -126,6 +130,7 @@ public sealed record BackedUpTable(
     {
         StalenessMs = files.HasStalenessMs ? files.StalenessMs : null,
         Epoch = files.Epoch,
+        PurgedThrough = files.PurgedThrough,
     };
 
     internal TableFiles Message()

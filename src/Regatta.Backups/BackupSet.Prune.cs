@@ -34,6 +34,16 @@ public sealed partial class BackupSet
         return new DeletedBackups(old.Length, bytes);
     }
 
+    /// <summary>The paths of the files that none of these backups has: those of pruned, unfinished and later ones.</summary>
+    public async Task<string[]> ListOtherFilesAsync(BackupList backups, CancellationToken token) =>
+    [
+        .. (await storage.ListAsync(Files, token)).Select(static file => file.Name).Except(FilesOf(backups.All))
+            .Select(static name => $"{Files}/{name}"),
+    ];
+
+    private static IEnumerable<string> FilesOf(IEnumerable<StoredBackup> backups) => backups
+        .SelectMany(static backup => backup.Manifest.Tables).SelectMany(static table => table.Files).Select(static file => file.Stored);
+
     /// <summary>The files of all backups, also of those that are being made.</summary>
     private async Task<HashSet<string>> NeededAsync(CancellationToken token)
     {
@@ -44,8 +54,7 @@ public sealed partial class BackupSet
             IEnumerable<StoredBackup> found = [.. await ListPendingAsync(token), .. await ListSoundAsync(token)];
             // If another process deleted a backup meanwhile, a pending backup that began after our listing may need its files.
             if (!before.Except(await NamesAsync(token)).Any())
-                return [.. found.SelectMany(static backup => backup.Manifest.Tables).SelectMany(static table => table.Files)
-                    .Select(static file => file.Stored)];
+                return [.. FilesOf(found)];
         }
     }
 

@@ -20,6 +20,11 @@ public sealed class HistoryCalls
     public Task<RevertResponse> RevertAsync(PastState state, CancellationToken token) => _runner.WriteAsync(
         _runner.SessionOf(state.Table), (invoker, options) => new History.HistoryClient(invoker).RevertAsync(state, options), token);
 
+    /// <summary>Orders all sites to remove a table's history from their disks. A dry run lists the places that still have it.</summary>
+    public Task<PurgeResponse> PurgeAsync(PurgeRequest request, CancellationToken token) => request.DryRun
+        ? _runner.ReadAsync((invoker, options) => new History.HistoryClient(invoker).PurgeAsync(request, options), token)
+        : _runner.WriteAsync((invoker, options) => new History.HistoryClient(invoker).PurgeAsync(request, options), token);
+
     /// <summary>The changes of a key that the changelog has, oldest first, in pages.</summary>
     public IAsyncEnumerable<KeyHistoryResponse> KeyAsync(KeyHistoryRequest request, CancellationToken token) =>
         _runner.StreamAsync((invoker, options) => new History.HistoryClient(invoker).Key(request, options), token);

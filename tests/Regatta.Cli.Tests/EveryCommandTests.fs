@@ -57,6 +57,7 @@ let private steps =
       "kv del", LeaderSite, "key --prev-kv"
       "table revert", LeaderSite, "default --to 1 --dry-run"
       "table revert", LeaderSite, "default --to 1 --yes"
+      "table purge", LeaderSite, "table-{format} --through 0 --dry-run"
       "export", LeaderSite, "{dir}/exported"
       "apply", LeaderSite, "{dir}/exported --table table-{format} --yes"
       "diff", LeaderSite, "{dir}/exported --prefix elsewhere"

@@ -96,6 +96,7 @@ let private least =
           "History.Compare", "read"
           "History.Revert", "read and write"
           "History.Key", "read"
+          "History.Purge", "admin"
           "Import.Status", "admin"
           "Import.Load", "admin"
           "Import.Apply", "admin"

@@ -239,6 +239,7 @@ type FaultyHost(inner: IGroupHost) =
         member _.remove_LeaderChanged handler = inner.remove_LeaderChanged handler
         member _.Site = inner.Site
         member _.Membership = inner.Membership
+        member _.Purges = inner.Purges
         member _.OnDisk = inner.OnDisk
         member _.HasUsableState(groupId, withWholeLog) = inner.HasUsableState(groupId, withWholeLog)
         member host.MustFetch _ = host.HasLostDisk

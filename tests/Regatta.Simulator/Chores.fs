@@ -24,6 +24,7 @@ let private procedures (files: string) (other: string) =
         "site forget nowhere --dry-run"
         $"site invite {other}"
         "site invite nowhere --add" ]
+      [ "table purge kept --through 5 --yes --wait-timeout 3s"; "table purge kept --yes" ]
       [ "site promote --dry-run"; "site promote --from-go-regatta --dry-run" ]
       [ $"site promote --force --dry-run --skip-sites {other}"; $"site promote --force --dry-run --trust-sites {other}" ]
       [ "site invite a/b"; "site invite new --nodes *"; "site invite new --ttl 48h"; "site invite new --add --forward" ]
@@ -37,6 +38,7 @@ let private procedures (files: string) (other: string) =
         "kv get agreed --table kept --max-staleness 1ms --timeout 1s" ]
       [ "table create scratch"
         $"kv put a 1 --table scratch --session {files}.session"
+        "table purge scratch --through 1 --yes --wait-timeout 2s"
         "table delete scratch --yes"
         "table create scratch"
         $"kv get a --table scratch --session {files}.session"

@@ -202,11 +202,20 @@ type MemoryTableStore(incarnation: Incarnation) =
 
     member _.IsClosed = ending.IsCancellationRequested
 
+    /// Deletes the changelog up to a revision.
+    member _.DeleteHistory(through: int64) =
+        savesBefore <- max savesBefore (through + 1L)
+
+        state <-
+            { state with
+                Floor = max state.Floor (through + 1L)
+                Changes = state.Changes |> Map.filter (fun (struct (revision, _)) _ -> revision > through) }
+
     /// Keeps so many revisions of the changelog.
     member store.CompactChangelog(kept: int64) = store.CompactChangelog(kept, Int64.MaxValue)
 
     /// Also keeps all revisions from `pinned` on.
-    member _.CompactChangelog(kept: int64, pinned: int64) : unit =
+    member store.CompactChangelog(kept: int64, pinned: int64) : unit =
         if int64 state.Changes.Count >= kept / 2L then
             let revisions = [| for struct (revision, _) in state.Changes.Keys -> revision |] |> Array.distinct |> Array.rev
 
@@ -215,13 +224,8 @@ type MemoryTableStore(incarnation: Incarnation) =
                 elif count < revisions.Length then revisions[int count] + 1L
                 else state.Floor
 
-            let floor = min (floorFor kept) (max pinned state.Floor)
             savesBefore <- floorFor (kept / 2L)
-
-            state <-
-                { state with
-                    Floor = floor
-                    Changes = state.Changes |> Map.filter (fun (struct (revision, _)) _ -> revision >= floor) }
+            store.DeleteHistory(min (floorFor kept) pinned - 1L)
 
     /// Views, cursors and batches that are not disposed yet.
     member _.OpenHandles = handles.Open
@@ -289,7 +293,7 @@ type MemoryTableStore(incarnation: Incarnation) =
 
         member store.OpenPast(revision) : ITableView | null =
             let seen = current ()
-            let oldest = if seen.Floor > 1L then max seen.Floor savesBefore else 0L
+            let oldest = if seen.Floor > 1L then min seen.Applied.Revision (max seen.Floor savesBefore) else 0L
 
             if not store.KeepsHistory || seen.Applied.Staging.Stored revision < oldest then
                 null

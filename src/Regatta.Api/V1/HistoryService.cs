@@ -4,14 +4,15 @@ using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
 using Regatta.Server.Kv.History;
+using Regatta.Server.Operations;
 
 namespace Regatta.Api.V1;
 
 /// <summary>
-/// Implements the gRPC service regatta.v1ext.History: compares a table with an earlier state, reverts it to one, and lists the changes of a
-/// key.
+/// Implements the gRPC service regatta.v1ext.History: compares a table with an earlier state, reverts it to one, lists the changes of a
+/// key, and purges history.
 /// </summary>
-internal sealed class HistoryService(TableHistory history, KeyReverts keys) : History.HistoryBase
+internal sealed class HistoryService(TableHistory history, KeyReverts keys, PurgeAdmin purges) : History.HistoryBase
 {
     public override async Task Compare(PastState request, IServerStreamWriter<CompareResponse> responseStream, ServerCallContext context)
     {
@@ -61,6 +62,9 @@ internal sealed class HistoryService(TableHistory history, KeyReverts keys) : Hi
             await responseStream.WriteAsync(reply, context.CancellationToken);
         }
     }
+
+    public override Task<PurgeResponse> Purge(PurgeRequest request, ServerCallContext context) =>
+        purges.PurgeAsync(GrpcCall.Of(context), request);
 
     private static Difference Message(KeyDifference key) => new() { Now = V1Replies.Pair(key.Now), Then = V1Replies.Pair(key.Then) };
 

@@ -15,7 +15,7 @@ internal static class TableCommands
         {
             MakeCreate(common), MakeDelete(common), MakeList(common), TableStatusCommand.Create(common),
             TableHashCommand.Create(common), TableRevertCommand.Create(common), MakeAdopt(common), MakeMoveLeader(common),
-            QuotaCommands.SetSize(common), QuotaCommands.ListSizes(common),
+            TablePurgeCommand.Create(common), QuotaCommands.SetSize(common), QuotaCommands.ListSizes(common),
         });
 
     private static Command MakeCreate(CommonOptions common)

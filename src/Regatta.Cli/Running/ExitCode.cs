@@ -24,7 +24,8 @@ internal static class ExitCode
         (NotFound, "`kv get`, `diff`, `export` or `sync --once` found no matching keys."),
         (Unreachable, "No node was reachable or responded in time. Nothing was changed."),
         (OutcomeUnknown, "A write was sent, but the response was lost. The write may have been applied."),
-        (Applied, "A write was applied, but a later step failed, as described in the message. Do not retry the write."),
+        (Applied, "A write was applied, but a later step failed, as described in the message. Do not retry the write. "
+            + "For `table purge`: some places may still have the data, and you can run it again."),
         (Unchecked, "`status` found no problem, but could not check everything. If it finds a problem, it exits with 1."),
         (Stuck, "The release that the command was waiting for is stuck. It is still in progress."),
         (Interrupted, "The command was interrupted by Ctrl-C or SIGTERM."),

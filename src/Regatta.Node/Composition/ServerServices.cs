@@ -19,6 +19,7 @@ using Regatta.Server.Operations.Admin;
 using Regatta.Server.Operations.Backups;
 using Regatta.Server.Operations.Health;
 using Regatta.Server.Operations.Imports;
+using Regatta.Server.Operations.Purges;
 using Regatta.Server.Releases;
 using Regatta.Server.Releases.Judging;
 using Regatta.Server.Releases.Webhooks;
@@ -175,6 +176,7 @@ internal static class ServerServices
             .AddAll(typeof(TablePositions), typeof(RevisionSites), typeof(RecentMetrics))
             .AddAll(typeof(HealthCheck), typeof(LatestReports))
             .AddAll(typeof(SiteReporter), typeof(PeerReports), typeof(UpstreamReports), typeof(DownstreamReports))
+            .AddAll(typeof(PurgeAdmin), typeof(TablePurger), typeof(NodeRemnants))
             .AddSingleton<SiteCheck>()
             .AddSingleton(static parts => parts.Create<NodeCheck>(() => parts.Get<NodeCertificates>().Expiry))
             .AddSingleton(static parts => parts.Create<LocalTerms>(parts.Get<SiteLeadership>().Site))
@@ -184,6 +186,8 @@ internal static class ServerServices
                 parts.Get<ISiteLink>().AnswerBy(parts.Get<PeerRequests>().AnswerAsync);
                 return Task.CompletedTask;
             })
+            .AddLoop<TablePurger>(static purger => purger.RunAsync)
+            .AddLoop<NodeRemnants>(static remnants => remnants.RunAsync)
             .AddLoop<SiteReporter>(static reporter => reporter.RunAsync)
             .AddLoop<PeerReports>(static reports => reports.RunAsync)
             .AddLoop<RecentMetrics>(static metrics => metrics.RunAsync);

@@ -162,6 +162,21 @@ internal sealed class RaftLogStore : IDisposable
         _database.ReleaseSpace(LogKey.Of(LogKey.GroupCommits, 0), AfterLast);
     }
 
+    /// <summary>Removes the bytes of these groups' deleted entries from all but the <see cref="UnusedFiles"/>. Blocks meanwhile.</summary>
+    /// <exception cref="StorageException">It failed. <see cref="BackgroundError"/> reports it, too.</exception>
+    public void RewriteFiles(long firstGroup, long lastGroup, CancellationToken cancellationToken)
+    {
+        using Use use = new(this);
+        _database.RewriteFiles(LogKey.Of(firstGroup, 0), LogKey.Of(lastGroup, long.MaxValue), cancellationToken);
+    }
+
+    /// <inheritdoc cref="LogDatabase.UnusedFiles"/>
+    public HashSet<string> UnusedFiles()
+    {
+        using Use use = new(this);
+        return _database.UnusedFiles(Directory);
+    }
+
     /// <summary>
     /// Writes and syncs what is queued, waits for reads, then closes. Later reads fail with <see cref="ObjectDisposedException"/>.
     /// </summary>

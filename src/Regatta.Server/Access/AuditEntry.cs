@@ -22,7 +22,7 @@ internal sealed record AuditEntry(
     /// <summary>The name in the calling node's certificate; null: the call is a client's, or the port has no TLS.</summary>
     public string? Site { get; init; }
 
-    /// <summary>For a step of a release: the release, the ring, and whether guards were overridden.</summary>
+    /// <summary>For a step of a release: the release, the ring, and whether guards were overridden. For a purge: its revision.</summary>
     public string? Detail { get; init; }
 
     /// <summary>Keeps only the first line of the message. Further lines may quote keys and values.</summary>

@@ -373,7 +373,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     private static Compare Absent(byte[] key) => Same(key, 0);
 
     /// <summary>The key was last written at this revision; 0: it does not exist.</summary>
-    private static Compare Same(byte[] key, long written) =>
+    public static Compare Same(byte[] key, long written) =>
         new(KeyRange.Single(key), CompareOperator.Equal, CompareTarget.ModRevision, default, written);
 
     public static TxnOp.DeleteRange Delete(byte[] key) => new(KeyRange.Single(key), WantPrevious: false, WantCount: false);

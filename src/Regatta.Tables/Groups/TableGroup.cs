@@ -216,7 +216,16 @@ internal sealed partial class TableGroup : ITableGroup
     /// <summary>Flushes and compacts the log now, to free memory.</summary>
     public Task FlushAsync() => MaintainAsync(flush: true);
 
-    private async Task MaintainAsync(bool flush)
+    /// <summary>Flushes, and deletes all applied entries from the log. A node that lacks them will need a snapshot.</summary>
+    /// <returns>False: the group has stopped.</returns>
+    public async Task<bool> TryCompactLogAsync()
+    {
+        long applied = _state.Store.Applied.Index;
+        await MaintainAsync(flush: true, retainsLog: false).ConfigureAwait(false);
+        return _entries.Snapshot.Index >= applied;
+    }
+
+    private async Task MaintainAsync(bool flush, bool retainsLog = true)
     {
         await _maintenance.WaitAsync().ConfigureAwait(false);
         try
@@ -233,7 +242,8 @@ internal sealed partial class TableGroup : ITableGroup
             if (_applier.IsStalled)
                 Resume();
             // Alone, this node has nobody to send its log to.
-            await _flusher.RunAsync(flush, (flushed, retain) => _consensus.CompactAsync(flushed, _context.Members.IsAlone ? 0 : retain))
+            retainsLog &= !_context.Members.IsAlone;
+            await _flusher.RunAsync(flush, (flushed, retain) => _consensus.CompactAsync(flushed, retainsLog ? retain : 0))
                 .ConfigureAwait(false);
             if (_state.CompactChangelog())
                 _context.Changed(GroupId);

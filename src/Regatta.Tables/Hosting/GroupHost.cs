@@ -59,6 +59,7 @@ public sealed class GroupHost : IGroupHost
         _fetches = new SnapshotFetches(context, options.Site?.SnapshotFetches ?? 1);
         _staging = new SnapshotStaging(directory, environment, context, Groups, _fetches, _stopping.Token);
         _catchUp = new SnapshotCatchUp(directory, context, Groups, _lifecycle, _fetches, _staging, _stopping.Token);
+        Purges = new GroupPurges(directory, context, Groups, _server.Source, _catchUp);
         _disks = new DiskSpaceWatch(context, Groups, options.DiskInterval);
         Maintenance = new GroupMaintenance(context, options, environment, Groups, _lifecycle);
         ILogger logger = context.Loggers.CreateLogger<GroupHost>();
@@ -86,6 +87,8 @@ public sealed class GroupHost : IGroupHost
     ISiteMembership IGroupHost.Membership => Membership;
 
     public ChangelogPins Pins => _lifecycle.Pins;
+
+    public IGroupPurges Purges { get; }
 
     public IReadOnlyCollection<long> OnDisk => _lifecycle.OnDisk;
 

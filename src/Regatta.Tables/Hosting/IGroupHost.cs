@@ -28,6 +28,9 @@ public interface IGroupHost : IAsyncDisposable
     /// <summary>What the changelogs keep for other sites, beyond their limits of count and age.</summary>
     ChangelogPins Pins { get; }
 
+    /// <summary>Removes deleted data from this node's files.</summary>
+    IGroupPurges Purges { get; }
+
     /// <summary>Groups that have state or log on this node's disk, started or not.</summary>
     IReadOnlyCollection<long> OnDisk { get; }
 

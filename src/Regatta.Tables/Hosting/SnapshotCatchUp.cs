@@ -25,6 +25,9 @@ internal sealed partial class SnapshotCatchUp(
     /// <summary>Completes when the running fetches have ended. None begins once the host is stopping.</summary>
     public Task DrainAsync() => Task.WhenAll(_catchingUp.Values);
 
+    /// <summary>Whether the group is fetching or installing a snapshot.</summary>
+    public bool IsRunning(long groupId) => _catchingUp.ContainsKey(groupId);
+
     /// <inheritdoc cref="GroupContext.NeedSnapshot"/>
     public void Begin(SnapshotNeed need)
     {

@@ -68,6 +68,23 @@ internal sealed partial class SnapshotSource(
         return RemoveAsync(idle);
     }
 
+    /// <summary>Deletes the snapshots that these groups have now. Their readers must start again.</summary>
+    public async Task DeleteAllAsync(long[] groups, CancellationToken cancellationToken)
+    {
+        List<ServedSnapshot> all;
+        lock (_gate)
+            all = [.. _open.Values.Where(snapshot => groups.Contains(snapshot.Group))];
+        foreach (ServedSnapshot snapshot in all)
+        {
+            await Task.WhenAny(snapshot.Making).WaitAsync(cancellationToken).ConfigureAwait(false);
+            // If this fails, the next call must find the snapshot again.
+            await Task.Run(snapshot.Delete, cancellationToken).ConfigureAwait(false);
+            lock (_gate)
+                _open.Remove(snapshot.Id);
+            _queue.Move();
+        }
+    }
+
     /// <summary>Keeps a snapshot until the result is disposed, also if nobody reads it.</summary>
     public IDisposable Keep(Guid id)
     {

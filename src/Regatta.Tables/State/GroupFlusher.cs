@@ -36,14 +36,12 @@ internal sealed class GroupFlusher(EntryLog log, IGroupState state, GroupOptions
     public async Task RunAsync(bool now, Func<long, long, Task> compact)
     {
         long applied = state.Store.Applied.Index;
-        // The log of an erased table still has its values.
-        bool isErased = state.Store.IsErased;
         if (applied == Flushed)
             Volatile.Write(ref _unflushedSince, 0);
         else
-            Flush(applied, now || isErased);
+            Flush(applied, now);
         // Also without a flush: a clean stop flushes, and the next start compacts the log.
-        await compact(Flushed, isErased ? 0 : options.RetainedLogBytes).ConfigureAwait(false);
+        await compact(Flushed, options.RetainedLogBytes).ConfigureAwait(false);
     }
 
     private void Flush(long applied, bool now)

@@ -71,6 +71,9 @@ internal sealed class StoredGroupState : IGroupState
     /// <summary>Returns <see cref="ChangelogLimits.Pinned"/>. Set it before the group starts.</summary>
     public Func<long?>? Pinned { get; set; }
 
+    /// <summary>The store as of now. It closes when a snapshot replaces it.</summary>
+    public TableStore Current => _store.Current;
+
     /// <summary>The directory of the table's state.</summary>
     public string Directory => _store.Current.Directory;
 

@@ -31,6 +31,15 @@ internal sealed class Replica : ICommandResults
 
     public AppliedState Applied => Store.State.Position;
 
+    public long? PurgedThrough { get; private set; }
+
+    public void Purge(long through)
+    {
+        Store.DeleteHistory(through);
+        Flush();
+        PurgedThrough = through;
+    }
+
     public ExactView OpenView() => new(((ITableReader)Store).OpenView(), Applied.Chain);
 
     public void Flush() => _host.Disk.Tables[Spec.GroupId] = new StoredTable(Store.State, Store.State);
@@ -64,6 +73,7 @@ internal sealed class Replica : ICommandResults
         ReplacedHistory? surplus = ReplacedHistory.GivenUp(Spec.Name, Store, next, _host.Machine.GetUtcNow());
         if (surplus is not null)
             _host.Disk.Quarantine(Spec.GroupId, Store.State, surplus);
+        PurgedThrough = null;
         Store.Replace(next.State, endsViews: surplus is not null || install.IsErasure);
         _machine = new TableMachine(Store, _host.SiteId);
         Flush();

@@ -60,8 +60,11 @@ internal sealed class NodeTables(
         long revision = table.Group.Reader.Revision;
         if (table.Group.Reader.IsErased)
             throw new IOException($"table '{table.Name}' was taken from this site");
+        long purged = groups.Purges.PurgedThrough(table.Group.GroupId) ?? 0;
         ITableFiles copy = await groups.CopyAsync(table.Group.GroupId, revision, cancellationToken);
         TableFiles files = CopyMessages.Write(copy.Manifest, epoch);
+        // Asked twice: a purge may end during the copy, or a snapshot may replace the purged state.
+        files.PurgedThrough = (ulong)Math.Min(purged, groups.Purges.PurgedThrough(table.Group.GroupId) ?? 0);
         if (freshness.IsKnown)
             files.StalenessMs = staleness is { } known ? (ulong)Freshness.Milliseconds(known) : BackedUpTable.UnknownStaleness;
         return (copy, files);

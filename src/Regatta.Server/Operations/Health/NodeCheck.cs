@@ -3,6 +3,7 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Readers;
 using Regatta.Server.Operations.Backups;
+using Regatta.Server.Operations.Purges;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
 using Regatta.Server.Sites.Members;
@@ -20,7 +21,8 @@ namespace Regatta.Server.Operations.Health;
 internal sealed class NodeCheck(
     Func<IEnumerable<(string File, DateTimeOffset NotAfter)>> certificates, Readiness readiness, ServedTables served, Freshness freshness,
     IGroupHost groups, EpochGossip gossip, NodeAddresses addresses, TablePositions positions, ServerOptions options, TimeProvider time,
-    ReaderFeedback feedback, StartCheck start, LeaseRenewal renewal, WitnessChanges witnesses, BackupSchedule? backups = null)
+    ReaderFeedback feedback, StartCheck start, LeaseRenewal renewal, WitnessChanges witnesses, NodeRemnants remnants,
+    BackupSchedule? backups = null)
 {
     // The same as in the alert RegattaCertificateExpires.
     private static readonly TimeSpan CertificateNotice = TimeSpan.FromDays(7);
@@ -29,6 +31,7 @@ internal sealed class NodeCheck(
     {
         NodeHealth health = new() { Endpoint = addresses.Advertised, Findings = { Findings.Ranked(Problems()) } };
         health.AcceptsWrites = start.IsSure;
+        health.Purges = remnants.Report();
         health.WantedTables.AddRange(positions.Wanted());
         health.Feedback.AddRange(feedback.Report());
         TimeSpan?[] staleness = [.. served.Snapshot.Tables.Select(freshness.Staleness)];

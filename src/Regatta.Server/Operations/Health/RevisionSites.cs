@@ -94,7 +94,8 @@ internal sealed class RevisionSites(
         return await LookAsync(request, revision, call.Cancellation);
     }
 
-    private async Task<RevisionSitesResponse> LookAsync(RevisionSitesRequest request, ulong revision, CancellationToken cancellationToken)
+    /// <summary>Answers at once, without authorization.</summary>
+    public async Task<RevisionSitesResponse> LookAsync(RevisionSitesRequest request, ulong revision, CancellationToken cancellationToken)
     {
         ServedTable named = served.Get(request.Table);
         // Up to the copy, a ring has the history of its staged table.

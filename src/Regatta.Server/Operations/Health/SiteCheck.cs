@@ -5,6 +5,7 @@ using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Quotas;
 using Regatta.Server.Kv.Readers;
 using Regatta.Server.Operations.Admin;
+using Regatta.Server.Operations.Purges;
 using Regatta.Server.Options;
 using Regatta.Server.Releases;
 using Regatta.Server.Sites;
@@ -21,7 +22,8 @@ namespace Regatta.Server.Operations.Health;
 /// <param name="WantedTables">See <see cref="TablePositions.Wanted"/>; of all these nodes.</param>
 /// <param name="Feedback">Not for clients: the reason of a rejection may quote a value.</param>
 internal sealed record CheckedSite(
-    SiteReport Report, SiteNode[] Nodes, long[] CheckedNodes, FollowingResponse Following, string[] WantedTables, TableFeedback[] Feedback);
+    SiteReport Report, SiteNode[] Nodes, long[] CheckedNodes, FollowingResponse Following, string[] WantedTables, TableFeedback[] Feedback,
+    PurgeReport? Purges);
 
 /// <summary>Checks the health of this site by asking all its nodes. Waits at most a second, and needs no majority. Thread-safe.</summary>
 internal sealed class SiteCheck(
@@ -51,9 +53,11 @@ internal sealed class SiteCheck(
         }
 
         report.Findings.AddRange(Findings.Ranked(found).Select(one => withDetails ? one : new HealthFinding(one) { Detail = "" }));
+        IEnumerable<long> ids = rpc.Nodes.Union(nodes.Select(static node => (long)node.NodeId));
         return new CheckedSite(
             report, nodes, [.. answers.Keys], tables, [.. answers.Values.SelectMany(static node => node.WantedTables)],
-            [.. FeedbackSums.OfSite(answers.Values.SelectMany(static node => node.Feedback), Unanswered(nodes, answers).Any())]);
+            [.. FeedbackSums.OfSite(answers.Values.SelectMany(static node => node.Feedback), Unanswered(nodes, answers).Any())],
+            PurgeReports.OfSite(answers[options.RaftNodeId].Purges, ids.Select(id => (id, answers.GetValueOrDefault(id)?.Purges))));
     }
 
     private static IEnumerable<SiteNode> Unanswered(SiteNode[] nodes, Dictionary<long, NodeHealth> answers) =>

@@ -77,6 +77,7 @@ internal sealed class SiteReporter(
         _last.WantedTables.AddRange(site.WantedTables.Distinct().Take(TablePositions.MostTables).Order(StringComparer.Ordinal));
         _last.Positions.AddRange(positions.Describe());
         _last.Feedback.AddRange(site.Feedback);
+        _last.Purges = site.Purges;
         _sender.AddOwn(_last, began);
     }
 

@@ -48,6 +48,9 @@ internal sealed partial class TableReconciler(
     /// </summary>
     public bool IsCurrent => _done.Value == catalogue.Place;
 
+    /// <summary>The groups of deleted tables, as of the last pass.</summary>
+    public ImmutableHashSet<long> Dropped => Volatile.Read(ref _dropped);
+
     /// <summary>Raised after each pass.</summary>
     public Signal Passed => _reconciled.Changed;
 
@@ -80,7 +83,7 @@ internal sealed partial class TableReconciler(
             await WaitAsync(Math.Max(CatalogueKeys.RevisionOf(number), reached + 1), cancellationToken);
 
         bool IsComing() => !(served.Find(name)?.Incarnation.Number >= number)
-            && !Volatile.Read(ref _dropped).Contains(CatalogueKeys.GroupOf(number))
+            && !Dropped.Contains(CatalogueKeys.GroupOf(number))
             && served.Snapshot.Fault(name.Span) is null;
     }
 

@@ -52,6 +52,7 @@ internal sealed class SiteReports(
             site.WantedTables.Clear();
             site.Positions.Clear();
             site.Feedback.Clear();
+            site.Purges = null;
             site.Edition = 0;
         }
 

@@ -1,0 +1,93 @@
+using System.CommandLine;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Cli.Commands;
+
+/// <summary><c>regatta table purge</c>: removes a table's history from the disks of all sites, and lists what is left.</summary>
+internal static class TablePurgeCommand
+{
+    private const string RunAgain = "nodes continue by themselves, and it is safe to run the command again";
+
+    private static readonly TimeSpan PollInterval = TimeSpan.FromSeconds(1);
+
+    public static Command Create(CommonOptions common)
+    {
+        Positional<string> name = new("NAME", "Name of the table, which may have been deleted.");
+        ValueOption<ulong?> through = new("--through", "REVISION",
+            "Last revision to purge, such as the one that deleted a secret. Not needed for a deleted table. "
+                + "0 keeps the history, and checks the sites that may no longer have the table.");
+        ValueOption<string?> timeout = new("--wait-timeout", "DURATION", "How long to wait for all sites. The default is 30s.");
+        Command command = new(
+            "purge",
+            "Permanently remove a table's history from the disks of all sites. Current values stay. Prints a plan and asks for "
+                + "confirmation. Exits with code 6 and lists the sites, nodes, scheduled backups and surplus that may still have it.")
+        {
+            name, through, timeout,
+        };
+        Confirmation confirmation = new(command);
+        return common.Runs(command, async (run, token) =>
+        {
+            TimeSpan patience = Duration.Parse(run.Get(timeout) ?? "30s", timeout.Name);
+            PurgeRequest check = new() { Table = run.Get(name), DryRun = true };
+            if (run.Get(through) is { } revision)
+                check.Through = revision;
+            PurgeResponse plan = await run.Client.History.PurgeAsync(check, token);
+            if (!await confirmation.ConfirmAsync(run, Plan(check.Table, plan), check.Table, token))
+                return;
+            await run.Client.History.PurgeAsync(new PurgeRequest(check) { DryRun = false }, token);
+            PurgeResponse reply = await WaitAsync(run, check, patience, token);
+            if (reply.Remnants.Count > 0)
+            {
+                await run.PrintRowsAsync(["site", "node", "remnant"],
+                    reply.Remnants.Select(static one => (object?[])[one.Site, one.NodeId > 0 ? one.NodeId : null, one.What]));
+                throw new CommandException(ExitCode.Applied, "the purge is not complete: the listed places may still have the data",
+                    $"delete any listed backups and quarantine directories; {RunAgain}");
+            }
+
+            await run.PrintFieldsAsync(("purged", check.Table), ("through", reply.HasRevision ? reply.Through : null));
+        });
+    }
+
+    private static IEnumerable<string> Plan(string table, PurgeResponse plan)
+    {
+        if (!plan.HasRevision)
+            yield return $"check that deleted table {table} has left the disks of every site";
+        else if (plan.Through == 0)
+            yield return $"check that table {table} has left the sites that may not have it; its history stays at the others";
+        else if (plan.WasOrdered)
+            yield return $"check the purge of table {table} through revision {plan.Through}, which was ordered before";
+        else
+        {
+            yield return $"remove revisions 1 to {plan.Through} from the history of table {table}, which is at revision {plan.Revision}";
+            yield return "this applies to all keys at every site, and cannot be undone; no revert brings back what those revisions wrote";
+            yield return "watches that need them end, and sites that lack them fetch a snapshot";
+        }
+
+        if (plan.Through > 0)
+            yield return $"a value that was still current at revision {plan.Through} is NOT purged: name the revision that deleted it";
+        yield return "not checked: other tables and rings, manual backups, dumps, copies of disks, and removed nodes";
+    }
+
+    private static async Task<PurgeResponse> WaitAsync(Invocation run, PurgeRequest check, TimeSpan patience, CancellationToken token)
+    {
+        TimeProvider clock = run.Context.Clock;
+        long began = clock.GetTimestamp();
+        try
+        {
+            while (true)
+            {
+                PurgeResponse reply = await run.Client.History.PurgeAsync(check, token);
+                if (reply.Remnants.All(static one => one.NeedsOperator) || clock.GetElapsedTime(began) >= patience)
+                    return reply;
+                await Task.Delay(PollInterval, clock, token);
+            }
+        }
+        catch (RegattaException e)
+        {
+            throw new CommandException(ExitCode.Applied, $"the purge has begun, but the sites could not be checked: {e.Message}", RunAgain);
+        }
+    }
+}

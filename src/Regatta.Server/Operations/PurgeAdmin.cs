@@ -1,0 +1,127 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using Regatta.Server.Access;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Operations.Health;
+using Regatta.Server.Operations.Purges;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Lifecycle;
+using Regatta.Server.Sites.Reports;
+using Regatta.Tables;
+using Presence = Regatta.Protocol.V1Ext.RevisionAtSite.Types.Presence;
+
+namespace Regatta.Server.Operations;
+
+/// <summary>Orders the purge of a table's history, and lists the places that may still have it. See decision 0064. Thread-safe.</summary>
+internal sealed class PurgeAdmin(
+    Authorizer access, AccessControl control, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
+    SiteLeadership leadership, SiteReports reports, RevisionSites revisions, CallDeadlines deadlines)
+{
+    private static readonly ServerError Elsewhere =
+        ServerError.Precondition("tables are purged from the leader site, for all sites; send this to a node of the leader site");
+
+    public async Task<PurgeResponse> PurgeAsync(Call call, PurgeRequest request)
+    {
+        access.Authorize(call, RequiredAccess.Admin(request.Table));
+        call.AuditDetail = $"through revision {request.Through}{(request.DryRun ? ", dry run" : "")}";
+        access.CheckTablesToken(call);
+        served.ThrowIfClosed();
+        leadership.ThrowIfHeld();
+        if (!leadership.Leads)
+            throw Elsewhere.ToException();
+        using CallDeadline deadline = deadlines.Start(call);
+        while (true)
+        {
+            await reconciler.CatchUpAsync(deadline);
+            ServedTable? table = await CheckAsync(request, deadline);
+            PurgeOrder[] orders = catalogue.Read(PurgeOrder.ReadAll);
+            PurgeOrder? former = orders.FirstOrDefault(order => order.Table == request.Table);
+            PurgeOrder next = new(request.Table, table?.Incarnation.Number ?? 0, table is null ? 0 : (long)request.Through, Guid.NewGuid());
+            bool isOrdered = former?.Incarnation == next.Incarnation && former.Through >= next.Through;
+            if (isOrdered)
+                next = next with { Through = former!.Through };
+            if (!request.DryRun && !await TryWriteAsync(next.Replacing(former), deadline))
+                continue;
+
+            PurgeResponse reply = new() { Through = (ulong)next.Through, WasOrdered = isOrdered };
+            if (table is not null)
+                reply.Revision = (ulong)table.Group.Reader.Revision;
+            reply.Remnants.AddRange(request.DryRun && isOrdered
+                ? await FindRemnantsAsync(next, orders[^1].Id, call.Cancellation)
+                : Remnants(next, next.Id, differing: []));
+            return reply;
+        }
+    }
+
+    /// <returns>Null: the table was deleted.</returns>
+    private async Task<ServedTable?> CheckAsync(PurgeRequest request, CallDeadline deadline)
+    {
+        (string name, CatalogueState state) = (request.Table, catalogue.Read());
+        ServedTable? table = !state.Has(name) && catalogue.HasDeleted(name) ? null : served.Get(ByteString.CopyFromUtf8(name));
+        if (table is not null)
+            await leadership.Writable(table).Group.BarrierBeforeWriteAsync(deadline);
+        if (table is { Group.Reader.Staging.IsStaged: true }
+            || state.Groups.Any(other => other.FinalName != name && StagedName.TableOf(other.FinalName) == name))
+        {
+            throw ServerError.Precondition($"table '{name}' uses staged releases, which keep old values for rollbacks; "
+                + $"run `regatta release remove {StagedName.TableOf(name)}` first").ToException();
+        }
+
+        if (table is { IsReadOnly: true } || state.Restores.Any(restore => restore.Name == name))
+            throw ServerError.Precondition($"table '{name}' is being restored or imported; purge it afterwards").ToException();
+        return table is not null && Objection(table, request) is { } objection ? throw ServerError.Invalid(objection).ToException() : table;
+    }
+
+    private static string? Objection(ServedTable table, PurgeRequest request) => request.Through switch
+    {
+        _ when !request.HasThrough =>
+            $"name the last revision to purge, such as the one that deleted the value; the table is at {table.Group.Reader.Revision}",
+        0 => null,
+        var through when through > (ulong)table.Group.Reader.Revision =>
+            $"the table is at revision {table.Group.Reader.Revision}, and has no revision {through} yet",
+        var through when through < (ulong)table.First || table.Group.Reader.MayHaveGivenUp((long)through) =>
+            $"the table was restored, recreated or recovered after revision {through}, so a deleted value may be back; "
+                + $"check that, then purge through revision {Math.Max(table.First, table.Group.Reader.Break.Revision)} or a later one",
+        _ => null,
+    };
+
+    private async Task<bool> TryWriteAsync(TxnCommand order, CallDeadline deadline)
+    {
+        ProposalOutcome outcome = await catalogue.Group.ProposeAsync(order, deadline.Token);
+        return outcome.Result is TxnResult written ? written.Succeeded : throw Failures.Proposal(outcome, deadline);
+    }
+
+    private async Task<IEnumerable<Remnant>> FindRemnantsAsync(PurgeOrder order, Guid latest, CancellationToken cancellationToken)
+    {
+        if (order.Through == 0)
+        {
+            await reports.FetchAsync(cancellationToken);
+            return Remnants(order, latest, differing: []);
+        }
+
+        // A site with another history may have reached the revision without the write that deleted the value.
+        RevisionSitesResponse compared = await revisions.LookAsync(
+            new RevisionSitesRequest { Table = ByteString.CopyFromUtf8(order.Table) }, (ulong)order.Through, cancellationToken);
+        return Remnants(order, latest, [.. compared.Sites.Where(static site => site.Presence is Presence.Absent or Presence.Unknown)]);
+    }
+
+    private IEnumerable<Remnant> Remnants(PurgeOrder order, Guid latest, RevisionAtSite[] differing)
+    {
+        ILookup<ByteString, Remnant> doubts = differing.ToLookup(static site => site.Id, static site => new Remnant { What = site.Reason });
+        // The list of sites hides a silent site if another one has its name.
+        IEnumerable<SiteReport> registered =
+            catalogue.AllSiteNodes().Select(static node => new SiteReport { Id = CommandMessages.Id(node.Site), Name = node.SiteName });
+        foreach (SiteReport site in reports.LocalWithPositions().Sites.UnionBy(registered, static site => site.Id))
+        {
+            Remnant[] reported = [.. PurgeReports.RemnantsAt(site, order.Table, CommandMessages.Id(latest))];
+            foreach (Remnant one in reported.Any(static one => !one.NeedsOperator) ? reported : reported.Concat(doubts[site.Id]))
+                yield return new Remnant(one) { Site = site.Name, Table = "" };
+        }
+
+        foreach (Placement forgotten in control.Policy.Placements.Values.Where(static one => one.IsForgotten))
+            yield return new Remnant { Site = forgotten.Sites, What = "the site was forgotten, and gets no purge", NeedsOperator = true };
+    }
+}

@@ -1,0 +1,122 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Lifecycle;
+using Regatta.Tables.Hosting;
+
+namespace Regatta.Server.Operations.Purges;
+
+/// <summary>
+/// Removes from this node's disk what the catalogue says must go: purged history, erased tables and deleted tables. Each pass compares
+/// states, so it also completes what a crash or an outage has interrupted. Thread-safe.
+/// </summary>
+internal sealed partial class TablePurger(
+    IGroupHost host, TableCatalogue catalogue, ServedTables served, TableReconciler reconciler, SiteLeadership leadership,
+    TimeProvider time, ILogger<TablePurger> logger)
+{
+    private const string Running = "the purge has not finished";
+
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
+
+    // No signal tells that a snapshot has replaced a purged state.
+    private static readonly TimeSpan RecheckInterval = TimeSpan.FromSeconds(5);
+
+    /// <summary>What the last pass has left undone, and why, by group.</summary>
+    private volatile Dictionary<long, string> _obstacles = [];
+
+    /// <summary>Runs until it is cancelled.</summary>
+    public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(PassAsync, [reconciler.Passed], time, logger, stopping);
+
+    /// <summary>Why this node's tables or its Raft log may still have what an order removes. Empty: they do not.</summary>
+    public IEnumerable<string> Unfinished(PurgeOrder order, CatalogueState state)
+    {
+        foreach (long groupId in state.Dropped.Where(id => !host.Purges.IsGone(id)).Order())
+        {
+            if (catalogue.FindTombstone(groupId)?.Table.FinalName is { } name && order.Concerns(name))
+                yield return $"deleted table '{name}': {_obstacles.GetValueOrDefault(groupId, Running)}";
+        }
+
+        if (!state.Tables.Any(table => table.Number == order.Incarnation))
+            yield break;
+        TableSnapshot tables = served.Snapshot;
+        ServedTable? excluded = tables.Excluded.FirstOrDefault(table => table.Incarnation.Number == order.Incarnation);
+        if ((excluded ?? tables.Find(order.Incarnation)) is not { Group.GroupId: var group } found)
+            yield return "the table is not open; see `regatta status`";
+        else if (excluded is not null || order.Through > 0)
+        {
+            // First: a snapshot that is installed meanwhile must not pass both checks.
+            string[] others = [.. host.Purges.OtherStates(group)];
+            long through = excluded is null ? order.Through : 0;
+            if (Objection(found, through) is { } objection)
+                yield return objection;
+            else if (!IsPurged(found, through))
+                yield return _obstacles.GetValueOrDefault(group, Running);
+            else if (others.Length > 0)
+                yield return $"former state or snapshot in {string.Join(", ", others)}";
+        }
+    }
+
+    private async Task<TimeSpan> PassAsync(CancellationToken stopping)
+    {
+        PurgeOrder[] orders = catalogue.Read(PurgeOrder.ReadAll);
+        Dictionary<long, string> obstacles = [];
+        foreach ((ServedTable table, long through) in Due(orders, served.Snapshot))
+        {
+            if ((Objection(table, through) ?? await PurgeAsync(table, through, stopping)) is { } obstacle)
+                obstacles[table.Group.GroupId] = obstacle;
+        }
+
+        // Not the catalogue's list: the reconciler may still be opening a group that was just deleted.
+        if (reconciler.Reached > 0 && reconciler.Dropped is var dropped)
+        {
+            string? obstacle = await host.Purges.PurgeDeletedAsync(dropped.Except(host.OnDisk), stopping);
+            foreach (long groupId in dropped.Where(id => !host.Purges.IsGone(id)))
+                obstacles[groupId] = obstacle ?? "its files are still in use";
+        }
+
+        _obstacles = obstacles;
+        return obstacles.Count > 0 ? RetryDelay
+            : orders.Length > 0 || served.Snapshot.Excluded.Count > 0 ? RecheckInterval
+            : Timeout.InfiniteTimeSpan;
+    }
+
+    /// <summary>The tables to purge. Revision 0 stands for a table that this site may not have.</summary>
+    private static IEnumerable<(ServedTable Table, long Through)> Due(PurgeOrder[] orders, TableSnapshot tables)
+    {
+        foreach (PurgeOrder order in orders)
+        {
+            if (order.Through > 0 && tables.Find(order.Incarnation) is { } table)
+                yield return (table, order.Through);
+        }
+
+        foreach (ServedTable table in tables.Excluded)
+        {
+            if (table.Group.Reader is { Revision: > 0 } or { IsErased: true } || orders.Any(order => order.Table == table.Name))
+                yield return (table, 0);
+        }
+    }
+
+    private bool IsPurged(ServedTable table, long through) => host.Purges.PurgedThrough(table.Group.GroupId) >= through;
+
+    /// <summary>Why the table must not be purged yet. In another history, the revision would mean other writes.</summary>
+    private string? Objection(ServedTable table, long through) => table.Group.Reader.Revision switch
+    {
+        > 0 when !leadership.IsCurrent(table) => "the table predates the current leader site, and may have surplus writes",
+        > 0 when through == 0 => "the site may not have the table, but has not erased it yet",
+        var revision when revision < through => $"the table has not reached revision {through}",
+        _ => table.Group.Withheld is null ? null : "the table has not been compared with its Raft leader",
+    };
+
+    private async Task<string?> PurgeAsync(ServedTable table, long through, CancellationToken stopping)
+    {
+        if (IsPurged(table, through))
+            return null;
+        string? obstacle = await host.Purges.PurgeAsync(table.Group.GroupId, through, stopping);
+        if (obstacle is null && through > 0)
+            LogPurged(table.Name, through);
+        return obstacle;
+    }
+
+    [LoggerMessage(LogLevel.Information, "Table {Table} purged through revision {Revision}")]
+    private partial void LogPurged(string table, long revision);
+}
