@@ -42,6 +42,7 @@ export const sections = {
     'docs/how-to/emergencies/leader-site-lost.md': 'Lost leader site',
     'docs/how-to/emergencies/restore.md': 'Rebuild from a backup',
     'docs/how-to/emergencies/leaked-key.md': 'Leaked token or key',
+    'docs/how-to/emergencies/purge.md': 'Secret written by mistake',
     'docs/how-to/backup.md': 'Backups',
     'docs/how-to/backup-by-copy.md': 'Copy data directories',
     'docs/how-to/undo.md': 'Undo a mistake',

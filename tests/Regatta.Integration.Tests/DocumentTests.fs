@@ -134,6 +134,7 @@ let private nodeEmergencies =
           [ "node-lost", "replace a lost disk"
             "majority-lost", "recover a site from one disk, and add a node"
             "damaged-table", "fetch a damaged table again, or restore it"
+            "purge", "remove a secret from the disks"
             "new-addresses", "start a site at other addresses" ] do
           let page = $"docs/how-to/emergencies/{name}.md"
           withExampleNodes $"the commands of {page} {result}" page ]
