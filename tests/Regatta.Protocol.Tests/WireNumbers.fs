@@ -335,6 +335,7 @@ let private messages =
       "regatta.v1ext.ListPlacementsRequest", []
       "regatta.v1ext.ListPlacementsResponse", [ "1 placements repeated regatta.v1ext.SitePlacement" ]
       "regatta.v1ext.ForgetSiteRequest", [ "1 name string"; "2 dry_run bool"; "3 force bool" ]
+      "regatta.v1ext.RelayConsent", [ "1 relays repeated string"; "2 signer string"; "3 signature bytes" ]
       "regatta.v1ext.SiteChange", [ "1 revision uint64"; "2 plan repeated string" ]
       "regatta.v1ext.RevisionSitesRequest", [ "1 table bytes"; "2 revision uint64"; "3 sites repeated string"; "4 wait_ms uint32" ]
       "regatta.v1ext.RevisionSitesResponse", [ "1 revision uint64"; "2 sites repeated regatta.v1ext.RevisionAtSite"; "3 is_confirmed bool" ]
@@ -398,7 +399,8 @@ let private messages =
         "24 certificate_expiry_ms optional int64"
         "26 feedback repeated regatta.v1ext.TableFeedback"
         "130 upstream bytes"
-        "131 edition fixed64" ]
+        "131 edition fixed64"
+        "132 consent regatta.v1ext.RelayConsent" ]
       "replication.v1.ReportDelta", [ "1 reports repeated regatta.v1ext.SiteReport"; "2 renewals repeated replication.v1.ReportRenewal" ]
       "replication.v1.ReportRenewal",
       [ "1 site bytes"

@@ -12,13 +12,13 @@ open Regatta.Server.Access
 open Regatta.Testing
 open Regatta.Testing.Sites
 
-/// A CA with certificates for an administrator and three sites.
+/// A CA with certificates for an administrator and some sites.
 type Authority(issued: IssuedCertificates) =
     do
         issued.Found "ca"
         issued.Issue("ca", "root", [])
 
-        for name in [ "home"; "standby"; "edge" ] do
+        for name in [ "home"; "standby"; "edge"; "relay"; "shop"; "thief" ] do
             issued.Issue("ca", name, [ "127.0.0.1" ])
 
     member _.Tls(name: string) = tls (issued.Files(Some name, "ca"))
@@ -206,6 +206,39 @@ let private harmless (site: string, setUp) =
             Expect.equal (listed after) (listed known) "the sites"
         })
 
+let private relayedReports =
+    simulated "a site with forward reports only for the sites below it, also through further relays" (fun fleet ->
+        task {
+            let! ca, home, _, edge = threeSites fleet "edge" [ "access grant * * follow,forward" ]
+            let! relay = fleet.Follower(edge, named "relay" @ ca.Tls "relay")
+            let! shop = fleet.Follower(relay, named "shop" @ ca.Tls "shop")
+            do! untilPrints "Healthy: 5 sites" (fun () -> ca.Root home "status")
+            do! ca.Root home "kv put tea 4 --wait-for shop" |> succeeds
+            do! shop.Stop()
+            use stolen = ca.Dial("thief", home.Ports.Replication)
+            use above = ca.Dial("edge", home.Ports.Replication)
+
+            let stored () =
+                task {
+                    let! all = Metadata.MetadataClient(stolen.Current.Invoker).ListReportsAsync(ReportQuery(), patiently ())
+                    return all.Delta.Reports |> Seq.find (fun one -> one.Name = "shop")
+                }
+
+            let! real = stored ()
+            let widened = real.Consent.Clone()
+            widened.Relays.Add "thief"
+
+            for sender, consent, expected in
+                [ stolen, None, 0UL; stolen, Some real.Consent, 0UL; stolen, Some widened, 0UL; above, Some real.Consent, 9UL ] do
+                let metadata, delta = Metadata.MetadataClient sender.Current.Invoker, ReportDelta()
+                delta.Reports.Add(V1Ext.SiteReport(real, AgeMs = 0UL, BehindBytes = 9UL, Consent = Option.toObj consent))
+                delta.Renewals.Add(ReportRenewal(Site = real.Id, Edition = real.Edition, BehindBytes = 9UL))
+                let! receipt = metadata.SendReportsAsync(ReportBatch(Delta = ReportDelta()), patiently ())
+                let! _ = metadata.SendReportsAsync(ReportBatch(Delta = delta, NotBefore = receipt.Answered), patiently ())
+                let! after = stored ()
+                Expect.equal after.BehindBytes expected "the forged lag"
+        })
+
 let private firstRule =
     simulated "the first rule reaches the follower sites, and the command says what they may do" (fun fleet ->
         task {
@@ -224,6 +257,6 @@ let private edges = [ "an edge", []; "a limited edge", limit ]
 
 let tests =
     List.collect (fun edge -> [ promoted edge; recovered edge; harmless edge ]) edges
-    @ [ surplus; trusted; hint; revoked; firstRule ]
+    @ [ surplus; trusted; hint; revoked; relayedReports; firstRule ]
     |> List.map Tier.medium
     |> testList "trust in edges"

@@ -135,6 +135,7 @@ internal static class ServerServices
     private static IServiceCollection AddRelays(this IServiceCollection services) => services
         .AddAll(typeof(UpstreamRoutes), typeof(UpstreamSelector), typeof(Offers), typeof(CycleTrace))
         .AddAll(typeof(RelayGate), typeof(RelayedCalls))
+        .AddSingleton(static parts => parts.Create<RelayConsents>(parts.Get<NodeCertificates>().LeaderSite))
         .AddLoop<UpstreamSelector>(static selector => selector.RunAsync)
         .AddLoop<RelayGate>(static gate => gate.RunAsync);
 

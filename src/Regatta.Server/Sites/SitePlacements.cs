@@ -59,7 +59,7 @@ internal sealed class SitePlacements(
 
     /// <summary>
     /// Tells by a site's id and name whether a caller may report for it. A caller that is not trusted reports for itself. With the right
-    /// <c>forward</c> it also does for sites that may not lead, and that have none but its own tables.
+    /// <c>forward</c> it also does for sites that may not lead, and that have none but its own tables, if they consent.
     /// </summary>
     public Func<Guid, string, bool> SitesBelow(Call call)
     {
@@ -93,14 +93,18 @@ internal sealed class SitePlacements(
         bool IsAnother(SiteNodeRecord node) => node.Site != id || node.NodeId != (long)claimed.NodeId;
     }
 
-    private bool IsTrusted(Caller site) => rights.Objection(site) is null;
+    /// <summary>Whether an identity is trusted, or is that of the site with this id and these names.</summary>
+    public bool SpeaksFor(Caller site, Guid id, string[] names) =>
+        IsTrusted(site) || Current().ById[id].Select(static node => node.SiteName).Concat(names).All(name => IsOwnName(site, name));
 
     /// <summary>
     /// A site has the names in its certificate. If none of them is a known site's, and it is not limited, it may also take a name that no
     /// other certificate has.
     /// </summary>
-    private bool IsOwnName(Caller site, string name) => site.HasName(name)
+    public bool IsOwnName(Caller site, string name) => site.HasName(name)
         || (control.Policy.LimitOf(site) is null && !site.Groups.Append(site.Name).Append(name).Any(Current().Certified.Contains));
+
+    private bool IsTrusted(Caller site) => rights.Objection(site) is null;
 
     private Index Current() => gossip.Listed() is var nodes && _index is var known && known.Nodes == nodes ? known : _index = new(nodes);
 

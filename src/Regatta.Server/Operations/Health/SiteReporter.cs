@@ -18,7 +18,7 @@ namespace Regatta.Server.Operations.Health;
 internal sealed class SiteReporter(
     ServerOptions options, SiteLeadership leadership, TableCatalogue catalogue, SiteCheck check, LatestReports latest,
     TablePositions positions, GossipRounds gossip, IRemoteSites remote, NodeAddresses addresses, TimeProvider time,
-    ILogger<SiteReporter> logger)
+    RelayConsents consents, ILogger<SiteReporter> logger)
 {
     private static readonly TimeSpan ReportInterval = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan RelayInterval = TimeSpan.FromSeconds(1);
@@ -61,7 +61,8 @@ internal sealed class SiteReporter(
     }
 
     private bool HasNews() => latest.Now >= _newsDue
-        && ((!_last.Leads && _last.Upstream != _sender.Upstream) || !positions.Describe().SequenceEqual(_last.Positions));
+        && ((!_last.Leads && _last.Upstream != _sender.Upstream) || !Equals(_last.Consent, consents.Sign())
+            || !positions.Describe().SequenceEqual(_last.Positions));
 
     private bool HearsLeaderSite() =>
         latest.PathFrom(CommandMessages.Id(leadership.Site)) is [.., { Report.Leads: true } top] && latest.IsRecent(top);
@@ -78,6 +79,7 @@ internal sealed class SiteReporter(
         _last.Positions.AddRange(positions.Describe());
         _last.Feedback.AddRange(site.Feedback);
         _last.Purges = site.Purges;
+        _last.Consent = consents.Sign();
         _sender.AddOwn(_last, began);
     }
 

@@ -14,7 +14,7 @@ namespace Regatta.Server.Sites.Reports;
 /// </summary>
 internal sealed class DownstreamReports(
     LatestReports latest, SiteReports reports, PeerReports peers, UpstreamReports upstream, TablePositions positions,
-    SiteLeadership leadership, Authorizer access, SitePlacements placements)
+    SiteLeadership leadership, Authorizer access, SitePlacements placements, RelayConsents consents)
 {
     // A relay's batch must stay below the upstream's limit for requests, whatever one of its sites sends.
     private const int MostReportBytes = 256 << 10;
@@ -33,12 +33,17 @@ internal sealed class DownstreamReports(
         Func<Guid, string, bool> isBelow = placements.SitesBelow(call);
         Retain(delta.Reports, report => report.CalculateSize() <= MostReportBytes && MayReplace(report.Id) && IsBelow(report));
         Retain(delta.Renewals, renewal => MayReplace(renewal.Site));
+        Retain(delta.Reports, report => consents.Allows(call, report));
+        // The whole report may have the consent that this node's copy lacks.
+        HashSet<ByteString> unproven = [.. delta.Renewals.Select(static renewal => renewal.Site)
+            .Where(site => latest.Find(site) is { } known && !consents.Allows(call, known.Report))];
+        Retain(delta.Renewals, renewal => !unproven.Contains(renewal.Site));
         Redact(call, delta.Reports);
         ReportReceipt receipt = new()
         {
             Site = _site,
             Epoch = CommandMessages.Of(leadership.Latest),
-            UnknownSites = { latest.AddPushed(batch, ReportSender.Timeout) },
+            UnknownSites = { latest.AddPushed(batch, ReportSender.Timeout), unproven },
             Path = ReportDeltas.Of(latest.PathFrom(_site), batch.PathEditions, latest.Now),
             Answered = latest.ReadClock(),
         };

@@ -53,6 +53,7 @@ internal sealed class SiteReports(
             site.Positions.Clear();
             site.Feedback.Clear();
             site.Purges = null;
+            site.Consent = null;
             site.Edition = 0;
         }
 

@@ -1,0 +1,67 @@
+using System.Security.Cryptography.X509Certificates;
+using System.Text;
+using Google.Protobuf;
+using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
+using Regatta.Security;
+using Regatta.Server.Calls;
+using Regatta.Server.Options;
+
+namespace Regatta.Server.Sites.Reports;
+
+/// <summary>
+/// A site signs the names of the relays above it. So a relay can report only for sites that have followed it, and that trust it with their
+/// data anyway. Thread-safe.
+/// </summary>
+/// <param name="certificates">Of this node, for other sites.</param>
+internal sealed class RelayConsents(
+    CertificateStore certificates, LatestReports latest, SiteLeadership leadership, SitePlacements placements, ServerOptions options)
+{
+    private volatile Signed? _own;
+
+    /// <summary>The consent for this site's report; null: it follows no relay, or has no certificate.</summary>
+    public RelayConsent? Sign()
+    {
+        if (leadership.Upstream.Relay is not { } relay || certificates.Current is not { Certificate: not null } current)
+            return null;
+        string[] above = [relay.Name, .. latest.PathFrom(CommandMessages.Id(relay.Id)).Skip(1).Select(static one => one.Report.Name)];
+        // A new signature would make a new edition of the report.
+        if (_own is { } last && last.By == current && last.Consent.Relays.SequenceEqual(above))
+            return last.Consent;
+        (string signer, byte[] signature) = current.Sign(Statement(CommandMessages.Id(leadership.Site), options.ClusterName, above));
+        RelayConsent consent = new() { Relays = { above }, Signer = signer, Signature = ByteString.CopyFrom(signature) };
+        _own = new Signed(current, consent);
+        return consent;
+    }
+
+    /// <summary>Whether the caller is trusted, is the report's site, or has its consent.</summary>
+    /// <exception cref="InvalidDataException">The site's id is malformed.</exception>
+    public bool Allows(Call call, SiteReport report)
+    {
+        SiteReport? known = latest.Find(report.Id)?.Report;
+        if (call.Site is not { } caller || IsAuthor(caller))
+            return true;
+        if (report.Consent is not { } consent || !consent.Relays.Any(relay => placements.IsOwnName(caller, relay)))
+            return false;
+        if (known?.Name == report.Name && consent.Equals(known.Consent))
+            return true;
+        try
+        {
+            using X509Certificate2 signer = certificates.Current.Verify(
+                Statement(report.Id, report.Name, consent.Relays), consent.Signer, consent.Signature.ToByteArray());
+            return IsAuthor(Caller.OfSite(signer));
+        }
+        catch (CertificateException)
+        {
+            return false;
+        }
+
+        bool IsAuthor(Caller site) => placements.SpeaksFor(site, CommandMessages.Id(report.Id), [report.Name, known?.Name ?? report.Name]);
+    }
+
+    /// <summary>The signed bytes. The first line keeps them apart from all else that the key signs.</summary>
+    private static byte[] Statement(ByteString site, string name, IEnumerable<string> relays) => Encoding.UTF8.GetBytes(
+        string.Join('\n', ["regatta relay consent 1", site.ToBase64(), .. relays.Prepend(name).Select(Uri.EscapeDataString)]));
+
+    private sealed record Signed(Certificates By, RelayConsent Consent);
+}
