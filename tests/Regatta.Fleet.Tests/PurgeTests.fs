@@ -82,6 +82,24 @@ let private takenAndDeleted =
             do! home.Run "table purge default --yes --wait-timeout 60s" |> succeeds
         })
 
+let private stolenDisk =
+    drill "a disk has neither tokens nor tables of other sites, and the audit log has what an administrator did" (fun fleet ->
+        task {
+            let audit = fleet.Path "audit"
+            let! home = fleet.Leader(named "home" @ [ "--audit.file"; audit ])
+            let! token = home.Run "access token create owner-of-the-token" |> output
+            let! _ = home.Put("password", secret)
+            do! runAll home.Run [ "table create other"; "site set edge --tables other --yes" ]
+            let! edge = fleet.Follower(home, named "edge")
+            Expect.isNonEmpty (traces home) "files with the secret"
+            expectClean [ edge ]
+
+            for node in [ home; edge ] do
+                Expect.isEmpty (Secrets.filesWith token[token.Length - 40 ..] node.Data) "files with the token"
+
+            Expect.exists (OpenFiles.lines audit) _.Contains("owner-of-the-token") "the audit log"
+        })
+
 let private staged =
     drill "a purge refuses a staged table, and after release remove it clears the draft, the rings and old releases" (fun fleet ->
         task {
@@ -185,4 +203,9 @@ let private readers =
         })
 
 let tests =
-    testList "purge" [ Tier.medium (TestList([ everywhere; takenAndDeleted; staged; backups ], Normal)); silence; surplus; readers ]
+    testList
+        "purge"
+        [ Tier.medium (TestList([ everywhere; takenAndDeleted; stolenDisk; staged; backups ], Normal))
+          silence
+          surplus
+          readers ]
