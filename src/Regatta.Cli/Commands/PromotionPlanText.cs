@@ -9,7 +9,7 @@ internal static class PromotionPlanText
     [
         $"{site} is the leader site already, and begins a new epoch",
         "every table gets a history break: watches end as compacted, and leases are revoked",
-        "follower sites give up the writes, tables and grants that this site lacks; `regatta site surplus` lists the writes there",
+        "follower sites give up the writes, tables, grants and witnesses that this site lacks; `regatta site surplus` lists the writes",
     ];
 
     public static string[] Of(PromotionPlan plan, string site) =>

@@ -90,7 +90,7 @@ internal sealed class PurgeAdmin(
 
     private async Task<bool> TryWriteAsync(TxnCommand order, CallDeadline deadline)
     {
-        ProposalOutcome outcome = await catalogue.Group.ProposeAsync(order, deadline.Token);
+        ProposalOutcome outcome = await leadership.ConfirmAsync(catalogue.Group.ProposeAsync(order, deadline.Token), deadline);
         return outcome.Result is TxnResult written ? written.Succeeded : throw Failures.Proposal(outcome, deadline);
     }
 

@@ -73,8 +73,7 @@ internal sealed partial class WitnessChanges(
     private async ValueTask<ProposalOutcome> ProposeAsync(
         (WitnessSet Set, long Written) present, WitnessSet next, CancellationToken cancellationToken)
     {
-        Compare unchanged =
-            new(KeyRange.Single(CatalogueKeys.Witnesses), CompareOperator.Equal, CompareTarget.ModRevision, default, present.Written);
+        Compare unchanged = TableCatalogue.Same(CatalogueKeys.Witnesses.ToArray(), present.Written);
         TxnOp.Put put = new(CatalogueKeys.Witnesses, SiteLease.Encode(After(present.Set, next)), WantPrevious: false);
         ProposalOutcome outcome = await catalogue.Group.ProposeAsync(new TxnCommand([unchanged], [put], []), cancellationToken);
         string names = string.Join(", ", next.Sites.Names());
