@@ -85,6 +85,7 @@ let private cycle =
             do! spreads home [ east; west ]
             do! east.Stop()
             do! west.Stop()
+            home.Link.Close()
             east.Launch(upstreams [ west ])
             west.Launch(upstreams [ east ])
 
@@ -199,5 +200,20 @@ let private forced (promoted: string) =
             do! spreads shop [ next ]
         })
 
+let private restarted =
+    simulated "a site that restarts while its only relay is down finds the leader site, and later returns" (fun fleet ->
+        task {
+            let! home = fleet.Leader(named "home")
+            let! relay = below fleet "relay" [ home ] []
+            let! shop = below fleet "shop" [ relay ] []
+            do! knows shop [ "home"; "relay" ]
+            do! shop.Stop()
+            do! relay.Stop()
+            do! shop.Start(upstreams [ relay ])
+            do! spreads home [ shop ]
+            do! relay.Start(upstreams [ home ])
+            do! follows relay shop
+        })
+
 let tests =
-    testList "relays" (List.map Tier.medium [ faults; behind; cycle; fenced; planned; forced "relay"; forced "leaf" ])
+    testList "relays" (List.map Tier.medium [ faults; restarted; behind; cycle; fenced; planned; forced "relay"; forced "leaf" ])

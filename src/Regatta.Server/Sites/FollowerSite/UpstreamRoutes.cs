@@ -17,6 +17,8 @@ internal sealed record UpstreamRoute(NamedSite? Relay, ImmutableArray<Uri> Addre
 internal sealed class UpstreamRoutes(
     SiteLeadership leadership, TableCatalogue catalogue, EpochGossip gossip, IRemoteSites sites, ServerOptions options)
 {
+    private const int MostInformants = 3;
+
     private readonly Lock _gate = new();
     private readonly ImmutableArray<Uri> _configured = [.. options.ReplicationLeaderAddress.Distinct()];
 
@@ -57,6 +59,15 @@ internal sealed class UpstreamRoutes(
             site.Select((_, index) =>
                 new UpstreamRoute(site.Key, [site.ElementAt((int)((index + turn) % site.Count()))], _configured.IndexOf(site.First()))))];
     }
+
+    /// <summary>
+    /// A few nodes of trusted sites to ask for the <see cref="Founder"/>. A restart forgets it, and the relays may be down or have
+    /// forgotten it, too. Empty: it is not needed, or no configured address belongs to a known site.
+    /// </summary>
+    public IEnumerable<Uri> Informants() => Founder is null && leadership.Latest.Number == 0 && MayUseRelays
+        && (Relays().Length > 0 || gossip.Known().Any(node => _configured.Contains(new Uri(node.Address))))
+        ? gossip.TrustedAddresses().Except(_configured).Shuffle().Take(MostInformants)
+        : [];
 
     /// <summary>The nodes of the site that leads, or of which this site is the successor; empty: not known.</summary>
     public ImmutableArray<Uri> LeaderAddresses()

@@ -30,7 +30,7 @@ internal sealed partial class UpstreamSelector(
     {
         if (!routes.IsConfigured)
             return;
-        await IdentifyAsync(cancellationToken);
+        await IdentifyAsync(routes.Unidentified, cancellationToken);
         await WorkLoop.RunAllAsync(
             [
                 token => WorkLoop.RunAsync(IdentifyAsync, AskInterval, time, logger, token),
@@ -42,8 +42,11 @@ internal sealed partial class UpstreamSelector(
 
     private static TimeSpan Worst(UpstreamOffer offer, UpstreamOffer own) => own.Staleness.Keys.Max(offer.Of);
 
-    private Task IdentifyAsync(CancellationToken cancellationToken) => routes.MayUseRelays
-        ? Task.WhenAll(routes.Unidentified.Select(node => offers.IdentifyAsync(node, AskInterval, cancellationToken)))
+    private Task IdentifyAsync(CancellationToken cancellationToken) =>
+        IdentifyAsync(routes.Unidentified.Concat(routes.Informants()), cancellationToken);
+
+    private Task IdentifyAsync(IEnumerable<Uri> nodes, CancellationToken cancellationToken) => routes.MayUseRelays
+        ? Task.WhenAll(nodes.Select(node => offers.IdentifyAsync(node, AskInterval, cancellationToken)))
         : Task.CompletedTask;
 
     private async Task<TimeSpan> LookAsync(CancellationToken cancellationToken)
