@@ -2,6 +2,7 @@
 module Regatta.Fleet.Tests.PurgeTests
 
 open System.IO
+open System.Text.RegularExpressions
 open System.Threading
 open System.Threading.Tasks
 open Expecto
@@ -152,6 +153,22 @@ let private silence =
             do! purge home 2L |> expectLeft [ "edge .* forgotten" ]
         })
 
+let private rebuilt =
+    onlySimulated "a purge names the former disks of a rebuilt site, and the commands that clear them from the list" (fun fleet ->
+        task {
+            let! home = fleet.Leader(named "home")
+            let! former = fleet.Follower(home, named "edge")
+            do! leak home [ former ]
+            do! purge home 1L |> succeeds
+            do! former.Stop()
+            let! _ = fleet.Follower(home, named "edge")
+            let! left = purge home 2L
+            let commands = [ for found in Regex.Matches(left.Output, "`regatta (.*?)`") -> $"{found.Groups[1]} --yes" ]
+            Expect.hasLength commands 2 left.Output
+            do! runAll home.Run commands
+            do! purge home 2L |> succeeds
+        })
+
 let private surplus =
     simulated "a purge after a forced promotion names the surplus and leaves it readable" (fun fleet ->
         task {
@@ -207,5 +224,6 @@ let tests =
         "purge"
         [ Tier.medium (TestList([ everywhere; takenAndDeleted; stolenDisk; staged; backups ], Normal))
           silence
+          rebuilt
           surplus
           readers ]

@@ -111,10 +111,16 @@ internal sealed class PurgeAdmin(
     private IEnumerable<Remnant> Remnants(PurgeOrder order, Guid latest, RevisionAtSite[] differing)
     {
         ILookup<ByteString, Remnant> doubts = differing.ToLookup(static site => site.Id, static site => new Remnant { What = site.Reason });
+        SiteReport[] listed = [.. reports.LocalWithPositions().Sites];
         // The list of sites hides a silent site if another one has its name.
-        IEnumerable<SiteReport> registered =
-            catalogue.AllSiteNodes().Select(static node => new SiteReport { Id = CommandMessages.Id(node.Site), Name = node.SiteName });
-        foreach (SiteReport site in reports.LocalWithPositions().Sites.UnionBy(registered, static site => site.Id))
+        foreach (SiteNodeRecord former in catalogue.AllSiteNodes()
+            .ExceptBy(listed.Select(static site => CommandMessages.Id(site.Id)), static node => node.Site))
+        {
+            string remedy = $"`regatta site forget {former.Site:N} --force` and `regatta site unset {former.Site:N}`";
+            yield return new() { Site = former.SiteName, What = $"former disks: erase them, then run {remedy}", NeedsOperator = true };
+        }
+
+        foreach (SiteReport site in listed)
         {
             Remnant[] reported = [.. PurgeReports.RemnantsAt(site, order.Table, CommandMessages.Id(latest))];
             foreach (Remnant one in reported.Any(static one => !one.NeedsOperator) ? reported : reported.Concat(doubts[site.Id]))
