@@ -202,6 +202,45 @@ let private lostDisk =
             do! runAll us.Run [ force; "kv put tea 4" ]
         })
 
+/// Three sites with TLS and rules. One of them is stopped, and has a copy of its disk from before they became witnesses.
+let private withOldCopy (fleet: Fleet) (isOfLeader: bool) =
+    task {
+        let! ca, home, standby, edge = threeSites fleet "edge" [ "access grant edge * follow,promote" ]
+        let site = if isOfLeader then home else standby
+        do! site.Stop()
+        let restore = site.CopyDisk()
+        do! site.Start()
+        do! runAll (ca.Root home) [ "site witnesses home,standby,edge --yes"; "kv put tea confirmed --wait-for edge" ]
+        do! site.Stop()
+        restore ()
+        return ca, home, standby, edge
+    }
+
+let private ignorantCandidate =
+    simulated "a site that was promoted without knowing of the witnesses is not followed, and stops when it hears of them" (fun fleet ->
+        task {
+            let! ca, home, standby, edge = withOldCopy fleet false
+            [ home; edge ] |> List.iter _.Link.Close()
+            do! standby.Start()
+            do! ca.Root standby force |> succeeds
+            [ home; edge ] |> List.iter _.Reconnect()
+            do! untilPrints "this one does not know" (fun () -> ca.Root standby "kv put tea lost --timeout 1s")
+            do! ca.Root standby force |> fails "this one does not know"
+            do! untilPrints "--bump-revision 1` at the leader site" (fun () -> ca.Root home "status")
+            do! runAll (ca.Root home) [ "kv put milk 1"; $"{force} --bump-revision 1" ]
+            do! untilPrints "confirmed" (fun () -> ca.Root standby "kv get tea")
+        })
+
+let private ignorantLeader =
+    simulated "a leader site on a copy from before the witnesses holds writes until the operator gives them up" (fun fleet ->
+        task {
+            let! ca, home, standby, _ = withOldCopy fleet true
+            do! home.Start()
+            do! ca.Root home "kv put tea lost --timeout 1s" |> fails "this one does not know"
+            do! runAll (ca.Root home) [ $"{force} --without-witnesses --skip-sites standby,edge"; "kv put tea later" ]
+            do! untilPrints "later" (fun () -> ca.Root standby "kv get tea")
+        })
+
 let private recovered =
     simulated "a recovered leader site takes over only with the other witnesses" (fun fleet ->
         task {
@@ -291,6 +330,7 @@ let private rights =
             let name = "site witnesses home,standby,edge --yes"
             do! ca.Root home name |> fails "needs the right 'promote'"
             do! runAll (ca.Root home) [ "access grant edge * follow,promote"; name ]
+            do! untilPrints "it is a witness" (fun () -> ca.Root home "site forget edge --force --dry-run")
             do! ca.Root home "access revoke home *" |> fails "would lose its lease"
             standby.Link.Close()
             do! untilPrints "witness standby" (fun () -> ca.Root home "status")
@@ -349,6 +389,8 @@ let tests =
       twoCandidates
       handover
       lostDisk
+      ignorantCandidate
+      ignorantLeader
       recovered
       changedSet
       farClusters

@@ -25,10 +25,10 @@ internal static class PromotionPlanText
 
     public static string[] OfWitnesses(PromotionPlan plan, bool areRemoved) => string.Join(", ", plan.Witnesses) switch
     {
-        "" => [],
-        var names when areRemoved =>
+        "" when !areRemoved => [],
+        _ when areRemoved =>
         [
-            $"the witnesses ({names}) are not asked, and are removed; name new ones with `regatta site witnesses`",
+            "the witnesses are not asked, and are removed; name new ones with `regatta site witnesses`",
             "this gives up the guarantee of one leader site: another site that leads accepts writes until it hears of this promotion",
         ],
         var names => [$"a majority of the witnesses ({names}) answers; they stop any other leader site before this one accepts writes"],

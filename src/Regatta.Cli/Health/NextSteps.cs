@@ -16,7 +16,9 @@ internal sealed class NextSteps(ConnectionHints connection)
         if (finding is { Kind: Kind.Diverged, Table: "" })
         {
             string there = leaderSite is { Endpoint.Length: > 0 } ? connection.ToSite(leaderSite.Endpoint) : "";
-            return ("If the leader site was restored from older copies, and all sites are to take its state, run this there",
+            return (
+                "If the leader site has lost its disks, stop it and promote another site. "
+                    + "If it was restored from older copies, and all sites are to take its state, run this there",
                 $"regatta site promote --force --bump-revision 1 --dry-run{there}");
         }
 
@@ -32,7 +34,7 @@ internal sealed class NextSteps(ConnectionHints connection)
             Kind.DiskLow => ("Add space, or find large tables and delete keys", "table status"),
             Kind.Quota => ("Delete keys, or raise the quota", "table quotas"),
             Kind.Diverged => ("To take the leader site's data", $"table adopt {ConnectionHints.Quoted(finding.Table)} --dry-run"),
-            Kind.Witnesses => ("Reconnect or replace the witnesses", "site witnesses"),
+            Kind.Witnesses => ("See which witnesses answer", "site witnesses"),
             Kind.Access => ("Review the rules", "access list"),
             Kind.Certificate => ("Replace the file; no restart is needed", "certs create --help"),
             Kind.Backup => ("Check backup.storage and the node's log", "node config"),

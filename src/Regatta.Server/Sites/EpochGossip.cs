@@ -22,7 +22,7 @@ namespace Regatta.Server.Sites;
 /// </remarks>
 internal sealed partial class EpochGossip(
     SiteLeadership leadership, TableCatalogue catalogue, IRemoteSites sites, NodeAddresses own, ServerOptions options, TimeProvider time,
-    PromotionRights rights, AnnouncementStore announcements, RoundTrips trips, ILogger<EpochGossip> logger)
+    PromotionRights rights, AnnouncementStore announcements, RoundTrips trips, SiteLease lease, ILogger<EpochGossip> logger)
 {
     // After this many answers without a record in the catalogue, a registration counts as refused.
     private const int PromptRegistrations = 10;
@@ -97,8 +97,17 @@ internal sealed partial class EpochGossip(
     /// <returns>Its answer, which this node has heard already.</returns>
     /// <exception cref="LeaderSiteException">It refuses, or does not answer.</exception>
     /// <exception cref="InvalidDataException">The answer is malformed.</exception>
-    public async Task<Meeting?> MeetAsync(Uri node, CancellationToken cancellationToken) =>
-        catalogue.FollowsGoRegatta ? null : Hear(await sites.GossipAsync(node, Message(), cancellationToken));
+    public async Task<Meeting?> MeetAsync(Uri node, CancellationToken cancellationToken)
+    {
+        if (catalogue.FollowsGoRegatta)
+            return null;
+        Meeting answer = await sites.GossipAsync(node, Message(), cancellationToken);
+        // An edge site must not be able to stop writes.
+        if (answer is { NeedsWitnesses: true, Witnesses: { } theirs } && lease.Witnesses is null
+            && Known().Any(known => known.Address == Text(node) && rights.MayLead(known)))
+            lease.Hear(theirs);
+        return Hear(answer);
+    }
 
     /// <summary>Exchanges epochs with these nodes once. Waits at most a second; later answers are heard, too.</summary>
     public Task ExchangeAsync(IEnumerable<Uri> nodes, CancellationToken cancellationToken) =>
@@ -157,7 +166,7 @@ internal sealed partial class EpochGossip(
         Meeting own = Message();
         return CommandMessages.Read(own.Epoch) > CommandMessages.Read(theirs.Epoch)
             ? new Meeting(own) { Node = null }
-            : new Meeting { HistoryId = own.HistoryId, Epoch = own.Epoch };
+            : new Meeting { HistoryId = own.HistoryId, Epoch = own.Epoch, Witnesses = own.Witnesses, NeedsWitnesses = own.NeedsWitnesses };
     }
 
     /// <summary>At the leader site: makes a node and its address known to all sites.</summary>
@@ -233,7 +242,7 @@ internal sealed partial class EpochGossip(
             || (_believed is { At: { } at } known && known.Epoch == epoch && known.Said.LeaderAddresses.Equals(theirs.LeaderAddresses)
                 && time.GetElapsedTime(at) < Memory))
             return theirs;
-        if (rights.Problem(theirs) is { } problem)
+        if ((rights.Problem(theirs) ?? ObjectionOfWitnesses(epoch, theirs)) is { } problem)
         {
             Doubt(epoch, problem);
             return theirs;
@@ -245,6 +254,13 @@ internal sealed partial class EpochGossip(
             _believed = new Believed(epoch, theirs, time.GetTimestamp());
         return theirs;
     }
+
+    /// <summary>A promotion that has won the witnesses, or has given them up, stores a newer set.</summary>
+    private string? ObjectionOfWitnesses(SiteEpoch epoch, Meeting theirs) =>
+        epoch > leadership.Latest && lease.IsInForce && (theirs.Witnesses ?? new()).IsOlderThan(lease.Record.Set)
+            ? "it was promoted without knowing of the witnesses. To make it follow, run "
+                + $"`regatta site promote --force --bump-revision {catalogue.Bump + 1}` at the leader site"
+            : null;
 
     private void Doubt(SiteEpoch epoch, string reason)
     {
@@ -272,6 +288,9 @@ internal sealed partial class EpochGossip(
         if (addresses.IsEmpty)
             addresses = latest.Site == leadership.Site && address is not null ? [address] : leadership.Current.ToldAddresses;
         message.LeaderAddresses.AddRange(addresses.Select(Text));
+        (message.Witnesses, message.NeedsWitnesses) = latest != catalogue.Epoch ? (announcements.Stored?.Witnesses, false)
+            : lease.Record.Set is { Epoch: not null } set ? (new WitnessSet { Epoch = set.Epoch, Version = set.Version }, lease.IsInForce)
+            : default;
         if (signs)
             rights.Sign(message);
         return message;

@@ -55,6 +55,7 @@ internal sealed class PromotionRights(CertificateStore certificates, Func<Caller
         '\n',
         [
             "regatta site epoch 1", announcement.HistoryId.ToBase64(), $"{announcement.Epoch.Number}", announcement.Epoch.Site.ToBase64(),
-            announcement.Epoch.By.ToBase64(), .. announcement.LeaderAddresses.Select(Uri.EscapeDataString),
+            announcement.Epoch.By.ToBase64(), $"{announcement.Witnesses?.ToByteString().ToBase64()} {announcement.NeedsWitnesses}",
+            .. announcement.LeaderAddresses.Select(Uri.EscapeDataString),
         ]));
 }

@@ -14,8 +14,6 @@ namespace Regatta.Server.Sites;
 /// </summary>
 internal sealed partial class SiteLeadership
 {
-    private const string Unleased = "waiting for a majority of its witnesses (see `regatta site witnesses`)";
-
     private readonly Lock _gate = new();
     private readonly TableCatalogue _catalogue;
     private readonly SiteLease _lease;
@@ -63,6 +61,10 @@ internal sealed partial class SiteLeadership
     public ServerError? Held => Current is { Leads: true } state && (state.Doubt ?? (_lease.Covers(state.Own) ? null : Unleased)) is { } why
         ? ServerError.NotLeaderSite with { Message = $"the leader site is {why}; {Failures.NothingHappened}" }
         : null;
+
+    private string Unleased => _lease.HasMissedWitnesses
+        ? $"holding writes, because {SiteLease.Missed}"
+        : "waiting for a majority of its witnesses (see `regatta status`)";
 
     /// <inheritdoc cref="SiteState.Accepts"/>
     public bool Accepts(ServedTable table) => Current is var state && state.Accepts(ProgressOf(table)) && _lease.Covers(state.Own);

@@ -13,11 +13,16 @@ namespace Regatta.Server.Sites;
 /// <remarks>See docs/design/decisions/0063.</remarks>
 internal sealed class SiteLease(TableCatalogue catalogue, TimeProvider time)
 {
+    /// <summary>What to do about <see cref="HasMissedWitnesses"/>.</summary>
+    public const string Missed = "other sites have witnesses that this one does not know. Promote one of them with `--force "
+        + "--bump-revision`, or give up what only they have: `regatta site promote --force --without-witnesses`";
+
     /// <summary>How long a grant counts, from before its request. Two round trips of two seconds fit into it.</summary>
     public static readonly TimeSpan Duration = TimeSpan.FromSeconds(6);
 
     private volatile Parsed? _parsed;
     private volatile Grant? _grant;
+    private volatile WitnessSet? _heard;
 
     /// <summary>Null: there are none, and a leader site needs no lease. Do not change it.</summary>
     public WitnessSet? Witnesses => Record.Set is var set && set.Sites.Count + set.Former.Count > 0 ? set : null;
@@ -35,13 +40,28 @@ internal sealed class SiteLease(TableCatalogue catalogue, TimeProvider time)
         }
     }
 
+    /// <summary>There are witnesses, and all sites that may be promoted have learned of them.</summary>
+    public bool IsInForce => Witnesses is not (null or { IsChanging: true, Former: [] });
+
+    /// <summary>A trusted site has witnesses that this catalogue lacks. This site has old disks or was cut off.</summary>
+    public bool HasMissedWitnesses => _heard is { } heard && Witnesses is null && Record.Set.IsOlderThan(heard);
+
     /// <summary>No other site can have been promoted by force, or there are no witnesses to tell.</summary>
-    public bool IsValid => Witnesses is null || Lasts(_grant);
+    public bool IsValid => Witnesses is null ? !HasMissedWitnesses : Lasts(_grant);
 
     public static byte[] Encode(WitnessSet set) => Encoding.UTF8.GetBytes(JsonFormatter.Default.Format(set));
 
     /// <summary>As <see cref="IsValid"/>, and the witnesses have promised this epoch.</summary>
-    public bool Covers(SiteEpoch epoch) => Witnesses is null || (_grant is { } grant && grant.Epoch == epoch && Lasts(grant));
+    public bool Covers(SiteEpoch epoch) =>
+        Witnesses is null ? !HasMissedWitnesses : _grant is { } grant && grant.Epoch == epoch && Lasts(grant);
+
+    /// <summary>Notes a set that is in force at a trusted site.</summary>
+    /// <exception cref="InvalidDataException">Its epoch is malformed.</exception>
+    public void Hear(WitnessSet theirs)
+    {
+        if (Record.Set.IsOlderThan(theirs))
+            _heard = theirs;
+    }
 
     /// <summary>Call this from one task at a time.</summary>
     /// <param name="asked">A majority has granted requests that were sent at this timestamp or later.</param>

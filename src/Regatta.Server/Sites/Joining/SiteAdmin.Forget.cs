@@ -41,6 +41,8 @@ internal sealed partial class SiteAdmin
                 admin.ThrowIfLockedOut(after.Rules, call);
             ThrowIfLimited(call, after);
             change.Plan.Add($"site {name} will leave all lists of sites, and get no tables until `regatta site unset {name}`");
+            if (lease.Witnesses?.AllNames().Contains(name) == true)
+                change.Plan.Add("it is a witness, and will no longer vote: replace it with `regatta site witnesses`");
             if (uninvited.Length > 0)
                 change.Plan.Add("its join tokens and their certificates will be revoked: only `regatta site invite` lets it return");
             change.Plan.AddRange(revoked.Select(static rule => $"this rule will be revoked: {rule}"));

@@ -18,6 +18,7 @@ internal sealed partial class SiteAdmin(
     SitePlacements placements,
     PromotionRights rights,
     SiteLeadership leadership,
+    SiteLease lease,
     TableCatalogue catalogue,
     SiteReports reports,
     LatestReports latest,

@@ -41,6 +41,8 @@ internal sealed partial class Candidacy(
     public async Task<(SiteEpoch, PutCommand[])> WinAsync(
         bool isOrdered, Func<Task> catchUp, Func<long, SiteEpoch> epochAbove, CancellationToken cancellationToken)
     {
+        if (lease.HasMissedWitnesses)
+            throw ServerError.Precondition($"{NotPromoted}, because {SiteLease.Missed}").ToException();
         if (await QueryAsync(cancellationToken) is not ({ } set, var promised))
             return (epochAbove(0), []);
         if (!isOrdered && promised > leadership.Latest && promised.Site != leadership.Site)

@@ -34,7 +34,13 @@ internal sealed partial class LeaseRenewal(
     public IEnumerable<string> Warnings()
     {
         if (leadership.Leads && !lease.Covers(catalogue.Epoch))
-            yield return "the leader site refuses writes, because no majority of its witnesses grants its lease";
+        {
+            yield return "the leader site refuses writes, because " + (lease.HasMissedWitnesses
+                ? SiteLease.Missed
+                : "no majority of its witnesses grants its lease. If they are lost for good, and no other site leads, run "
+                    + "`regatta site promote --force --without-witnesses`");
+        }
+
         if (IsOutranked)
             yield return "a witness knows a later state than this site: unless another site leads, run `regatta site promote --force` here";
         // A new poll has no answers yet.
@@ -58,7 +64,7 @@ internal sealed partial class LeaseRenewal(
 
         VoteRequest request = polls.Request(Kind.Promise, set, state.Own);
         // The first witnesses count only when all sites that may be promoted know of them.
-        SiteNodeRecord[] nodes = set is { IsChanging: true, Former: [] } ? polls.Promotable() : polls.NodesOf(set.AllNames());
+        SiteNodeRecord[] nodes = lease.IsInForce ? polls.NodesOf(set.AllNames()) : polls.Promotable();
         if (_poll is not { } poll || !poll.Request.Equals(request) || !poll.Nodes.Select(Target).SequenceEqual(nodes.Select(Target)))
             await ReplaceAsync(poll = polls.Start(request, nodes));
         next.Of(poll.Changed);

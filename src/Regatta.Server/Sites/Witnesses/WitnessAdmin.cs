@@ -136,8 +136,8 @@ internal sealed class WitnessAdmin(
         if (poll.Nodes.Select(static node => node.Name).Except(names).FirstOrDefault(site => poll.AnswersOf(site) is []) is { } silent)
         {
             throw Refusal(
-                $"site {silent} does not answer, and could be promoted without knowing of the witnesses: start it, revoke its right "
-                    + "'promote', or forget it");
+                $"site {silent} does not answer, and could be promoted without knowing of the witnesses: start it. "
+                    + "If it will never run again, use `regatta site forget`");
         }
 
         if (names.SelectMany(poll.AnswersOf).FirstOrDefault(static one => one.Refusal.Length > 0) is { } refusing)

@@ -2,7 +2,7 @@ using Google.Protobuf;
 using Regatta.Protocol.Replication;
 using Regatta.Replication;
 
-namespace Regatta.Server.Sites.Witnesses;
+namespace Regatta.Server.Sites;
 
 /// <summary>The order and the quorums of sets of witnesses. Pure.</summary>
 internal static class WitnessSets
