@@ -107,8 +107,8 @@ let private runs =
           Expect.equal (after [ Passed; Void; Void; Void ]) (false, Void, 11) "three void ones in a row"
           Expect.equal (after [ Failed; Passed ]) (false, Failed, 9) "a failed one")
 
-      testCase "a seed always has the same steps, and the long set has every kind of step" (fun () ->
-          let all () = List.map Steps.ofSeed [ 1..300 ]
+      testCase "a seed always has the same steps, and the long sets have every kind of step" (fun () ->
+          let all () = List.map Steps.ofSeed [ 1..300 ] @ List.map Steps.withWitnesses [ 1..30 ]
           Expect.equal (all ()) (all ()) "steps"
           let kind (step: Step) = (fst (Reflection.FSharpValue.GetUnionFields(step, typeof<Step>))).Name
           let drawn = all () |> List.collect List.concat |> List.map kind |> set

@@ -119,6 +119,7 @@ let private steps =
       "table status", FollowerSite, ""
       "site set", LeaderSite, "gone-{format} --tables default --yes"
       "site tables", LeaderSite, ""
+      "site witnesses", LeaderSite, "--off --dry-run"
       "site forget", LeaderSite, "gone-{format} --force --yes"
       "site unset", LeaderSite, "gone-{format} --yes"
       "site surplus", FollowerSite, ""

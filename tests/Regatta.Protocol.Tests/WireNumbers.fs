@@ -243,7 +243,13 @@ let private messages =
         "7 files repeated regatta.v1ext.TableFile"
         "8 staleness_ms optional uint64"
         "9 epoch uint64"
-        "10 format_version int32" ]
+        "10 format_version int32"
+        "11 purged_through uint64" ]
+      "regatta.v1ext.PurgeRequest", [ "1 table string"; "2 through optional uint64"; "3 dry_run bool" ]
+      "regatta.v1ext.PurgeResponse",
+      [ "1 revision optional uint64"; "2 through uint64"; "3 was_ordered bool"; "4 remnants repeated regatta.v1ext.Remnant" ]
+      "regatta.v1ext.Remnant", [ "1 site string"; "2 node_id uint64"; "3 what string"; "4 needs_operator bool"; "5 table string" ]
+      "regatta.v1ext.PurgeReport", [ "1 order bytes"; "2 remnants repeated regatta.v1ext.Remnant" ]
       "regatta.v1ext.CopyCatalogueRequest", []
       "regatta.v1ext.CatalogueCopy",
       [ "1 revision uint64"
@@ -400,6 +406,7 @@ let private messages =
         "26 feedback repeated regatta.v1ext.TableFeedback"
         "130 upstream bytes"
         "131 edition fixed64"
+        "27 purges regatta.v1ext.PurgeReport"
         "132 consent regatta.v1ext.RelayConsent" ]
       "replication.v1.ReportDelta", [ "1 reports repeated regatta.v1ext.SiteReport"; "2 renewals repeated replication.v1.ReportRenewal" ]
       "replication.v1.ReportRenewal",
@@ -471,7 +478,9 @@ let private messages =
         "3 leader_addresses repeated string"
         "4 node replication.v1.SiteNode"
         "5 signer string"
-        "6 signature bytes" ]
+        "6 signature bytes"
+        "7 witnesses replication.v1.WitnessSet"
+        "8 needs_witnesses bool" ]
       "replication.v1.OfferRequest", [ "1 history_id bytes"; "2 followed_epoch mvcc.v1.SiteEpoch" ]
       "replication.v1.OfferResponse",
       [ "1 node replication.v1.SiteNode"
@@ -1067,6 +1076,7 @@ let private services =
       "regatta.v1ext.History",
       [ "Compare(regatta.v1ext.PastState) -> stream regatta.v1ext.CompareResponse"
         "Revert(regatta.v1ext.PastState) -> regatta.v1ext.RevertResponse"
+        "Purge(regatta.v1ext.PurgeRequest) -> regatta.v1ext.PurgeResponse"
         "Key(regatta.v1ext.KeyHistoryRequest) -> stream regatta.v1ext.KeyHistoryResponse" ]
       "regatta.v1ext.Quotas",
       [ "SetSize(regatta.v1ext.SizeQuota) -> regatta.v1ext.QuotaChanged"
