@@ -245,6 +245,7 @@ let tests =
                         let! two = site.Start(2L, echo, journal)
                         let! one = site.Start(1L, echo)
                         do! connected two 1L
+                        do! connected one 2L
                         use stranger = new RawPeer(two.ListensAt)
                         do! stranger.Send(says "north" 1L 2L null)
                         let! heard = stranger.Heard()
