@@ -21,6 +21,12 @@ let private fails (text: string) (running: Task<Outcome>) : Task =
 
 let private healthy (sites: int) (leader: Node) = untilPrints $"Healthy: {sites} sites" (fun () -> leader.Run "status")
 
+let private nameWitnesses (eu: Node) =
+    task {
+        do! untilPrints "will be" (fun () -> eu.Run "site witnesses eu,us,asia --dry-run")
+        do! eu.Run "site witnesses eu,us,asia --yes" |> succeeds
+    }
+
 /// The leader site eu, us and asia are the witnesses, and have tea=3.
 let private witnessed (fleet: Fleet) =
     task {
@@ -28,8 +34,7 @@ let private witnessed (fleet: Fleet) =
         do! eu.Run "kv put tea 3" |> succeeds
         let! us = fleet.Follower(eu, named "us")
         let! asia = fleet.Follower(eu, named "asia")
-        do! untilPrints "will be" (fun () -> eu.Run "site witnesses eu,us,asia --dry-run")
-        do! eu.Run "site witnesses eu,us,asia --yes" |> succeeds
+        do! nameWitnesses eu
         return eu, us, asia
     }
 
@@ -71,19 +76,23 @@ let private withoutMajority =
         })
 
 let private livingLeader =
-    simulated "a forced promotion stops a leader site that still answers, and loses none of its writes" (fun fleet ->
+    simulated "a forced promotion stops an unreachable leader site, and keeps the writes that another site confirmed" (fun fleet ->
         task {
-            let! eu, us, _ = witnessed fleet
-            eu.Link.Delay(TimeSpan.FromMilliseconds 200.)
+            let! eu = fleet.Leader(named "eu")
+            let! us = fleet.Follower(eu, named "us")
+            let direct = [ "--replication.leader-address"; $"http://127.0.0.1:{eu.Ports.Replication}" ]
+            do! Fleet.Start(fleet.Site("follower", 1, named "asia" @ direct))
+            do! nameWitnesses eu
+            eu.Link.Close()
             let promotion, written = us.Run force, ResizeArray()
 
             while not promotion.IsCompleted do
-                let! put = eu.Run $"kv put key-{written.Count} 1 --timeout 1s"
+                let! put = eu.Run $"kv put key-{written.Count} 1 --wait-for asia --timeout 2s"
                 if put.Code = 0 then written.Add $"kv get key-{written.Count}"
                 do! sleep 100.
 
             do! succeeds promotion
-            Expect.isNonEmpty written "acknowledged writes"
+            Expect.isGreaterThan written.Count 1 "confirmed writes"
             do! runAll us.Run (List.ofSeq written)
         })
 
@@ -364,6 +373,7 @@ let private durablePromise =
 
             let other = bytes "0123456789abcdef"
             let! known = ask (Replication.VoteRequest(Site = other, Set = Replication.WitnessSet()))
+            Expect.stringContains known.Refusal "newer set" "a request with an old set"
             let epoch = Mvcc.SiteEpoch(Number = 2_000_000_000UL, Site = other, By = other)
             let promise = Replication.VoteRequest(Kind = Replication.VoteRequest.Types.Kind.Promise, Site = other, Epoch = epoch)
             promise.Set <- known.Voter.Set
