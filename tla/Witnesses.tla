@@ -86,7 +86,8 @@ Reserve(v, s) ==
 Promise(v, s) ==
     /\ site[s].phase \in {"promising", "leading", "handed over"} /\ Listens(v, s) /\ site[s].epoch >= voter[v].promised
     /\ LET next == [voter[v] EXCEPT !.promised = site[s].epoch, !.set = site[s].set]
-       IN Answer(v, s, IF next = voter[v] THEN next ELSE [next EXCEPT !.candidate = 0, !.reserved = 0], SiteOf(site[s].epoch))
+           hasBegun == next.set.epoch = next.promised /\ next.set # voter[v].set
+       IN Answer(v, s, IF hasBegun THEN [next EXCEPT !.candidate = 0, !.reserved = 0] ELSE next, SiteOf(site[s].epoch))
     /\ UNCHANGED <<used, newest>>
 
 (* It does not know who holds its lease, so it waits for one. *)

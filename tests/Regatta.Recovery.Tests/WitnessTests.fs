@@ -174,10 +174,26 @@ let private deadCandidate =
 let private twoCandidates =
     onlySimulated "of two candidates at the same time only one is promoted" (fun fleet ->
         task {
-            let! _, us, asia = witnessed fleet
+            let! eu, us, asia = witnessed fleet
+            // The loser asks again between the winner's promise and its first renewal.
+            [ eu; us; asia ] |> List.iter _.Link.Delay(TimeSpan.FromMilliseconds 400.)
             let! outcomes = Task.WhenAll(us.Run force, asia.Run force)
             Expect.hasCountOf outcomes 1u (fun outcome -> outcome.Code = 0) $"promotions: %A{outcomes}"
+            Expect.hasLength (fleet.Log.Split "Site lease reserved") 2 "the log, split at each reservation"
+            [ eu; us; asia ] |> List.iter _.Link.Delay(TimeSpan.Zero)
             do! healthy 3 us
+        })
+
+let private replacedCandidate =
+    onlySimulated "a forced promotion ends if its site is replaced before its first lease" (fun fleet ->
+        task {
+            let! eu, us, asia = witnessed fleet
+            [ eu; asia ] |> List.iter _.Link.Delay(TimeSpan.FromMilliseconds 400.)
+            let promotion = us.Run force
+            do! fleet.Logs "after Promote"
+            [ eu; asia ] |> List.iter _.Link.Close()
+            do! asia.Run force |> succeeds
+            do! promotion |> fails "promoted meanwhile"
         })
 
 let private handover =
@@ -397,6 +413,7 @@ let tests =
       overridden
       deadCandidate
       twoCandidates
+      replacedCandidate
       handover
       lostDisk
       ignorantCandidate

@@ -68,7 +68,7 @@ internal sealed partial class Promotion
     {
         (PromotionPlan plan, Uri[] leading) = await catchUp.RunAsync(request, deadline);
         if (isRecovered && leadership.Role != SiteRole.Recovered)
-            throw new ServerError(ErrorKind.Aborted, "another site was promoted meanwhile, and this one follows it").ToException();
+            throw Replaced.ToException();
         if (request.BumpRevision > 0)
             _ = breaks.Above(plan.Tables.Max(static table => (long)table.FormerLeaderRevision), request.BumpRevision);
         return (plan, leading);

@@ -41,6 +41,8 @@ internal sealed partial class Promotion(
         "other sites could not follow this one, because it has no address for them: set replication.address on its nodes, "
             + "and replication.advertise-address if it is 0.0.0.0");
 
+    private static readonly ServerError Replaced = new(ErrorKind.Aborted, "another site was promoted meanwhile, and this one follows it");
+
     private SemaphoreSlim Turn { get; } = new(1);
 
     /// <summary>What a forced promotion, or one from Go Regatta, would do. Changes nothing.</summary>
@@ -102,7 +104,9 @@ internal sealed partial class Promotion(
             FollowingResponse before = await (request.Force ? ForceAsync(request, isOrdered, reply, deadline)
                 : request.FromGoRegatta ? TakeOverFromGoAsync(request, deadline)
                 : AskForHandoverAsync(deadline));
-            await NextChange.UntilAsync(LeadsAll, time, deadline.Token);
+            await NextChange.UntilAsync(next => LeadsAll(next) || (request.Force && !leadership.Leads), time, deadline.Token);
+            if (request.Force && !leadership.Leads)
+                throw Replaced.ToException();
             AddTables(reply, before, deadline.Token);
             return reply;
         }

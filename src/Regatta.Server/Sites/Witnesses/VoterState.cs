@@ -57,7 +57,9 @@ internal sealed record VoterState(SiteEpoch Promised, WitnessSet Set)
 
     private (VoterState, string?) Promise(Guid site, SiteEpoch epoch, WitnessSet set, TimeSpan now)
     {
-        VoterState next = epoch == Promised && set.Equals(Set) ? this : this with { Promised = epoch, Set = set, Candidate = default };
+        // The reservation lasts until the epoch has begun. From then on a rival's set is too old.
+        bool hasBegun = CommandMessages.Read(set.Epoch) == epoch && !set.Equals(Set);
+        VoterState next = this with { Promised = epoch, Set = set, Candidate = hasBegun ? default : Candidate };
         if (!IsFreeFor(site, now))
             return (next, Waits);
         bool handsOver = epoch.Number > 0 && epoch.Site != site;
