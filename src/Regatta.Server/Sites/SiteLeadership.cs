@@ -159,7 +159,7 @@ internal sealed partial class SiteLeadership
         catch (Exception e) when (e is OperationCanceledException or TableClosedException)
         {
             // The exception would tell the writer that nothing was written.
-            return false;
+            return e is TableClosedException && _lease.WasValid;
         }
     }
 

@@ -49,6 +49,9 @@ internal sealed class SiteLease(TableCatalogue catalogue, TimeProvider time)
     /// <summary>No other site can have been promoted by force, or there are no witnesses to tell.</summary>
     public bool IsValid => Witnesses is null ? !HasMissedWitnesses : Lasts(_grant);
 
+    /// <summary>As <see cref="IsValid"/>, by the record that was read last. For when the catalogue is closed.</summary>
+    public bool WasValid => _parsed is { Record: ({ Sites: [], Former: [] }, _) } || Lasts(_grant);
+
     public static byte[] Encode(WitnessSet set) => Encoding.UTF8.GetBytes(JsonFormatter.Default.Format(set));
 
     /// <summary>As <see cref="IsValid"/>, and the witnesses have promised this epoch.</summary>
