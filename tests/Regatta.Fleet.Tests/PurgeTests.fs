@@ -67,6 +67,37 @@ let private everywhere =
             do! home.Run "table hash" |> succeeds
         })
 
+let private killed =
+    onProcesses "a purge under writes completes although a node is killed, and loses no write" (fun fleet ->
+        task {
+            let site = fleet.LeaderSite(3, named "home")
+            do! Fleet.Start site
+            let home = site.Head
+            do! leak home site
+            let! replaced = home.Put("password", "harmless")
+            let purging, written = purge home replaced, ResizeArray()
+
+            let write () =
+                task {
+                    let! put = home.Run $"kv put key-{written.Count} 1"
+                    if put.Code = 0 then written.Add $"kv get key-{written.Count}"
+                    let! history = site[2].Run "kv history password"
+                    return not (history.Output.Contains secret[..15])
+                }
+
+            do! until "the node has begun its purge" write
+            do! site[2].Stop()
+            site[2].Launch()
+
+            while not purging.IsCompleted do
+                do! write () :> Task
+
+            do! site[2].Ready()
+            do! purge home replaced |> succeeds
+            expectClean site
+            do! runAll site[2].Run ("table hash" :: List.ofSeq written)
+        })
+
 let private takenAndDeleted =
     drill "a table that is taken from a site, or deleted, leaves all files without a purge command" (fun fleet ->
         task {
@@ -222,7 +253,7 @@ let private readers =
 let tests =
     testList
         "purge"
-        [ Tier.medium (TestList([ everywhere; takenAndDeleted; stolenDisk; staged; backups ], Normal))
+        [ Tier.medium (TestList([ everywhere; killed; takenAndDeleted; stolenDisk; staged; backups ], Normal))
           silence
           rebuilt
           surplus

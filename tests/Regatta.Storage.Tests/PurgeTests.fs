@@ -46,7 +46,9 @@ let tests =
               delete table
               put table "later" "2"
               purge table.Store 3L
-              table.Store.MarkPurged 3L
+              table.Store.NoteSkipped(7L, ReplicatedBatch(table.Store.Applied.Incarnation, 0L, Collections.Immutable.ImmutableArray.Empty))
+              Expect.isFalse (table.Store.TryMarkPurged(3L, 6L)) "marked while the log has a duplicate"
+              Expect.isTrue (table.Store.TryMarkPurged(3L, 7L)) "marked"
               table.Restart false
               Expect.equal (table.Store.PurgedThrough, table.Store.OldestRevision) (Nullable 3L, 4L) "after a restart"
               Expect.equal (Store.tryGet table.Store "kept") (Some "1") "a current value"

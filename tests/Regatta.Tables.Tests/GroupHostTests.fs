@@ -1,9 +1,12 @@
 module Regatta.Tables.Tests.GroupHostTests
 
+open System
+open System.Collections.Immutable
 open System.IO
 open System.Threading
 open System.Threading.Tasks
 open Expecto
+open Regatta.Core
 open Regatta.RaftLog
 open Regatta.RaftLog.Engines
 open Regatta.Tables.Hosting
@@ -31,6 +34,27 @@ let private basics =
                   Expect.isTrue confirmed.Succeeded "the only member leads"
                   Expect.equal group.LeaderNodeId 1L "leader"
                   Expect.isGreaterThan group.Term 0L "term"
+              }
+
+          taskCase "a duplicate batch that arrives after a purge is purged again"
+          <| fun () ->
+              task {
+                  use directory = new TemporaryDirectory()
+                  use node = new Node(directory.Path)
+                  let! group = node.Start 10001L
+                  let secret, purges = Secrets.create "duplicate", node.Host.Purges
+                  let leak: TableCommand = PutCommand(ReadOnlyMemory "key"B, ReadOnlyMemory(Text.Encoding.ASCII.GetBytes secret), false)
+                  let batch = ReplicatedBatch(Incarnation(history, 10001L), 0L, ImmutableArray.Create leak)
+
+                  for _ in 1..2 do
+                      let! _ = group.ProposeAsync(batch, CancellationToken.None)
+                      let! _ = put group "key" "harmless"
+                      Expect.isNonEmpty (Secrets.filesWith secret directory.Path) "files with the secret"
+
+                      while not (purges.PurgedThrough 10001L).HasValue do
+                          do! soon (purges.PurgeAsync(10001L, 2L, CancellationToken.None))
+
+                      Expect.isEmpty (Secrets.filesWith secret directory.Path) "files with the secret"
               }
 
           taskCase "after a restart all data exists, in a new term"

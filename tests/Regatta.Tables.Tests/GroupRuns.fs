@@ -87,6 +87,7 @@ type MemoryState(disk: Disk) =
             disk.State <- store.State
 
         member _.CompactChangelog() = false
+        member _.NoteSkipped(_, _) = ()
         member _.TryInstall(_, _, _, _) = false
         member this.Closed = this.Closed
         member _.Dispose() = ()

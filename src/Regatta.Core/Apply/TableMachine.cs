@@ -26,6 +26,9 @@ public sealed class TableMachine(ITableStore store, int pageBytes, Guid site)
     /// <summary>Called for each revision whose client traces it, before readers can see it.</summary>
     public Action<Incarnation, long, ActivityContext>? Traced { init => _step.Traced = value; }
 
+    /// <summary>Called with the index of its entry for each batch that does not follow the table's state, before that is written.</summary>
+    public Action<long, ReplicatedBatch>? Skipped { init => _step.Skipped = value; }
+
     /// <summary>
     /// Applies entries in one atomic write of the store, or in several if they replace many old values. Skips entries at or below the
     /// applied index, which were applied before a restart. After an exception its results are void, and the node must stop, else its state

@@ -33,6 +33,9 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
     /// <inheritdoc cref="TableMachine.Traced"/>
     public Action<Incarnation, long, ActivityContext>? Traced { private get; set; }
 
+    /// <inheritdoc cref="TableMachine.Skipped"/>
+    public Action<long, ReplicatedBatch>? Skipped { private get; set; }
+
     public long Revision => view.Revision;
 
     /// <summary>So many old values were saved that the step should be written before the next entry.</summary>
@@ -233,6 +236,10 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
             foreach (TableCommand command in batch.Commands)
                 Apply(command, wantResult: false);
             _isReplicated = false;
+        }
+        else
+        {
+            Skipped?.Invoke(Entry.Index, batch);
         }
 
         return wantResult ? new ReplicatedResult(Revision, follows) : null;

@@ -1,3 +1,4 @@
+using Regatta.Core;
 using Regatta.Storage.Files;
 using Regatta.Storage.Rocks;
 
@@ -8,10 +9,12 @@ public sealed partial class TableStore
 {
     private const long NotPurged = -1;
 
+    private readonly Lock _marking = new();
     private volatile Purge? _purge;
     private long _purged;
+    private long _skippedIndex;
 
-    /// <summary>The revision of the last <see cref="MarkPurged"/> in this directory; null: there was none. Thread-safe.</summary>
+    /// <summary>The revision of the last <see cref="TryMarkPurged"/> in this directory; null: there was none. Thread-safe.</summary>
     public long? PurgedThrough => Volatile.Read(ref _purged) is not NotPurged and var revision ? revision : null;
 
     /// <summary>Makes the changes up to a revision unreadable. Their bytes stay until <see cref="TryRewriteFiles"/>. Idempotent.</summary>
@@ -66,11 +69,34 @@ public sealed partial class TableStore
     }
 
     /// <summary>Records that this node has no other copy of that history either. Durable when it returns.</summary>
-    public void MarkPurged(long through)
+    /// <param name="logIndex">The Raft log's files have no entry up to this index.</param>
+    /// <returns>False: a later entry may repeat that history.</returns>
+    public bool TryMarkPurged(long through, long logIndex)
     {
-        PurgedFile.Write(Directory, [through]);
-        Volatile.Write(ref _purged, through);
-        _purge = null;
+        lock (_marking)
+        {
+            if (_skippedIndex > logIndex) return false;
+            PurgedFile.Write(Directory, [through]);
+            Volatile.Write(ref _purged, through);
+            _purge = null;
+            return true;
+        }
+    }
+
+    /// <summary>
+    /// Notes a Raft log entry whose batch was not applied. A late duplicate brings purged values back into the log, so the table no longer
+    /// counts as purged. Durable when it returns. Thread-safe.
+    /// </summary>
+    public void NoteSkipped(long index, ReplicatedBatch batch)
+    {
+        lock (_marking)
+        {
+            _skippedIndex = index;
+            // An erased table is purged through revision 0, and may have no batch at all.
+            if (_purged != 0 && _purged <= batch.Before) return;
+            PurgedFile.Write(Directory, []);
+            Volatile.Write(ref _purged, NotPurged);
+        }
     }
 
     private void FlushAppliedState()

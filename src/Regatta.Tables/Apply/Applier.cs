@@ -104,7 +104,7 @@ internal sealed class Applier : IThreadPoolWorkItem
         while (Interlocked.Add(ref _requests, -seen) > 0);
     }
 
-    private TableMachine NewMachine() => new(_store, _site) { Traced = TracedWrites.Add };
+    private TableMachine NewMachine() => new(_store, _site) { Traced = TracedWrites.Add, Skipped = _state.NoteSkipped };
 
     /// <returns>True if there was something to apply; then there may be more.</returns>
     private bool TryStep()

@@ -46,12 +46,12 @@ internal sealed class GroupPurges(
             return "a read that began before the purge is still running";
         if (!await TryDeleteFetchedAsync(groupId, slot).ConfigureAwait(false))
             return "a snapshot is being fetched";
+        long applied = store.Applied.Index;
         if (slot.Group is not { } group || !await group.Current.TryCompactLogAsync().ConfigureAwait(false))
             return "the table's group is restarting";
         if (await PurgeSnapshotsAndLogAsync([groupId], cancellationToken).ConfigureAwait(false) is { } obstacle)
             return obstacle;
-        store.MarkPurged(through);
-        return null;
+        return store.TryMarkPurged(through, applied) ? null : "the Raft log has received a duplicate of earlier changes";
     }
 
     public async Task<string?> PurgeDeletedAsync(IReadOnlySet<long> deleted, CancellationToken cancellationToken)

@@ -34,6 +34,9 @@ internal interface IGroupState : IDisposable
     /// <returns>True: there is more to do.</returns>
     bool CompactChangelog();
 
+    /// <inheritdoc cref="TableStore.NoteSkipped"/>
+    void NoteSkipped(long index, ReplicatedBatch batch);
+
     /// <summary>
     /// Replaces the table's state by a staged snapshot. Durable when it returns; readers are not blocked. Only the applier calls this.
     /// </summary>

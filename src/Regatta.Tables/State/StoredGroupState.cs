@@ -112,6 +112,8 @@ internal sealed class StoredGroupState : IGroupState
         return true;
     });
 
+    public void NoteSkipped(long index, ReplicatedBatch batch) => Current.NoteSkipped(index, batch);
+
     public bool CompactChangelog()
     {
         _store.Use(store =>

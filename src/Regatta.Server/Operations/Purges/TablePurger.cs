@@ -18,7 +18,7 @@ internal sealed partial class TablePurger(
 
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
-    // No signal tells that a snapshot has replaced a purged state.
+    // No signal tells that a snapshot has replaced a purged state, or that a duplicate has entered the Raft log.
     private static readonly TimeSpan RecheckInterval = TimeSpan.FromSeconds(5);
 
     /// <summary>What the last pass has left undone, and why, by group.</summary>
