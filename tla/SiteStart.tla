@@ -12,14 +12,14 @@ CONSTANTS
 VARIABLES
     phase,     \* of the leader site: "down", "asking", "leading" or "following"
     isStored,  \* its epoch.json has a later epoch
-    answer,    \* site -> what it has said since the start: "none", "fine" or "refused"
+    answer,    \* site -> what it has said since the start: "none", "fine" or "refused". A refusal is stored.
     knows,     \* the sites that know a later epoch
     refusing,  \* the sites that do not admit the leader site
     reachable, \* the sites that it can call
     steady,    \* those that it could call all the time since its start
     informed,  \* history: the sites that knew a later epoch at its start
     wasTold,   \* history: it has heard of a later epoch
-    objecting  \* history: the sites whose last answer since the start was a refusal that the operator has not overridden
+    objecting  \* history: the sites whose last answer was a refusal that the operator has not overridden
 
 own == <<phase, isStored, answer, informed, wasTold, objecting>>
 vars == <<own, knows, refusing, reachable, steady>>
@@ -42,8 +42,9 @@ ChangeLink(s) ==
     /\ UNCHANGED <<own, knows, refusing>>
 
 Stop ==
-    /\ phase' = "down" /\ answer' = Silence /\ steady' = {} /\ informed' = {} /\ objecting' = {}
-    /\ UNCHANGED <<isStored, wasTold, knows, refusing, reachable>>
+    /\ phase' = "down" /\ steady' = {} /\ informed' = {}
+    /\ answer' = [s \in Others |-> IF answer[s] = "refused" /\ Broken # "forgets-a-refusal" THEN "refused" ELSE "none"]
+    /\ UNCHANGED <<isStored, wasTold, objecting, knows, refusing, reachable>>
 
 Start ==
     /\ phase = "down"

@@ -93,7 +93,7 @@ let private oneNode =
         })
 
 let private refused (rights: string) =
-    onlySimulated $"a refusal holds the writes of a site with {rights} even after silence, until the operator overrides it" (fun fleet ->
+    onlySimulated $"a refusal holds the writes of a site with {rights} despite silence and a restart, until it is overridden" (fun fleet ->
         task {
             let! ca, home, standby, edge = threeSites fleet "edge" [ $"access grant home * {rights}" ]
             do! standby.Stop()
@@ -106,13 +106,34 @@ let private refused (rights: string) =
             home.Launch()
             do! expectNoLead ca home "--skip-sites standby"
             standby.Link.Close()
-            let elapsed = stopwatch ()
 
-            while elapsed () < TimeSpan.FromSeconds 20. do
-                do! expectNoLead ca home "--skip-sites standby"
+            for restarts in [ false; true ] do
+                if restarts then
+                    do! home.Stop()
+                    home.Launch()
+
+                let elapsed = stopwatch ()
+
+                while elapsed () < TimeSpan.FromSeconds 20. do
+                    do! expectNoLead ca home "--skip-sites standby"
 
             do! runAll (ca.Root home) [ $"{promote} --skip-sites standby"; "kv put tea 4" ]
             do! untilPrints "4" (fun () -> ca.Root edge "kv get tea")
+            do! home.Stop()
+            do! home.Start()
+            do! ca.Root home "kv put tea 5" |> succeeds
+        })
+
+let private wiped =
+    simulated "an empty site at the leader site's address is not healthy while the former follower sites call it" (fun fleet ->
+        task {
+            let! home = fleet.Leader(named "home")
+            let! _ = fleet.Follower(home, named "standby")
+            do! untilPrints "Healthy: 2 sites" (fun () -> home.Run "status")
+            do! home.Stop()
+            let! empty = fleet.Leader(named "home")
+            home.Link.LeadTo(Some empty.Ports.Replication)
+            do! untilPrints "has lost its disks" (fun () -> empty.Run "status")
         })
 
 let private recoveredRevoked =
@@ -383,6 +404,7 @@ let tests =
       oneNode
       refused "follow,forward,promote"
       refused "follow"
+      wiped
       recoveredRevoked
       recoveredRefused
       image

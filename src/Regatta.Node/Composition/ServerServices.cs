@@ -84,7 +84,7 @@ internal static class ServerServices
         .AddAll(typeof(TableFeeds), typeof(FollowerRequests), typeof(HistoryBreaks), typeof(TableArrivals), typeof(RevokingSnapshots))
         .AddAll(typeof(PeerProbe), typeof(LeaderSiteProbe), typeof(WatermarkCollector), typeof(FreshnessProbes))
         .AddAll(typeof(FollowerStreams), typeof(SharedFeeds), typeof(WatermarkRounds))
-        .AddAll(typeof(GoLeaderSite), typeof(GoCatalogue), typeof(RoundTrips), typeof(StartCheck))
+        .AddAll(typeof(GoLeaderSite), typeof(GoCatalogue), typeof(RoundTrips), typeof(StartCheck), typeof(StoredRefusals))
         .AddSingleton(static parts => parts.Create<ProbeMessages>(parts.Get<TableCatalogue>().History))
         .AddSingleton(static parts =>
         {

@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using System.Runtime.CompilerServices;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Protocol.Replication;
@@ -39,12 +40,17 @@ internal sealed partial class EpochGossip(
 
     private volatile Doubted? _doubted;
     private volatile Unrecorded? _unrecorded;
+    private volatile StrongBox<long>? _lastStranger;
 
     /// <summary>Other sites can connect to this node.</summary>
     public bool HasAddress => own.ForSites is not null;
 
     /// <summary>The leader site has answered a registration that this node's catalogue lacks.</summary>
     public bool AwaitsRecord => _unrecorded is not null;
+
+    /// <summary>This site knows no other, but a site of another history has called lately. It expected its own leader site here.</summary>
+    public bool MayHaveLostDisks =>
+        _lastStranger is { } last && time.GetElapsedTime(last.Value) < 2 * Memory && leadership.Leads && Listed().IsEmpty;
 
     /// <summary>This node, for other sites.</summary>
     public SiteNode Self => new()
@@ -146,7 +152,11 @@ internal sealed partial class EpochGossip(
     public async Task<Meeting> AnswerAsync(Meeting theirs, IReadOnlyList<Caller> path, CancellationToken cancellationToken)
     {
         if (CommandMessages.Id(theirs.HistoryId) != catalogue.History)
+        {
+            _lastStranger = new(time.GetTimestamp());
             return new Meeting();
+        }
+
         Hear(theirs);
         Caller? identity = path is [var first, ..] ? first : null;
         // Only relays that may lead can vouch for a site that may.

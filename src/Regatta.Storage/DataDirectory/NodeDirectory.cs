@@ -17,6 +17,7 @@ namespace Regatta.Storage.DataDirectory;
 /// place                  inode and creation time, to detect a copy
 /// arrivals.json          from which revision each table of another site is complete
 /// epoch.json             the latest epoch that another site has announced
+/// refusals               nodes of other sites that object to this site's lead
 /// voter.json             what the node has promised as a witness
 /// join/                  key and certificate of a node that has joined with a token
 /// lock                   one process per directory
@@ -67,6 +68,9 @@ public sealed class NodeDirectory : IDisposable
 
     /// <summary>Need not exist.</summary>
     public string AnnouncementPath => Path.Combine(Root, "epoch.json");
+
+    /// <summary>Need not exist.</summary>
+    public string RefusalsPath => Path.Combine(Root, "refusals");
 
     /// <summary>Need not exist.</summary>
     public string VoterPath => Path.Combine(Root, "voter.json");

@@ -24,6 +24,9 @@ internal sealed class NodeCheck(
     ReaderFeedback feedback, StartCheck start, LeaseRenewal renewal, WitnessChanges witnesses, NodeRemnants remnants,
     BackupSchedule? backups = null)
 {
+    private const string LostDisks = "a site with other data expects its leader site at this address. If this site has lost its disks, "
+        + "stop it and promote another site. Otherwise rebuild that site, or correct its replication.leader-address";
+
     // The same as in the alert RegattaCertificateExpires.
     private static readonly TimeSpan CertificateNotice = TimeSpan.FromDays(7);
 
@@ -60,6 +63,8 @@ internal sealed class NodeCheck(
             .. ExpiringCertificates(),
             .. DiscardedWrites(),
         ];
+        if (gossip.MayHaveLostDisks)
+            found.Add(Findings.Of(Kind.Other, LostDisks));
         if (witnesses.Waiting is { } waiting)
             found.Add(Findings.Of(Kind.Witnesses, $"a change of witnesses waits for {waiting}"));
         if (backups?.Failure is { } failure)

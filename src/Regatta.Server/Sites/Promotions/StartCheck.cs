@@ -17,14 +17,14 @@ namespace Regatta.Server.Sites.Promotions;
 
 /// <summary>
 /// Ends the <see cref="SiteState.Doubt"/> of a node that starts at the leader site: asks the sites that may be promoted whether one of them
-/// was. Silence holds writes for <c>replication.start-wait</c>, and a refusal holds them until it ends or the operator overrides it.
-/// Thread-safe.
+/// was. Silence holds writes for <c>replication.start-wait</c>, and a refusal holds them until it ends or the operator overrides it,
+/// also across restarts. Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0062.</remarks>
 internal sealed partial class StartCheck(
     SiteLeadership leadership, EpochGossip gossip, PromotionRights rights, TableCatalogue catalogue, ServedTables served,
     HistoryBreaks breaks, IRemoteSites sites, SiteRpc rpc, LatestReports reports, ServerOptions options, TimeProvider time,
-    ILogger<StartCheck> logger)
+    StoredRefusals refusals, ILogger<StartCheck> logger)
 {
     // Without access rules every site may be promoted. In a large fleet, gossip has spread a promotion to any sample.
     private const int MostSites = 16;
@@ -57,8 +57,9 @@ internal sealed partial class StartCheck(
     /// <summary>After <see cref="EndIfNeedless"/>: completes when the doubt has ended.</summary>
     public async Task RunAsync(CancellationToken stopping)
     {
-        SiteNodeRecord[][] asked =
-            MustAsk ? [.. Promotable.GroupBy(static node => node.Site).Shuffle().Take(MostSites).Select(Enumerable.ToArray)] : [];
+        SiteNodeRecord[][] asked = MustAsk ? ChooseSites() : [];
+        foreach (SiteNodeRecord node in asked.SelectMany(static site => site).Where(HasRefused))
+            _answers[node] = Refusal(node, "it objected before this node restarted, and has not answered since");
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(stopping);
         Task asking = Task.WhenAll(
             asked.SelectMany(static site => site).Select(node => AskAsync(node, ending.Token)).Append(AskPeersAsync(ending.Token)));
@@ -72,6 +73,7 @@ internal sealed partial class StartCheck(
                 await next.WaitAsync(Interval, time, stopping);
             }
 
+            refusals.Replace([]);
             leadership.Report(new SiteEvent.Judge(Doubt: null));
         }
         finally
@@ -81,9 +83,23 @@ internal sealed partial class StartCheck(
         }
     }
 
+    private static Answer Refusal(SiteNodeRecord node, string objection) => new(
+        $"holding writes, because site {node.Name} may have been promoted: {objection}. To lead all the same, run "
+            + $"`regatta site promote --force --skip-sites {node.Name}`",
+        IsAhead: false);
+
+    private bool HasRefused(SiteNodeRecord node) => refusals.Addresses.Contains(node.Address);
+
+    private SiteNodeRecord[][] ChooseSites() =>
+    [
+        .. Promotable.GroupBy(static node => node.Site).Shuffle().OrderByDescending(site => site.Any(HasRefused)).Take(MostSites)
+            .Select(Enumerable.ToArray),
+    ];
+
     private async Task JudgeAsync(SiteNodeRecord[][] asked, bool hasWaited, CancellationToken stopping)
     {
         Dictionary<SiteNodeRecord, Answer> answers = new(_answers);
+        refusals.Replace([.. answers.Where(static one => one.Value.Refusal is not null).Select(static one => one.Key.Address)]);
 
         // A site cannot have been promoted without a majority of its nodes.
         SiteNodeRecord[] silent = [.. asked.Where(site => 2 * site.Count(answers.ContainsKey) <= site.Length).Select(Enumerable.First)];
@@ -133,12 +149,7 @@ internal sealed partial class StartCheck(
                 Task<string?> meeting = ObjectionAsync(new Uri(node.Address), limit.Token);
                 Task<bool> comparing = IsAheadAsync(new Uri(node.Address), limit.Token);
                 await ((Task)Task.WhenAll(meeting, comparing)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-                _answers[node] = await meeting is { } objection
-                    ? new Answer(
-                        $"holding writes, because site {node.Name} may have been promoted: {objection}. To lead all the same, run "
-                            + $"`regatta site promote --force --skip-sites {node.Name}`",
-                        IsAhead: false)
-                    : new Answer(Refusal: null, await comparing);
+                _answers[node] = await meeting is { } objection ? Refusal(node, objection) : new Answer(Refusal: null, await comparing);
                 _answered.Raise();
             }
             catch (Exception e)

@@ -1,0 +1,34 @@
+using System.Text;
+using Microsoft.Extensions.Logging;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Files;
+
+namespace Regatta.Server.Sites.Promotions;
+
+/// <summary>
+/// The addresses of the nodes whose refusal holds this node's writes. So a restart does not turn a refusal into silence. Not thread-safe.
+/// </summary>
+internal sealed partial class StoredRefusals(NodeDirectory directory, ILogger<StoredRefusals> logger)
+{
+    public IReadOnlySet<string> Addresses { get; private set; } =
+        new HashSet<string>(File.Exists(directory.RefusalsPath) ? File.ReadAllLines(directory.RefusalsPath) : []);
+
+    /// <summary>Durable when it returns, unless the disk fails.</summary>
+    public void Replace(HashSet<string> addresses)
+    {
+        if (addresses.SetEquals(Addresses))
+            return;
+        Addresses = addresses;
+        try
+        {
+            DurableFile.Replace(directory.RefusalsPath, Encoding.UTF8.GetBytes(string.Join('\n', addresses)));
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            LogNotStored(e.Message);
+        }
+    }
+
+    [LoggerMessage(LogLevel.Warning, "Refusals of other sites not stored, so a restart would not know the latest: {Reason}")]
+    private partial void LogNotStored(string reason);
+}
