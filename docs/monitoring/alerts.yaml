@@ -4,8 +4,9 @@ groups:
   - name: regatta
     rules:
       - alert: RegattaSiteRefusesWrites
-        # An unreachable node has no regatta_ready series and counts as 0.
-        expr: max by (site) (regatta_ready{job="regatta"} or up{job="regatta"} * 0) == 0
+        # An unreachable node has no regatta_ready series and counts as 0. So does one without the witnesses' lease, which stays ready.
+        expr: >-
+          max by (site) ((regatta_ready{job="regatta"} unless regatta_site_holds_writes{job="regatta"} == 1) or up{job="regatta"} * 0) == 0
         for: 3m
         labels:
           severity: page
@@ -13,7 +14,7 @@ groups:
           summary: "Site {{ $labels.site }} is rejecting writes"
           description: >-
             No node in the site accepts writes to all tables. Writes at this site fail, and reads return stale data or errors. If
-            this is the leader site, writes fail everywhere. Check GET /readyz on each node for the reason.
+            this is the leader site, writes fail everywhere. Run `regatta status`, or check GET /readyz on each node.
           runbook: docs/how-to/operations.md#a-site-refuses-writes
 
       - alert: RegattaSiteIsStale

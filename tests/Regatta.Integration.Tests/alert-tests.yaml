@@ -4,6 +4,18 @@ evaluation_interval: 1m
 tests:
   - interval: 1m
     input_series:
+      - { series: 'up{job="regatta", site="eu", instance="1"}', values: "1x20" }
+      - { series: 'regatta_ready{job="regatta", site="eu", instance="1"}', values: "1x20" }
+      - { series: 'regatta_site_holds_writes{job="regatta", site="eu", instance="1"}', values: "0x10 1x10" }
+    promql_expr_test:
+      - expr: count by (site) (ALERTS{alertname="RegattaSiteRefusesWrites", alertstate="firing"})
+        eval_time: 10m
+      - expr: count by (site) (ALERTS{alertname="RegattaSiteRefusesWrites", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{ labels: '{site="eu"}', value: 1 }]
+
+  - interval: 1m
+    input_series:
       - series: 'process_start_time_seconds{job="regatta", instance="fails"}'
         values: "0 0 180 180 300 300 420x60"
       - series: 'process_start_time_seconds{job="regatta", instance="is upgraded"}'

@@ -266,6 +266,64 @@ let private ignorantLeader =
             do! untilPrints "later" (fun () -> ca.Root standby "kv get tea")
         })
 
+let private forgottenCandidate =
+    simulated "a site that was forgotten before the witnesses were named is not followed, and stops when it hears of them" (fun fleet ->
+        task {
+            let! eu = fleet.Leader(named "eu")
+            let! us = fleet.Follower(eu, named "us")
+            let! asia = fleet.Follower(eu, named "asia")
+            let! lab = fleet.Follower(eu, named "lab")
+            do! healthy 4 eu
+            do! lab.Stop()
+            do! runAll eu.Run [ "site forget lab --force --yes"; "site witnesses eu,us,asia --yes"; "kv put tea confirmed --wait-for us" ]
+            [ eu; us; asia ] |> List.iter _.Link.Close()
+            do! lab.Start()
+            do! lab.Run force |> succeeds
+            [ eu; us; asia ] |> List.iter _.Reconnect()
+            do! untilPrints "this one does not know" (fun () -> lab.Run "kv put tea lost --timeout 1s")
+            do! untilPrints "confirmed" (fun () -> us.Run "kv get tea --consistency global")
+            do! eu.Run "kv put milk 1 --wait-for us,asia" |> succeeds
+        })
+
+let private stagedRelease =
+    onlySimulated "a release does not move without the lease, and can be resumed at the site that is promoted" (fun fleet ->
+        task {
+            let! eu, us, asia = witnessed fleet
+            let plan = fleet.Path "plan.yaml"
+            IO.File.WriteAllText(plan, "thresholds: { min-readers: 0 }\nrings: [{ name: canary, sites: [asia], bake: 30s }, { name: world }]")
+            do! runAll eu.Run [ $"release init default --plan {plan}"; "kv put tea 4 -t default@draft"; "release start default --yes" ]
+            do! untilPrints "4" (fun () -> asia.Run "kv get tea")
+            do! cutOff eu [ us; asia ]
+            do! sleep 60_000.
+            do! eu.Run "release abort default --timeout 1s" |> fails unleased
+            let! held = eu.Run "kv get tea" |> output
+            Expect.equal held "3" "the value in the last ring"
+            [ us; asia ] |> List.iter _.Reconnect()
+            do! us.Run force |> succeeds
+            do! fleet.Logs "Interrupted"
+            do! us.Run "release resume default" |> succeeds
+            do! untilPrints "4" (fun () -> eu.Run "kv get tea")
+        })
+
+let private addedNode =
+    drill "a node that is added to a witness becomes a voter, and a metric shows a lost lease" (fun fleet ->
+        task {
+            let! eu, us, asia = witnessed fleet
+            let ports = Ports.Take()
+            let members = $"1=127.0.0.1:{us.Ports.Raft},2=127.0.0.1:{ports.Raft}"
+            let joining = [ "--raft.join=true"; "--raft.node-id"; "2"; "--raft.initial-members"; members ]
+            let added = fleet.Node("follower", ports, named "us" @ joining @ [ "--replication.leader-address"; eu.AddressForSites ])
+            do! us.Run $"node add 2=127.0.0.1:{ports.Raft}" |> succeeds
+            do! added.Start()
+            do! untilPrints "a change of witnesses" (fun () -> eu.Run "status")
+            do! healthy 3 eu
+            do! cutOff eu [ asia; added ]
+            let! metrics = eu.Metrics()
+            Expect.stringContains metrics "regatta_site_holds_writes 1" "the metrics"
+            added.Reconnect()
+            do! eu.Run "kv put tea 4" |> succeeds
+        })
+
 let private recovered =
     simulated "a recovered leader site takes over only with the other witnesses" (fun fleet ->
         task {
@@ -418,6 +476,9 @@ let tests =
       lostDisk
       ignorantCandidate
       ignorantLeader
+      forgottenCandidate
+      stagedRelease
+      addedNode
       recovered
       changedSet
       farClusters

@@ -21,8 +21,8 @@ internal static class SiteWitnessesCommand
         Flag off = new("--off", "Stop using witnesses.");
         Command command = new(
             "witnesses",
-            "List or name the witnesses. The leader site accepts writes only while it reaches a majority of them, so there are never "
-                + "two leader sites.")
+            "List or name the witnesses. The leader site accepts writes only while it reaches a majority of them, so it stops before "
+                + "they let another site be promoted.")
         {
             sites, off,
         };

@@ -68,6 +68,8 @@ internal sealed class NodeMetrics
             "Number of nodes in the site that this node is not connected to.");
         meter.CreateObservableGauge(
             "regatta_site_leads", () => leadership.Leads ? 1 : 0, null, "1 if this node believes that its site is the leader site.");
+        meter.CreateObservableGauge("regatta_site_holds_writes", () => leadership.Held is null ? 0 : 1, null,
+            "1 if this node of the leader site refuses writes, because another site may have been promoted.");
         meter.CreateObservableGauge("regatta_site_epoch", () => leadership.Latest.Number, null,
             "Current site epoch. Increases whenever the leader site changes.");
         SiteGauge.Create(meter, sites, leadership);

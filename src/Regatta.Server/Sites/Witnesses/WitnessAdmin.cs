@@ -52,7 +52,8 @@ internal sealed class WitnessAdmin(
         [
             $"the witnesses will be {string.Join(", ", names)}",
             $"the leader site will accept writes and global reads only while it reaches {(names.Length / 2) + 1} of them, itself included",
-            "a forced promotion will need as many, and two sites will never accept writes at the same time",
+            "a forced promotion will need as many, and will stop the former leader site first",
+            "forgotten or revoked sites, and earlier copies of disks, will not know of the witnesses: never promote them",
         ];
 
     private async Task<IEnumerable<WitnessStatus>> ListAsync(CancellationToken cancellationToken)
