@@ -60,21 +60,21 @@ internal sealed class ConnectProtocol : IJsonProtocol
     }
 
     public Task RefuseAsync(HttpContext http, RpcException error) =>
-        HttpBodies.WriteAsync(http, HttpBodies.StatusOf(error.StatusCode), HttpBodies.Json, JsonSerializer.Serialize(Fields(error)));
+        HttpBodies.WriteAsync(http, HttpBodies.StatusOf(error.StatusCode), HttpBodies.Json, Fields(error).ToJsonString());
 
     public Task SendAsync(HttpContext http, IMessage reply, CancellationToken cancellationToken) =>
         WriteFrameAsync(http, flags: 0, JsonFormatter.Default.Format(reply), cancellationToken);
 
     public Task EndAsync(HttpContext http, RpcException? error, Metadata trailers)
     {
-        Dictionary<string, object> end = [];
+        JsonObject end = [];
         if (error is not null)
             end["error"] = Fields(error);
         if (trailers.Count > 0)
-            end["metadata"] = trailers.Where(static trailer => trailer.Key != ErrorDetails.MetadataName)
+            end["metadata"] = new JsonObject(trailers.Where(static trailer => trailer.Key != ErrorDetails.MetadataName)
                 .GroupBy(static trailer => trailer.Key)
-                .ToDictionary(static same => same.Key, static same => same.Select(Text).ToArray());
-        return WriteFrameAsync(http, LastFrame, JsonSerializer.Serialize(end), http.RequestAborted);
+                .Select(static same => KeyValuePair.Create(same.Key, (JsonNode?)new JsonArray([.. same.Select(Text)]))));
+        return WriteFrameAsync(http, LastFrame, end.ToJsonString(), http.RequestAborted);
     }
 
     private static JsonObject Fields(RpcException failure)

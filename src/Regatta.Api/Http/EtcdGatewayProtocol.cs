@@ -1,7 +1,7 @@
 using System.Collections.Frozen;
 using System.Text;
-using System.Text.Encodings.Web;
 using System.Text.Json;
+using System.Text.Json.Nodes;
 using Google.Protobuf;
 using Grpc.Core;
 using Microsoft.AspNetCore.Http;
@@ -21,10 +21,6 @@ internal sealed class EtcdGatewayProtocol : IJsonProtocol
         new(ErrorKind.PermissionDenied, "web pages may not call this port: send the request without the header Origin");
 
     private static readonly JsonFormatter Formatter = new(JsonFormatter.Settings.Default.WithPreserveProtoFieldNames(true));
-
-    // Scripts search the text, so it has neither spaces nor escapes that etcd's lacks.
-    private static readonly JsonSerializerOptions Compact =
-        new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping, MaxDepth = HttpBodies.MostLevels };
 
     private static readonly FrozenDictionary<string, string[]> Paths = new Dictionary<string, string[]>
     {
@@ -85,8 +81,8 @@ internal sealed class EtcdGatewayProtocol : IJsonProtocol
 
     public Task RefuseAsync(HttpContext http, RpcException error) => HttpBodies.WriteAsync(
         http, HttpBodies.StatusOf(error.StatusCode), HttpBodies.Json,
-        JsonSerializer.Serialize(
-            new { error = error.Status.Detail, code = (int)error.StatusCode, message = error.Status.Detail }, Compact));
+        CompactJson.Of(
+            new JsonObject { ["error"] = error.Status.Detail, ["code"] = (int)error.StatusCode, ["message"] = error.Status.Detail }));
 
     public Task SendAsync(HttpContext http, IMessage reply, CancellationToken cancellationToken) =>
         WriteLineAsync(http, $"{{\"result\":{Format(reply)}}}", cancellationToken);
@@ -98,15 +94,15 @@ internal sealed class EtcdGatewayProtocol : IJsonProtocol
         int status = HttpBodies.StatusOf(error.StatusCode);
         if (!http.Response.HasStarted)
             http.Response.StatusCode = status;
-        var fields = new
+        JsonObject fields = new()
         {
-            code = (int)error.StatusCode,
-            grpc_code = (int)error.StatusCode,
-            http_code = status,
-            message = error.Status.Detail,
-            http_status = ReasonPhrases.GetReasonPhrase(status),
+            ["code"] = (int)error.StatusCode,
+            ["grpc_code"] = (int)error.StatusCode,
+            ["http_code"] = status,
+            ["message"] = error.Status.Detail,
+            ["http_status"] = ReasonPhrases.GetReasonPhrase(status),
         };
-        return WriteLineAsync(http, JsonSerializer.Serialize(new { error = fields }, Compact), http.RequestAborted);
+        return WriteLineAsync(http, CompactJson.Of(new JsonObject { ["error"] = fields }), http.RequestAborted);
     }
 
     /// <summary>The length of the first JSON value; 0: there is none.</summary>
@@ -130,7 +126,7 @@ internal sealed class EtcdGatewayProtocol : IJsonProtocol
     {
         using JsonDocument spaced =
             JsonDocument.Parse(Formatter.Format(reply), new JsonDocumentOptions { MaxDepth = HttpBodies.MostLevels });
-        return JsonSerializer.Serialize(spaced, Compact);
+        return CompactJson.Of(spaced.WriteTo);
     }
 
     private static Task WriteLineAsync(HttpContext http, string json, CancellationToken cancellationToken) =>

@@ -1,4 +1,4 @@
-using System.Text.Json;
+using System.Text.Json.Nodes;
 using Google.Protobuf;
 using Grpc.Core;
 using Microsoft.AspNetCore.Http;
@@ -22,8 +22,11 @@ internal sealed class EtcdHttpApi(
 
     private static readonly EtcdGatewayProtocol Gateway = new();
 
-    private static readonly string Versions = JsonSerializer.Serialize(
-        new { etcdserver = EtcdReplies.Version, etcdcluster = Version.Parse(EtcdReplies.Version).ToString(fieldCount: 2) + ".0" });
+    private static readonly string Versions = CompactJson.Of(new JsonObject
+    {
+        ["etcdserver"] = EtcdReplies.Version,
+        ["etcdcluster"] = Version.Parse(EtcdReplies.Version).ToString(fieldCount: 2) + ".0",
+    });
 
     /// <summary>The handler of one table's port.</summary>
     /// <param name="addServices">Adds the gRPC services that the gateway calls.</param>
@@ -72,7 +75,7 @@ internal sealed class EtcdHttpApi(
 
     private static Task HealthAsync(HttpContext http, string? problem) => HttpBodies.WriteAsync(
         http, StatusOf(problem), HttpBodies.Json,
-        JsonSerializer.Serialize(new { health = problem is null ? "true" : "false", reason = problem ?? "" }));
+        CompactJson.Of(new JsonObject { ["health"] = problem is null ? "true" : "false", ["reason"] = problem ?? "" }));
 
     private static Task CheckAsync(HttpContext http, string? problem) =>
         HttpBodies.WriteAsync(http, StatusOf(problem), HttpBodies.Text, (problem ?? "ok") + "\n");

@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Text;
 using System.Text.Json;
 using Google.Protobuf;
@@ -50,7 +51,7 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
             try
             {
                 Admit(call);
-                TRequest request = Parse<TRequest>(await HttpBodies.ReadAsync(http));
+                TRequest request = Parse(method.RequestMarshaller, await HttpBodies.ReadAsync(http));
                 TResponse reply = await guarded.RunAsync(handler!, request, call);
                 await protocol.AnswerAsync(http, (IMessage)reply, call.ResponseTrailers);
             }
@@ -117,7 +118,8 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
             try
             {
                 Admit(call);
-                TRequest[] sent = [.. protocol.Split(await HttpBodies.ReadAsync(http)).Take(MostRequests + 1).Select(Parse<TRequest>)];
+                IEnumerable<ReadOnlyMemory<byte>> texts = protocol.Split(await HttpBodies.ReadAsync(http)).Take(MostRequests + 1);
+                TRequest[] sent = [.. texts.Select(json => Parse(method.RequestMarshaller, json))];
                 if (sent.Length > MostRequests)
                     throw ServerError.Invalid($"a body can have at most {MostRequests} requests; use several calls").ToRpcException();
                 await serve(sent, new Replies<TResponse>(http, protocol), call);
@@ -151,9 +153,10 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
     }
 
     /// <exception cref="RpcException">INVALID_ARGUMENT: it is no such message. RESOURCE_EXHAUSTED: it is too large.</exception>
-    private T Parse<T>(ReadOnlyMemory<byte> json)
+    private T Parse<T>(Marshaller<T> marshaller, ReadOnlyMemory<byte> json)
     {
-        MessageDescriptor type = ((IMessage)Activator.CreateInstance<T>()!).Descriptor;
+        MessageDescriptor type =
+            ((IMessage)marshaller.ContextualDeserializer(new ReceivedMessage(ReadOnlySequence<byte>.Empty))!).Descriptor;
         try
         {
             IMessage request = protocol.Parser.Parse(json.IsEmpty ? "{}" : WithExactIntegers(json.Span), type);

@@ -11,8 +11,6 @@ namespace Regatta.Cli.Settings;
 /// </summary>
 internal static partial class ConfigPrinter
 {
-    private static readonly JsonSerializerOptions Quoting = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
-
     public static string Print(EffectiveSettings settings)
     {
         StringBuilder text = new();
@@ -25,7 +23,8 @@ internal static partial class ConfigPrinter
         return text.ToString();
     }
 
-    private static string Quoted(string value) => Plain().IsMatch(value) ? value : JsonSerializer.Serialize(value, Quoting);
+    private static string Quoted(string value) =>
+        Plain().IsMatch(value) ? value : $"\"{JsonEncodedText.Encode(value, JavaScriptEncoder.UnsafeRelaxedJsonEscaping)}\"";
 
     [GeneratedRegex("^[A-Za-z0-9/][A-Za-z0-9/._=:,-]*[A-Za-z0-9/]$|^[A-Za-z0-9]$", RegexOptions.CultureInvariant)]
     private static partial Regex Plain();

@@ -19,15 +19,15 @@ internal static class ApiServices
 {
     public static IServiceCollection AddApi(
         this IServiceCollection services, NodeOptions options, bool followsGoRegatta, OpenChannel? open) => services
-        .AddAll(typeof(CallGuard), typeof(OpenStreams), typeof(HealthService), typeof(StalenessTrailers), typeof(KvHandlers))
-        .AddAll(typeof(V1Services), typeof(KvService), typeof(LeaseService), typeof(TablesService), typeof(SiteService))
-        .AddAll(typeof(AccessService), typeof(BackupService), typeof(HistoryService), typeof(ImportService), typeof(MaintenanceService))
-        .AddSingleton<QuotaService>()
-        .AddSingleton<ReleaseService>()
-        .AddSingleton<InvitationsService>()
+        .Add<CallGuard>().Add<OpenStreams>().Add<HealthService>().Add<StalenessTrailers>().Add<KvHandlers>()
+        .Add<V1Services>().Add<KvService>().Add<LeaseService>().Add<TablesService>().Add<SiteService>()
+        .Add<AccessService>().Add<BackupService>().Add<HistoryService>().Add<ImportService>().Add<MaintenanceService>()
+        .Add<QuotaService>()
+        .Add<ReleaseService>()
+        .Add<InvitationsService>()
         .AddSingleton(parts => parts.Create<ClusterService>(() => OptionCatalog.Effective(options)
             .Select(static option => new OptionValue(option.Key, OptionCatalog.Find(option.Key)!.Type, option.Value))))
-        .AddAll(typeof(EtcdServices), typeof(EtcdForwardedService), typeof(LogService), typeof(SnapshotService), typeof(MetadataService))
+        .Add<EtcdServices>().Add<EtcdForwardedService>().Add<LogService>().Add<SnapshotService>().Add<MetadataService>()
         .AddSingleton(parts => new SiteChannels(
             GroupHosting.LeaderSiteChannels(options, parts.Get<NodeCertificates>(), followsGoRegatta, parts.Get<TimeProvider>(), open),
             GroupHosting.LeaderSiteChannels(options, parts.Get<NodeCertificates>(), followsGoRegatta, parts.Get<TimeProvider>(), open)))
@@ -37,8 +37,8 @@ internal static class ApiServices
         {
             Leadership = parts.Get<SiteLeadership>(),
         })
-        .AddSingleton<LeaderSiteCalls>()
+        .Add<LeaderSiteCalls>()
         .AddSingleton<IForwarder, GrpcForwarder>()
-        .AddSingleton<GrpcPorts>()
+        .Add<GrpcPorts>()
         .AddHostedService(static parts => parts.Get<GrpcPorts>());
 }

@@ -16,5 +16,5 @@ internal static class MetricsServices
         .AddSingleton(static parts => parts.Create<NodeMetrics>(parts.Get<GrpcPorts>().Clients))
         // Resolved at each request: the metrics need the ports.
         .AddSingleton(static parts => parts.Create<EtcdHttpApi>(new RequestDelegate(http => parts.Get<MetricsEndpoint>().ServeAsync(http))))
-        .AddAll(typeof(StalenessGauge), typeof(FollowingMetrics), typeof(QuotaMetrics), typeof(MetricsEndpoint));
+        .Add<StalenessGauge>().Add<FollowingMetrics>().Add<QuotaMetrics>().Add<MetricsEndpoint>();
 }

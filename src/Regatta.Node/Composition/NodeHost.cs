@@ -149,7 +149,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
             .AddSingleton(directory).AddSingleton(certificates).AddSingleton(catalogue).AddSingleton(arrivals).AddSingleton(_join)
             .AddSingleton(groups).AddSingleton(groups.Site).AddSingleton(groups.Membership)
             .AddSingleton(_ => new HttpClient(environment.NewHttpHandler()) { Timeout = Timeout.InfiniteTimeSpan })
-            .AddSingleton<LoopFailure>()
+            .Add<LoopFailure>()
             .AddLoop<NodeCertificates>(static stores => stores.RunAsync)
             .AddNodeMetrics()
             .AddServer(options)

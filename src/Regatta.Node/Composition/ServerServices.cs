@@ -62,9 +62,9 @@ internal static class ServerServices
         .AddReleases();
 
     private static IServiceCollection AddTables(this IServiceCollection services) => services
-        .AddAll(typeof(TablesStart), typeof(GroupLeaders), typeof(AnnouncementStore), typeof(SiteLease))
+        .Add<TablesStart>().Add<GroupLeaders>().Add<AnnouncementStore>().Add<SiteLease>()
         .AddSingleton(static parts => new ServedTables { CatalogueArrival = parts.Get<ArrivalStore>().Of(CatalogueKeys.CatalogueGroup) })
-        .AddSingleton<TableReconciler>()
+        .Add<TableReconciler>()
         .AddSingleton(static parts =>
         {
             NodeIdentity identity = parts.Get<NodeDirectory>().Identity;
@@ -73,18 +73,17 @@ internal static class ServerServices
         .AddStartStep<TablesStart>(static (tables, token) => tables.OpenTablesAsync(token));
 
     private static IServiceCollection AddMembers(this IServiceCollection services, NodeOptions options) => services
-        .AddAll(typeof(SiteRpc), typeof(SiteNodes), typeof(NodeAddresses), typeof(TableHashing), typeof(TableComparison),
-            typeof(TableAdmission))
+        .Add<SiteRpc>().Add<SiteNodes>().Add<NodeAddresses>().Add<TableHashing>().Add<TableComparison>().Add<TableAdmission>()
         .AddSingleton<ISiteCalls>(static parts => parts.Get<SiteNodes>())
         .AddSingleton(parts => parts.Create<NodeChanges>(
             (IEnumerable<KeyValuePair<long, string>> nodes) => SecurityRules.ProblemsWith(options, nodes).FirstOrDefault()));
 
     private static IServiceCollection AddSites(this IServiceCollection services) => services
-        .AddAll(typeof(EpochGossip), typeof(TableEpochs), typeof(SiteFollower), typeof(SiteFollowing), typeof(LeaderSiteSnapshots))
-        .AddAll(typeof(TableFeeds), typeof(FollowerRequests), typeof(HistoryBreaks), typeof(TableArrivals), typeof(RevokingSnapshots))
-        .AddAll(typeof(PeerProbe), typeof(LeaderSiteProbe), typeof(WatermarkCollector), typeof(FreshnessProbes))
-        .AddAll(typeof(FollowerStreams), typeof(SharedFeeds), typeof(WatermarkRounds))
-        .AddAll(typeof(GoLeaderSite), typeof(GoCatalogue), typeof(RoundTrips), typeof(StartCheck), typeof(StoredRefusals))
+        .Add<EpochGossip>().Add<TableEpochs>().Add<SiteFollower>().Add<SiteFollowing>().Add<LeaderSiteSnapshots>()
+        .Add<TableFeeds>().Add<FollowerRequests>().Add<HistoryBreaks>().Add<TableArrivals>().Add<RevokingSnapshots>()
+        .Add<PeerProbe>().Add<LeaderSiteProbe>().Add<WatermarkCollector>().Add<FreshnessProbes>()
+        .Add<FollowerStreams>().Add<SharedFeeds>().Add<WatermarkRounds>()
+        .Add<GoLeaderSite>().Add<GoCatalogue>().Add<RoundTrips>().Add<StartCheck>().Add<StoredRefusals>()
         .AddSingleton(static parts => parts.Create<ProbeMessages>(parts.Get<TableCatalogue>().History))
         .AddSingleton(static parts =>
         {
@@ -96,7 +95,7 @@ internal static class ServerServices
         })
         .AddLoop<SiteFollower>(static follower => follower.RunAsync)
         .AddLoop<TableArrivals>(static arrivals => arrivals.RunAsync)
-        .AddSingleton<GossipRounds>()
+        .Add<GossipRounds>()
         .AddLoop<GossipRounds>(static gossip => gossip.RunAsync)
         .AddLoop<TableEpochs>(static epochs => epochs.RunAsync)
         .AddLoop<WatermarkRounds>(static rounds => rounds.RunAsync);
@@ -112,8 +111,8 @@ internal static class ServerServices
             parts.Get<AccessControl>(), options.AuditFile.Length > 0 ? parts.Get<AuditLog>() : null, options, parts.Get<TimeProvider>()))
         .AddSingleton(static parts =>
             new PromotionRights(parts.Get<NodeCertificates>().LeaderSite, parts.Get<AccessControl>().PromotionObjection))
-        .AddAll(typeof(AccessAdmin), typeof(LeaseAccess))
-        .AddAll(typeof(SitePlacements), typeof(SiteAdmin), typeof(TableEraser))
+        .Add<AccessAdmin>().Add<LeaseAccess>()
+        .Add<SitePlacements>().Add<SiteAdmin>().Add<TableEraser>()
         .AddLoop<TableEraser>(static eraser => eraser.RunAsync)
         .AddLoop<AccessControl>(static control =>
         {
@@ -122,7 +121,7 @@ internal static class ServerServices
         });
 
     private static IServiceCollection AddJoining(this IServiceCollection services, NodeOptions options) => services
-        .AddAll(typeof(SiteInviter), typeof(TokenRedemption))
+        .Add<SiteInviter>().Add<TokenRedemption>()
         .AddSingleton(parts => parts.Create<SiteAdmission>(options.Tls.ReplicationClientAuth))
         .AddSingleton(parts =>
         {
@@ -133,52 +132,51 @@ internal static class ServerServices
             parts.Get<SiteJoin>().RenewAsync(parts.Get<EpochGossip>().TrustedAddresses, parts.Get<ServedTables>().Published, token));
 
     private static IServiceCollection AddRelays(this IServiceCollection services) => services
-        .AddAll(typeof(UpstreamRoutes), typeof(UpstreamSelector), typeof(Offers), typeof(CycleTrace))
-        .AddAll(typeof(RelayGate), typeof(RelayedCalls))
+        .Add<UpstreamRoutes>().Add<UpstreamSelector>().Add<Offers>().Add<CycleTrace>()
+        .Add<RelayGate>().Add<RelayedCalls>()
         .AddSingleton(static parts => parts.Create<RelayConsents>(parts.Get<NodeCertificates>().LeaderSite))
         .AddLoop<UpstreamSelector>(static selector => selector.RunAsync)
         .AddLoop<RelayGate>(static gate => gate.RunAsync);
 
     private static IServiceCollection AddWitnesses(this IServiceCollection services) => services
-        .AddAll(typeof(Voter), typeof(Polls), typeof(LeaseRenewal), typeof(Candidacy), typeof(WitnessChanges), typeof(WitnessAdmin))
+        .Add<Voter>().Add<Polls>().Add<LeaseRenewal>().Add<Candidacy>().Add<WitnessChanges>().Add<WitnessAdmin>()
         .AddLoop<LeaseRenewal>(static renewal => renewal.RunAsync)
         .AddLoop<WitnessChanges>(static changes => changes.RunAsync);
 
     private static IServiceCollection AddData(this IServiceCollection services) => services
-        .AddAll(typeof(Router), typeof(Sessions), typeof(CatchUp), typeof(FollowerHistoryCheck), typeof(HotKeys), typeof(Traffic))
-        .AddAll(typeof(WritePipeline), typeof(LocalWrites), typeof(ForwardedWrites), typeof(GoWrites), typeof(WriteOrigins))
-        .AddAll(typeof(ReadOnlyCheck), typeof(TableImports), typeof(ImportLoads))
-        .AddAll(typeof(QuotaCheck), typeof(QuotaCache), typeof(QuotaAdmin), typeof(TableSizes), typeof(WriteRates))
-        .AddAll(typeof(ReadPipeline), typeof(LocalReads), typeof(SortedReads), typeof(TxnCost), typeof(WatchHub))
-        .AddAll(typeof(Listings), typeof(BlockingReads), typeof(ConditionalWrites), typeof(RingAlias), typeof(RingReads))
-        .AddAll(typeof(LeaseOperations), typeof(Lessor), typeof(WaitQueue), typeof(TableHistory), typeof(PastComparison))
-        .AddAll(typeof(KeyReverts))
+        .Add<Router>().Add<Sessions>().Add<CatchUp>().Add<FollowerHistoryCheck>().Add<HotKeys>().Add<Traffic>()
+        .Add<WritePipeline>().Add<LocalWrites>().Add<ForwardedWrites>().Add<GoWrites>().Add<WriteOrigins>()
+        .Add<ReadOnlyCheck>().Add<TableImports>().Add<ImportLoads>()
+        .Add<QuotaCheck>().Add<QuotaCache>().Add<QuotaAdmin>().Add<TableSizes>().Add<WriteRates>()
+        .Add<ReadPipeline>().Add<LocalReads>().Add<SortedReads>().Add<TxnCost>().Add<WatchHub>()
+        .Add<Listings>().Add<BlockingReads>().Add<ConditionalWrites>().Add<RingAlias>().Add<RingReads>()
+        .Add<LeaseOperations>().Add<Lessor>().Add<WaitQueue>().Add<TableHistory>().Add<PastComparison>()
+        .Add<KeyReverts>()
         .AddSingleton(static _ => ReadScheduler.ForThisMachine())
         .AddLoop<RingAlias>(static alias => alias.RunAsync)
         .AddLoop<TableSizes>(static sizes => sizes.RunAsync)
         .AddLoop<Lessor>(static lessor => lessor.RunAsync);
 
     private static IServiceCollection AddReleases(this IServiceCollection services) => services
-        .AddAll(typeof(ReleaseAccess), typeof(ReleaseAdmission), typeof(ReleaseRouter), typeof(ReleaseHealth))
-        .AddAll(typeof(StagedTables), typeof(Decisions), typeof(RingUpdates), typeof(RingTables), typeof(ReleaseController))
-        .AddAll(typeof(ReleaseOperations), typeof(ReleaseQueries), typeof(DraftComparison))
-        .AddAll(typeof(ReaderFeedback), typeof(Acknowledgements), typeof(ReleaseChecks), typeof(WebhookClient))
+        .Add<ReleaseAccess>().Add<ReleaseAdmission>().Add<ReleaseRouter>().Add<ReleaseHealth>()
+        .Add<StagedTables>().Add<Decisions>().Add<RingUpdates>().Add<RingTables>().Add<ReleaseController>()
+        .Add<ReleaseOperations>().Add<ReleaseQueries>().Add<DraftComparison>()
+        .Add<ReaderFeedback>().Add<Acknowledgements>().Add<ReleaseChecks>().Add<WebhookClient>()
         .AddLoop<RingTables>(static tables => tables.RunAsync)
         .AddLoop<ReleaseController>(static controller => controller.RunAsync);
 
     private static IServiceCollection AddAdministration(this IServiceCollection services, NodeOptions options)
     {
         services
-            .AddAll(typeof(TableAdmin), typeof(TableMaintenance), typeof(Promotion), typeof(RecoveredSite), typeof(PeerRequests))
-            .AddAll(typeof(SiteInventory), typeof(PromotionCatchUp), typeof(GoHandover), typeof(GoComparison))
-            .AddAll(
-                typeof(Readiness), typeof(NodeStatus), typeof(SiteReports), typeof(NodeTables), typeof(TableCopies), typeof(TableRestores),
-                typeof(StagedRestores), typeof(HiddenTables), typeof(TableRetirement))
-            .AddAll(typeof(TablePositions), typeof(RevisionSites), typeof(RecentMetrics))
-            .AddAll(typeof(HealthCheck), typeof(LatestReports))
-            .AddAll(typeof(SiteReporter), typeof(PeerReports), typeof(UpstreamReports), typeof(DownstreamReports))
-            .AddAll(typeof(PurgeAdmin), typeof(TablePurger), typeof(NodeRemnants))
-            .AddSingleton<SiteCheck>()
+            .Add<TableAdmin>().Add<TableMaintenance>().Add<Promotion>().Add<RecoveredSite>().Add<PeerRequests>()
+            .Add<SiteInventory>().Add<PromotionCatchUp>().Add<GoHandover>().Add<GoComparison>()
+            .Add<Readiness>().Add<NodeStatus>().Add<SiteReports>().Add<NodeTables>().Add<TableCopies>().Add<TableRestores>()
+            .Add<StagedRestores>().Add<HiddenTables>().Add<TableRetirement>()
+            .Add<TablePositions>().Add<RevisionSites>().Add<RecentMetrics>()
+            .Add<HealthCheck>().Add<LatestReports>()
+            .Add<SiteReporter>().Add<PeerReports>().Add<UpstreamReports>().Add<DownstreamReports>()
+            .Add<PurgeAdmin>().Add<TablePurger>().Add<NodeRemnants>()
+            .Add<SiteCheck>()
             .AddSingleton(static parts => parts.Create<NodeCheck>(() => parts.Get<NodeCertificates>().Expiry))
             .AddSingleton(static parts => parts.Create<LocalTerms>(parts.Get<SiteLeadership>().Site))
             .AddSingleton(parts => parts.Create<LeaderPresence>(options.Groups.ElectionTimeout))
@@ -194,6 +192,6 @@ internal static class ServerServices
             .AddLoop<RecentMetrics>(static metrics => metrics.RunAsync);
         return options.Backup.Storage.Length == 0
             ? services
-            : services.AddSingleton<BackupSchedule>().AddLoop<BackupSchedule>(static backups => backups.RunAsync);
+            : services.Add<BackupSchedule>().AddLoop<BackupSchedule>(static backups => backups.RunAsync);
     }
 }

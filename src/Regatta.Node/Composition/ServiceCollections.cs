@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 
@@ -6,19 +7,18 @@ namespace Regatta.Node.Composition;
 /// <summary>Dependency injection helpers that register and resolve the components of a node. Every component is a singleton.</summary>
 internal static class ServiceCollections
 {
+    // Tells the native compiler what to keep.
+    private const DynamicallyAccessedMemberTypes Constructors = DynamicallyAccessedMemberTypes.PublicConstructors;
+
     public static T Get<T>(this IServiceProvider parts)
         where T : notnull => parts.GetRequiredService<T>();
 
     /// <summary>Calls the constructor with these arguments, and finds the others among the parts.</summary>
-    public static T Create<T>(this IServiceProvider parts, params object[] arguments) =>
+    public static T Create<[DynamicallyAccessedMembers(Constructors)] T>(this IServiceProvider parts, params object[] arguments) =>
         ActivatorUtilities.CreateInstance<T>(parts, arguments);
 
-    public static IServiceCollection AddAll(this IServiceCollection services, params ReadOnlySpan<Type> types)
-    {
-        foreach (Type type in types)
-            services.AddSingleton(type);
-        return services;
-    }
+    public static IServiceCollection Add<[DynamicallyAccessedMembers(Constructors)] T>(this IServiceCollection services)
+        where T : class => services.AddSingleton<T>();
 
     /// <summary>Adds a step of the start. Everything that is added later starts after it has completed.</summary>
     public static IServiceCollection AddStartStep<T>(this IServiceCollection services, Func<T, CancellationToken, Task> step)

@@ -1,4 +1,5 @@
 using System.Text.Json;
+using System.Text.Json.Serialization;
 using Regatta.Core;
 using Regatta.Storage.DataDirectory;
 using Regatta.Storage.Files;
@@ -83,14 +84,15 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
 
     /// <summary>Durable when it returns.</summary>
     /// <param name="state">The directory of the state that will be replaced.</param>
-    internal void Write(string state) => DurableFile.Replace(Path.Combine(state, FileName), JsonSerializer.SerializeToUtf8Bytes(this));
+    internal void Write(string state) =>
+        DurableFile.Replace(Path.Combine(state, FileName), JsonSerializer.SerializeToUtf8Bytes(this, ReplacedJson.Default.ReplacedHistory));
 
     /// <summary>Null: the file was changed by hand.</summary>
     internal static ReplacedHistory? Read(string state)
     {
         try
         {
-            return JsonSerializer.Deserialize<ReplacedHistory>(File.ReadAllBytes(Path.Combine(state, FileName)));
+            return JsonSerializer.Deserialize(File.ReadAllBytes(Path.Combine(state, FileName)), ReplacedJson.Default.ReplacedHistory);
         }
         catch (Exception e) when (e is JsonException or IOException)
         {
@@ -106,3 +108,7 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
 /// <param name="Directory">The group's directory in the quarantine, which the operator deletes when the copy is no longer needed.</param>
 /// <param name="Path">The subdirectory with the copy's files.</param>
 public sealed record ReplacedState(long GroupId, string Directory, string Path, ReplacedHistory History);
+
+/// <summary>The generated JSON serializer for <see cref="ReplacedHistory"/>.</summary>
+[JsonSerializable(typeof(ReplacedHistory))]
+internal sealed partial class ReplacedJson : JsonSerializerContext;

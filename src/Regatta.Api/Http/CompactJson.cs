@@ -1,0 +1,21 @@
+using System.Buffers;
+using System.Text;
+using System.Text.Encodings.Web;
+using System.Text.Json;
+using System.Text.Json.Nodes;
+
+namespace Regatta.Api.Http;
+
+/// <summary>Writes JSON as etcd does. Scripts search the text, so it has neither spaces nor escapes that etcd's lacks.</summary>
+internal static class CompactJson
+{
+    public static string Of(JsonNode value) => Of(writer => value.WriteTo(writer));
+
+    public static string Of(Action<Utf8JsonWriter> write)
+    {
+        ArrayBufferWriter<byte> text = new();
+        using (Utf8JsonWriter writer = new(text, new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping }))
+            write(writer);
+        return Encoding.UTF8.GetString(text.WrittenSpan);
+    }
+}
