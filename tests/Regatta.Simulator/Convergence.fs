@@ -77,6 +77,12 @@ let private disagreement (fleet: Fleet) (oracle: Oracle) =
             List.tryPick id [ lagging; yield! refusals; List.tryPick unheard fleet.Sites; List.tryPick (detour fleet oracle) fleet.Sites ]
     }
 
+/// A site fetches one snapshot at a time, and each takes two round trips.
+let private timeForSnapshots (fleet: Fleet) (leader: Site) =
+    let farthest = fleet.Sites |> List.map (fun site -> fleet.World.Network.RoundTrip(site.Name, leader.Name)) |> List.max
+    let tables = fleet.Sites |> List.map (fun site -> Seq.length site.Nodes[0].Tables) |> List.max
+    2.0 * farthest.TotalSeconds * float tables
+
 /// Ends all faults. Returns whether the sites then agree.
 let settle (fleet: Fleet) (oracle: Oracle) (operator: Operator) =
     task {
@@ -84,7 +90,7 @@ let settle (fleet: Fleet) (oracle: Oracle) (operator: Operator) =
 
         let! problem =
             fleet.Await(
-                bound,
+                bound + timeForSnapshots fleet oracle.Leaders.Head,
                 fun () ->
                     task {
                         do! operator.Repair()

@@ -116,8 +116,12 @@ internal sealed class SiteFollower
     {
         if (_catalogue.FollowsGoRegatta)
             return new ServerError(ErrorKind.FailedPrecondition, "the leader site runs Go Regatta, which has no history ids");
+        if (_leadership.Role == SiteRole.Recovered)
+            return ServerError.Precondition("this site was recovered, and is to lead: there is nothing to adopt; see `regatta status`");
         if (Gate.Refusal is { } refusal)
             return refusal;
+        if (_followed.Value is null)
+            return ServerError.Unavailable("this site has not found its leader site yet; see `regatta status`");
         if (_puller.Find(groupId) is not { } puller)
             return new ServerError(ErrorKind.Unavailable, "the table's leader is changing; try again");
         return puller.Adopt() is { } obstacle ? new ServerError(ErrorKind.FailedPrecondition, obstacle) : null;
