@@ -266,6 +266,25 @@ let private ignorantLeader =
             do! untilPrints "later" (fun () -> ca.Root standby "kv get tea")
         })
 
+let private forkedLeader =
+    simulated "a leader site on a copy from before a change of witnesses is told the one command that makes it lead" (fun fleet ->
+        task {
+            let! eu, us, _ = witnessed fleet
+            do! eu.Stop()
+            let restore = eu.CopyDisk()
+            do! eu.Start()
+            do! runAll eu.Run [ "site witnesses --off --yes --timeout 30s"; "site witnesses eu,us,asia --yes" ]
+            do! eu.Stop()
+            restore ()
+            do! eu.Start()
+            do! untilPrints "knows a later state" (fun () -> eu.Run "status")
+            let! refused = eu.Run force
+            let skip = Text.RegularExpressions.Regex.Match(refused.Errors, @"--skip-sites \S+")
+            Expect.isTrue skip.Success $"the advice: {refused}"
+            do! runAll eu.Run [ $"{force} {skip}"; "kv put tea later" ]
+            do! untilPrints "later" (fun () -> us.Run "kv get tea")
+        })
+
 let private forgottenCandidate =
     simulated "a site that was forgotten before the witnesses were named is not followed, and stops when it hears of them" (fun fleet ->
         task {
@@ -344,7 +363,7 @@ let private changedSet =
             do! us.Stop()
             let! north = fleet.Follower(eu, named "north")
             let! south = fleet.Follower(eu, named "south")
-            do! untilPrints "will be" (fun () -> eu.Run "site witnesses eu,north,south --dry-run")
+            do! eu.Run "site witnesses eu,north,south --dry-run" |> succeeds
             // asia votes, but its catalogue keeps the former set.
             eu.Link.Close()
             do! runAll eu.Run [ "site witnesses eu,north,south --yes"; "site witnesses south,north,eu --yes" ]
@@ -476,6 +495,7 @@ let tests =
       lostDisk
       ignorantCandidate
       ignorantLeader
+      forkedLeader
       forgottenCandidate
       stagedRelease
       addedNode

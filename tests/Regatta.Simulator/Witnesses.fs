@@ -53,12 +53,15 @@ type Witnesses(fleet: Fleet, oracle: Oracle) =
                 if lasting |> Option.exists (fun status -> mayBeLost || status.Contains "a witness knows a later state") then
                     history.Add("operator", history.Now, Split)
                     oracle.Forcing.Add leader |> ignore
-                    let! forced = fleet.Run(leader, "site promote --force --yes")
+                    let! first = fleet.Run(leader, "site promote --force --yes")
+                    let skip = Regex.Match(first.Errors, @"all that this site lacks:( --skip-sites \S+)")
+                    let force = $"site promote --force --yes{skip.Groups[1]}"
+                    let! forced = if skip.Success && mayBeLost then fleet.Run(leader, force) else Task.FromResult first
 
                     if mayBeLost && forced.Errors.Contains "--without-witnesses" then
                         journal.Reaches "witnesses given up"
                         guarded <- guarded |> Option.map (fun period -> { period with Ended = min period.Ended history.Now })
-                        do! fleet.Run(leader, "site promote --force --yes --without-witnesses") :> Task
+                        do! fleet.Run(leader, $"{force} --without-witnesses") :> Task
         }
 
     member _.Check() =

@@ -143,8 +143,16 @@ type private Trial(fleet: Fleet, ledger: Ledger, readers: Readers, monitoring: M
 
     /// Regatta has aborted the release, or reports it as stuck.
     member _.Stopped(event: V1Ext.ReleaseEvent) =
+        // Below two relays a ring arrives late, and its reports take up to eight seconds. A short deadline may pass meanwhile.
+        let isStillBaking =
+            event.Kind = EventKind.Stuck
+            && not (isNull decision.Judgement)
+            && decision.Judgement.Verdict = V1Ext.ReleaseVerdict.Pass
+            && float (event.TimeMs - decision.Judgement.SinceMs) / 1000.0 < bake + 8.0
+
         if
             isCalm
+            && not isStillBaking
             && decision.Phase = V1Ext.ReleasePhase.Baking
             && decision.Kept.Suspects.Count = 0
             && List.forall isFlawless reached

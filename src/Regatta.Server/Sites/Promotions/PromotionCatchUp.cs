@@ -83,7 +83,7 @@ internal sealed partial class PromotionCatchUp(
             others.AddRange(await inventory.AskAsync(others, request.SkipSites, deadline.Token));
             InventoryResponse before = inventory.Local();
             newest = inventory.Compare(before, others, request.TrustSites).Best(before.Catalogue);
-            await PullAsync(catalogue.Group, catalogue.Incarnation, newest, deadline);
+            await PullAsync(catalogue.Group, catalogue.Incarnation, newest, others, deadline);
         }
         while (newest.Node is not null);
 
@@ -100,7 +100,7 @@ internal sealed partial class PromotionCatchUp(
                 return;
             if (served.Snapshot.Find(listed.Name) is not { } table || table.Incarnation.Number != (long)listed.Incarnation)
                 throw new ServerException(ErrorKind.Aborted, $"table '{listed.Name}' has just changed; {NotPromoted}. Repeat the command");
-            await PullAsync(table.Group, table.Incarnation, copies.Best(listed), deadline);
+            await PullAsync(table.Group, table.Incarnation, copies.Best(listed), others, deadline);
             arrivals.Hear([(table.Group.GroupId, Math.Min(complete, table.Group.Reader.Revision))]);
         });
         return (plan, [.. others.Where(static node => node.Answer is { Leads: true }).Select(static node => node.Address)]);
@@ -130,7 +130,7 @@ internal sealed partial class PromotionCatchUp(
         }
     }
 
-    private async Task PullAsync(ITableGroup group, Incarnation incarnation, KnownCopy best, CallDeadline deadline)
+    private async Task PullAsync(ITableGroup group, Incarnation incarnation, KnownCopy best, List<AskedNode> others, CallDeadline deadline)
     {
         if (best.Node is not { } node)
             return;
@@ -172,7 +172,16 @@ internal sealed partial class PromotionCatchUp(
                             + $"--skip-sites {node.Site}").ToException();
                 }
 
-                if (status.State is PullState.Fenced or PullState.LeaderBehind or PullState.Refused || pulling.IsCompleted
+                if (status.State == PullState.Fenced)
+                {
+                    // No repetition helps, and the next site usually has the same history.
+                    throw ServerError.Precondition(
+                        $"site {node.Site} has a longer history of '{name}' that differs from this site's: one of them was restored from "
+                            + $"older copies; {NotPromoted}. Promote {node.Site} instead, or give up all that this site lacks: "
+                            + $"--skip-sites {string.Join(',', others.Select(static one => one.Site).Distinct())}").ToException();
+                }
+
+                if (status.State is PullState.LeaderBehind or PullState.Refused || pulling.IsCompleted
                     || puller.SnapshotAttempts > MostSnapshotAttempts || time.GetElapsedTime(reached) > Patience
                     || deadline.Token.IsCancellationRequested)
                 {

@@ -1,6 +1,7 @@
 using Regatta.Core;
 using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1Ext;
+using Regatta.RaftLog;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
@@ -14,6 +15,9 @@ internal sealed class WitnessAdmin(
     Authorizer access, SiteLease lease, LeaseRenewal renewal, WitnessChanges changes, Polls polls, SiteLeadership leadership,
     TableCatalogue catalogue, CallDeadlines deadlines, TimeProvider time)
 {
+    // A new site is in `site list` up to a second and a round trip before the catalogue has its address.
+    private static readonly TimeSpan RegistrationTime = TimeSpan.FromSeconds(3);
+
     /// <summary>Lists the witnesses, or changes them and waits until the change is complete. Can be repeated.</summary>
     public async Task<WitnessesResponse> RunAsync(Call call, WitnessesRequest request)
     {
@@ -120,6 +124,14 @@ internal sealed class WitnessAdmin(
     /// <summary>Asks the sites for their voters, and whether they would grant this site's lease.</summary>
     private async Task<Witness[]> FindAsync(WitnessSet present, string[] names, CancellationToken cancellationToken)
     {
+        using TimeLimit registered = new(RegistrationTime, time, cancellationToken);
+        await NextChange.TryUntilAsync(
+            next =>
+            {
+                next.Of(catalogue.Group);
+                return !names.Except(catalogue.AllSiteNodes().Select(static node => node.Name)).Any();
+            },
+            time, registered.Token);
         SiteNodeRecord[] named = polls.NodesOf(names);
         if (names.Except(named.Select(static node => node.Name)).FirstOrDefault() is { } unfit)
         {
