@@ -184,16 +184,16 @@ let private twoCandidates =
             do! healthy 3 us
         })
 
-let private replacedCandidate =
-    onlySimulated "a forced promotion ends if its site is replaced before its first lease" (fun fleet ->
+let private unleasedCandidate (isReplaced: bool) =
+    onlySimulated $"""a forced promotion ends if its site is {if isReplaced then "replaced" else "cut off"} before its first lease""" (fun fleet ->
         task {
             let! eu, us, asia = witnessed fleet
             [ eu; asia ] |> List.iter _.Link.Delay(TimeSpan.FromMilliseconds 400.)
             let promotion = us.Run force
             do! fleet.Logs "after Promote"
             [ eu; asia ] |> List.iter _.Link.Close()
-            do! asia.Run force |> succeeds
-            do! promotion |> fails "promoted meanwhile"
+            if isReplaced then do! asia.Run force |> succeeds
+            do! promotion |> fails (if isReplaced then "promoted meanwhile" else unleased)
         })
 
 let private handover =
@@ -490,7 +490,8 @@ let tests =
       overridden
       deadCandidate
       twoCandidates
-      replacedCandidate
+      unleasedCandidate true
+      unleasedCandidate false
       handover
       lostDisk
       ignorantCandidate

@@ -90,8 +90,13 @@ type Operator(fleet: Fleet, oracle: Oracle, witnesses: Witnesses, team: Releases
 
             let! outcome = fleet.Run(site, "site promote --force --yes")
 
+            let hasLostWitnesses =
+                outcome.Errors.Contains "was promoted, but refuses writes"
+                && fleet.Sites |> List.exists (fun other -> not (oracle.CouldAsk(site, other, began)))
+
             if
                 outcome.Code <> 0
+                && not hasLostWitnesses
                 && journal.Seconds > began + 19.0
                 && oracle.Latest.Site = site.Id
                 && oracle.CouldAsk(site, site, began)

@@ -43,6 +43,9 @@ internal sealed partial class Promotion(
 
     private static readonly ServerError Replaced = new(ErrorKind.Aborted, "another site was promoted meanwhile, and this one follows it");
 
+    private static readonly ServerError Unleased = ServerError.Precondition(
+        "this site was promoted, but refuses writes until a majority of its witnesses grants its lease; see `regatta status`");
+
     private SemaphoreSlim Turn { get; } = new(1);
 
     /// <summary>What a forced promotion, or one from Go Regatta, would do. Changes nothing.</summary>
@@ -104,9 +107,7 @@ internal sealed partial class Promotion(
             FollowingResponse before = await (request.Force ? ForceAsync(request, isOrdered, reply, deadline)
                 : request.FromGoRegatta ? TakeOverFromGoAsync(request, deadline)
                 : AskForHandoverAsync(deadline));
-            await NextChange.UntilAsync(next => LeadsAll(next) || (request.Force && !leadership.Leads), time, deadline.Token);
-            if (request.Force && !leadership.Leads)
-                throw Replaced.ToException();
+            await UntilLeadingAsync(request.Force, deadline.Token);
             AddTables(reply, before, deadline.Token);
             return reply;
         }
@@ -144,6 +145,24 @@ internal sealed partial class Promotion(
         if (successor == leadership.Site || gossip.AddressesOf(successor).IsEmpty)
             throw NoAddress.ToException();
         await BeginAsync(leadership.Current.EpochToAppoint(successor), deadline);
+    }
+
+    /// <exception cref="ServerException">The site was replaced, or has lost its witnesses before its first lease.</exception>
+    private Task UntilLeadingAsync(bool isForced, CancellationToken deadline)
+    {
+        long began = time.GetTimestamp();
+        return NextChange.UntilAsync(
+            next =>
+            {
+                if (LeadsAll(next))
+                    return true;
+                if (isForced && !leadership.Leads)
+                    throw Replaced.ToException();
+                if (leadership is not { Held: not null, Current.Doubt: null })
+                    began = time.GetTimestamp();
+                return time.GetElapsedTime(began) < Candidacy.Patience ? false : throw Unleased.ToException();
+            },
+            time, deadline);
     }
 
     /// <summary>Whether this site leads all tables, not only the catalogue.</summary>

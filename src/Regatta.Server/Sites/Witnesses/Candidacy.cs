@@ -17,7 +17,7 @@ internal sealed partial class Candidacy(
     private const string NotPromoted = "this site was not promoted";
 
     // The reservation of a dead candidate must end, and then a lease that the leader site may have got in between.
-    private static readonly TimeSpan Patience = 3 * VoterState.Hold;
+    public static readonly TimeSpan Patience = 3 * VoterState.Hold;
 
     /// <summary>The names of the witnesses in this node's catalogue; empty: there are none.</summary>
     public IEnumerable<string> Witnesses => lease.Witnesses?.AllNames() ?? [];
