@@ -15,7 +15,7 @@ internal sealed class WitnessAdmin(
     Authorizer access, SiteLease lease, LeaseRenewal renewal, WitnessChanges changes, Polls polls, SiteLeadership leadership,
     TableCatalogue catalogue, CallDeadlines deadlines, TimeProvider time)
 {
-    // A new site is in `site list` up to a second and a round trip before the catalogue has its address.
+    // A new site is in `site list` up to a second and a round trip before the catalogue has all its nodes.
     private static readonly TimeSpan RegistrationTime = TimeSpan.FromSeconds(3);
 
     /// <summary>Lists the witnesses, or changes them and waits until the change is complete. Can be repeated.</summary>
@@ -83,7 +83,7 @@ internal sealed class WitnessAdmin(
         // The first witnesses may wait for a site that never returns.
         if (isNew && present.Set.IsChanging && !(request.Off && present.Set.Former.Count == 0))
             throw Refusal($"another change of witnesses is under way, and waits for {changes.Waiting}");
-        Witness[] sites = isNew && names.Length > 0 ? await FindAsync(present.Set, names, deadline.Token) : [];
+        Witness[] sites = isNew && names.Length > 0 ? await FindRegisteredAsync(present.Set, names, deadline.Token) : [];
         if (request.DryRun)
             return PlanOf(names);
         if (isNew)
@@ -121,17 +121,27 @@ internal sealed class WitnessAdmin(
             throw Refusal("the witnesses have changed meanwhile: repeat the command");
     }
 
+    private async Task<Witness[]> FindRegisteredAsync(WitnessSet present, string[] names, CancellationToken cancellationToken)
+    {
+        using TimeLimit registered = new(RegistrationTime, time, cancellationToken);
+        while (true)
+        {
+            CataloguePlace seen = catalogue.Place;
+            try
+            {
+                return await FindAsync(present, names, cancellationToken);
+            }
+            catch (ServerException) when (!registered.Token.IsCancellationRequested)
+            {
+                if (!await catalogue.TryWaitForChangeAsync(seen, registered.Token))
+                    throw;
+            }
+        }
+    }
+
     /// <summary>Asks the sites for their voters, and whether they would grant this site's lease.</summary>
     private async Task<Witness[]> FindAsync(WitnessSet present, string[] names, CancellationToken cancellationToken)
     {
-        using TimeLimit registered = new(RegistrationTime, time, cancellationToken);
-        await NextChange.TryUntilAsync(
-            next =>
-            {
-                next.Of(catalogue.Group);
-                return !names.Except(catalogue.AllSiteNodes().Select(static node => node.Name)).Any();
-            },
-            time, registered.Token);
         SiteNodeRecord[] named = polls.NodesOf(names);
         if (names.Except(named.Select(static node => node.Name)).FirstOrDefault() is { } unfit)
         {
