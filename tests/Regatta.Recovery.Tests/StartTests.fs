@@ -298,6 +298,25 @@ let private heldAdoption =
             Expect.stringContains status.Detail "takes no new data" "the error"
         })
 
+let private reusedNumber =
+    simulated "a new table with the number of a lost one reaches follower sites, and never shows the lost one's keys" (fun fleet ->
+        task {
+            // The restore itself takes one revision of the catalogue.
+            let! leader, follower = forked fleet [ "table create first"; "table create lost"; "kv put key secret -t lost --wait-for *" ]
+            do! leader.Start()
+            do! runAll leader.Run [ "table create new"; "kv put key public -t new"; $"{promote} --bump-revision 1" ]
+            let groupOf (table: string) = Text.RegularExpressions.Regex.Match(fleet.Log, $@"Table {table} \(group (\d+)").Groups[1].Value
+            Expect.equal (int (groupOf "new")) (int (groupOf "lost")) "the group"
+
+            do!
+                until "the table has arrived" (fun () ->
+                    task {
+                        let! read = follower.Run "kv get key -t new --timeout 1s"
+                        Expect.isFalse (read.Output.Contains "secret") "it has the lost table's value"
+                        return read.Output.Contains "public"
+                    })
+        })
+
 /// What `site promote` asks of the leader site, once its own site seems to be up to date.
 let private appoint (leader: Node) (successor: Node) : Threading.Tasks.Task =
     task {
@@ -416,6 +435,7 @@ let tests =
       cutOff 500
       cutOff 4000
       heldAdoption
+      reusedNumber
       forkedSuccessor
       lostSuccessor
       undoneRestore

@@ -92,7 +92,8 @@ public sealed partial class SitePuller(
             led.Add(target.Group.GroupId);
             if (!_running.TryGetValue(target.Group.GroupId, out Running? running))
                 _running[target.Group.GroupId] = Start(target);
-            else if (running.Puller.Epoch != target.Epoch)
+            // After a restore from copies, the leader site may have given the group of a lost table to another one.
+            else if (running.Puller.Epoch != target.Epoch || running.Puller.Table != target.Name)
                 running.End();
         }
 

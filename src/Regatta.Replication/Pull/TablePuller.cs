@@ -32,6 +32,8 @@ public sealed partial class TablePuller(
     /// </summary>
     public SiteEpoch Epoch { get; init; }
 
+    internal string Table => name;
+
     /// <summary>
     /// Asked before the table takes changes or a snapshot, with the timestamp at which their sender first answered. It returns null if
     /// nothing holds them back.
