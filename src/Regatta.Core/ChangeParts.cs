@@ -5,11 +5,8 @@ namespace Regatta.Core;
 /// </summary>
 public enum ChangeParts
 {
-    /// <summary>Its effects, in one record.</summary>
+    /// <summary>Its effects and its <see cref="CommandOrigin"/>, in one record.</summary>
     Effects,
-
-    /// <summary>Its effects and its <see cref="CommandOrigin"/>. A read never ends between the two.</summary>
-    Origin,
 
     /// <summary>Its effects and the keys that its range deletes removed, in records that follow.</summary>
     RemovedKeys,

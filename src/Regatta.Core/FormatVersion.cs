@@ -7,7 +7,7 @@ namespace Regatta.Core;
 public static class FormatVersion
 {
     /// <summary>Raise it when the layout or the meaning of a record, or of a message between nodes or sites, changes.</summary>
-    public const int Current = 11;
+    public const int Current = 12;
 
     /// <summary>The remedy for stored data of another version.</summary>
     public const string HowToMove =

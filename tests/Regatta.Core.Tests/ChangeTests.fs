@@ -71,7 +71,7 @@ let private reading =
           table.One(delete (single "b")) |> ignore
           Expect.equal (last ()) [ "delete b of 4" ] "a delete")
 
-      testCase "records that the changelog may lose are saved with the change that replaces them, and so is its author" (fun () ->
+      testCase "records that the changelog may lose are saved with the change that replaces them" (fun () ->
           let table = TableUnderTest()
 
           for command in [ doing [ putOp "a" "old"; putOp "b" "older" ]; put "c" "1"; put "c" "2"; put "c" "3" ] do
@@ -91,9 +91,26 @@ let private reading =
               |> List.ofSeq
 
           let header = RecordHeader(1L, 1L, 1L)
-          Expect.equal saved [ "a", "old", header; "b", "older", header ] "c is young enough"
-          let origins = parts |> List.choose (ChangeCodec.ReadOrigin >> Option.ofObj)
-          Expect.equal origins [ CommandOrigin("alice", 5L) ] "author")
+          Expect.equal saved [ "a", "old", header; "b", "older", header ] "c is young enough")
+
+      testCase "the origin is in the revision's first record, outside its changes and its chain hash" (fun () ->
+          let recordOf (command: TableCommand) =
+              let table = TableUnderTest()
+              table.One command |> ignore
+              let struct (_, _, record) = Seq.exactlyOne (table.Memory.Changes 1L)
+              record
+
+          // Some lengths of the author look like the kind of a change.
+          for author in [ for length in 0..8 -> String('a', length) ] do
+              let origin = CommandOrigin(author, 5L)
+              let plain, signed = recordOf (DummyCommand()), recordOf (DummyCommand(Origin = origin))
+              Expect.equal (Option.ofObj (ChangeCodec.ReadOrigin signed)) (Some origin) "the origin"
+              Expect.isNull (ChangeCodec.ReadOrigin plain) "no origin"
+              Expect.equal (ChangeCodec.ReadChain signed) (ChangeCodec.ReadChain plain) "the chain hash"
+              Expect.isEmpty (ChangeCodec.Read signed).Changes "changes"
+              Expect.isFalse (ChangeCodec.ReadPrevious(ReadOnlySpan signed).HasValue) "it is a history break"
+              signed[signed.Length - 1] <- 255uy
+              Expect.throwsT<IO.InvalidDataException> (fun () -> ChangeCodec.Read signed |> ignore) "a damaged length")
 
       testCase "however much entries replace that are applied together, all of it is saved" (fun () ->
           let table = TableUnderTest()

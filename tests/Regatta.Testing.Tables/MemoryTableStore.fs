@@ -368,8 +368,7 @@ type MemoryTableStore(incarnation: Incarnation) =
                         |> Seq.choose (fun (bytes, record) ->
                             record |> ValueOption.map (fun record -> bytes, record) |> ValueOption.toOption)
                         |> Seq.indexed
-                        |> Seq.takeWhile (fun (index, (bytes, record)) ->
-                            index = 0 || bytes <= maxBytes || (parts = ChangeParts.Origin && record.Part > 0))
+                        |> Seq.takeWhile (fun (index, (bytes, _)) -> index = 0 || bytes <= maxBytes)
                         |> Seq.map (fun (_, (_, record)) -> record)
                         |> Seq.toArray
 

@@ -1,3 +1,4 @@
+using System.Buffers.Binary;
 using System.Collections.Immutable;
 using Regatta.Core.Codecs;
 
@@ -18,12 +19,12 @@ namespace Regatta.Core.Changes;
 ///   break        6 [previous revision] [revision] [site epoch] [incarnation], alone in its revision
 ///   release      7 see <see cref="ReleaseEncoding"/>, first in its revision
 /// </code>
-/// The parts from 1 up are of three kinds:
+/// If the revision's origin is known, the format is 4, and <c>[author and message] [time] [their length, u32 little-endian]</c> follow the
+/// changes. The parts from 1 up are of two kinds:
 /// <code>
 /// [format 2] [position of the change], then [key] [mod revision] ...: keys that a range delete removed
 /// [format 3], then [key] [value] [create revision] [mod revision] [version] ...: records that were replaced or deleted, see
 ///   <see cref="ITableStore.SavesBefore"/>
-/// [format 4] [author and message] [time]: the revision's origin, if it is known
 /// </code>
 /// Lengths and numbers are varints; ranges as in Raft entries. The chain hash covers only the changes: the rest may differ between nodes.
 /// Decoded keys and values are slices of the record. Throws <see cref="InvalidDataException"/> if the record is truncated, damaged
@@ -47,8 +48,8 @@ public static class ChangeCodec
     /// <summary>Reads part 0 of a revision.</summary>
     public static ChangeRecord Read(ReadOnlyMemory<byte> record)
     {
-        ByteReader reader = Open(record, "Changelog record");
-        ChainHash chain = ChainHash.ReadFrom(reader.Fixed(ChainHash.Bytes));
+        ChainHash chain = ReadChain(record);
+        var reader = new ByteReader(record[HeaderBytes..EndOfChanges(record.Span)], "Changelog record");
         var changes = ImmutableArray.CreateBuilder<Change>();
         while (reader.Remaining > 0)
             changes.Add(ReadChange(ref reader));
@@ -59,15 +60,14 @@ public static class ChangeCodec
     public static long? ReadPrevious(ReadOnlySpan<byte> record)
     {
         const int LongestVarint = 10;
-        return record.Length > HeaderBytes && record[HeaderBytes..] is [Break or Release, .. var fields]
+        return record.Length > HeaderBytes && record[HeaderBytes..EndOfChanges(record)] is [Break or Release, .. var fields]
             ? new ByteReader(fields[..Math.Min(fields.Length, LongestVarint)].ToArray(), "Changelog record").Natural()
             : null;
     }
 
     /// <summary>Whether a reader wants a record.</summary>
     public static bool IsWanted(int part, ReadOnlySpan<byte> record, ChangeParts parts) =>
-        part == 0 || parts == ChangeParts.All || (parts == ChangeParts.RemovedKeys && record is [Format, ..])
-            || (parts == ChangeParts.Origin && record is [OriginFormat, ..]);
+        part == 0 || parts == ChangeParts.All || (parts == ChangeParts.RemovedKeys && record is [Format, ..]);
 
     /// <summary>The records that a revision has replaced or deleted, if the part has some; else empty.</summary>
     public static ImmutableArray<KeyRecord> ReadSaved(ReadOnlyMemory<byte> part)
@@ -86,12 +86,12 @@ public static class ChangeCodec
         return records.DrainToImmutable();
     }
 
-    /// <summary>Who has written a revision, if the part says so; else null.</summary>
-    public static CommandOrigin? ReadOrigin(ReadOnlyMemory<byte> part)
+    /// <summary>Who has written a revision, from its part 0; null: it is not known.</summary>
+    public static CommandOrigin? ReadOrigin(ReadOnlyMemory<byte> record)
     {
-        if (part.Span is not [OriginFormat, ..])
+        if (record.Span is not [OriginFormat, ..])
             return null;
-        var reader = new ByteReader(part[1..], "Changelog part");
+        var reader = new ByteReader(record[EndOfChanges(record.Span)..^sizeof(uint)], "Changelog record");
         return CommandEncoding.ReadOrigin(ref reader);
     }
 
@@ -114,13 +114,22 @@ public static class ChangeCodec
 
     /// <summary>Whether part 0 of <paramref name="revision"/> continues the history that ends in <paramref name="previous"/>.</summary>
     public static bool Continues(ChainHash previous, long revision, ReadOnlyMemory<byte> record) =>
-        ReadChain(record) == ChainHash.Next(previous, revision, record.Span[HeaderBytes..]);
+        ReadChain(record) == ChainHash.Next(previous, revision, record.Span[HeaderBytes..EndOfChanges(record.Span)]);
+
+    private static int EndOfChanges(ReadOnlySpan<byte> record)
+    {
+        if (record is not [OriginFormat, ..])
+            return record.Length;
+        long end = record.Length - sizeof(uint);
+        end -= end < HeaderBytes ? 0 : BinaryPrimitives.ReadUInt32LittleEndian(record[^sizeof(uint)..]);
+        return end >= HeaderBytes ? (int)end : throw new InvalidDataException("Changelog record is damaged: its origin is too long.");
+    }
 
     private static ByteReader Open(ReadOnlyMemory<byte> source, string what)
     {
         var reader = new ByteReader(source, what);
         byte format = reader.Byte();
-        return format == Format ? reader : throw reader.Corrupt($"format {format} is unknown");
+        return format is Format or OriginFormat ? reader : throw reader.Corrupt($"format {format} is unknown");
     }
 
     private static Change ReadChange(ref ByteReader reader)

@@ -149,16 +149,17 @@ internal sealed class ChangeWriter
     {
         if (_saved.Length > 0)
             AppendPart(_saved, batch, revision);
+        var chain = new ChainHash(XxHash128.HashToUInt128(_record.Written));
         if (origin is not null)
         {
-            _saved.Byte(ChangeCodec.OriginFormat);
-            CommandEncoding.Write(_saved, origin);
-            AppendPart(_saved, batch, revision);
+            int start = _record.Length;
+            CommandEncoding.Write(_record, origin);
+            int length = _record.Length - start;
+            BinaryPrimitives.WriteInt32LittleEndian(_record.Take(sizeof(uint)), length);
         }
 
-        var chain = new ChainHash(XxHash128.HashToUInt128(_record.Written));
         Span<byte> header = _record.Patch(RecordStart, ChangeCodec.HeaderBytes);
-        header[0] = ChangeCodec.Format;
+        header[0] = origin is null ? ChangeCodec.Format : ChangeCodec.OriginFormat;
         chain.WriteTo(header[1..]);
         batch.AppendChange(revision, 0, _record.Written[RecordStart..]);
         return chain;

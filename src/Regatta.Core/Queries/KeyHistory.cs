@@ -9,12 +9,15 @@ public sealed class KeyHistory(ITableReader table, ReadOnlyMemory<byte> key, lon
 {
     private IChangeReader _changes = table.OpenChanges(from, ChangeParts.All);
 
-    /// <summary>The last change of the revision that is being read; its author follows in another record.</summary>
+    /// <summary>The last change of the revision that is being read.</summary>
     private KeyChange? _last;
 
     /// <summary>Its position in the revision.</summary>
     private int _position;
     private bool _hasFound;
+
+    /// <summary>Part 0 of that revision.</summary>
+    private ReadOnlyMemory<byte> _first;
 
     /// <summary>Reads the next changes.</summary>
     /// <param name="found">Gets the changes of the key, oldest first, one for each revision.</param>
@@ -40,11 +43,13 @@ public sealed class KeyHistory(ITableReader table, ReadOnlyMemory<byte> key, lon
     private void Take(in StoredChange record, ICollection<KeyChange> found)
     {
         if (record.Part == 0)
+        {
             Finish(found);
+            _first = record.Record;
+        }
+
         // Most records do not have the key, and need not be decoded.
-        if (_last is not null && ChangeCodec.ReadOrigin(record.Record) is { } origin)
-            _last = _last with { Origin = origin };
-        else if (record.Record.Span.IndexOf(key.Span) >= 0)
+        if (record.Record.Span.IndexOf(key.Span) >= 0)
             Find(record, found);
     }
 
@@ -76,7 +81,7 @@ public sealed class KeyHistory(ITableReader table, ReadOnlyMemory<byte> key, lon
     }
 
     private void Note(int position, long revision, KeyRecord? record) =>
-        (_position, _last) = (position, new KeyChange(revision, record, null));
+        (_position, _last) = (position, new KeyChange(revision, record, ChangeCodec.ReadOrigin(_first)));
 
     private void Finish(ICollection<KeyChange> found)
     {

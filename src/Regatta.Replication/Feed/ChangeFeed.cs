@@ -67,7 +67,7 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
     /// <returns>Null: the table's store was closed during the read.</returns>
     public FeedItem? TryRead(ref FeedPosition position)
     {
-        IChangeReader source = group.Reader.OpenChanges(position.Next, ChangeParts.Origin);
+        IChangeReader source = group.Reader.OpenChanges(position.Next, ChangeParts.Effects);
         ChangelogRead read;
         try
         {
@@ -81,15 +81,14 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
         if (read is not ChangelogRead.Records { Items: var records })
             return read is ChangelogRead.Compacted ? new FeedItem.UseSnapshot { BytesBehind = source.BytesLeft } : new FeedItem.End();
         // Go Regatta knows neither history breaks nor releases.
-        if (position.Incarnation is null
-            && records.Any(static record => record.Part == 0 && ChangeCodec.ReadPrevious(record.Record.Span) is not null))
+        if (position.Incarnation is null && records.Any(static record => ChangeCodec.ReadPrevious(record.Record.Span) is not null))
             return new FeedItem.UseSnapshot { BytesBehind = source.BytesLeft };
         // The state may be replaced by one of another history at any time.
         if (ChainBefore(position) is { } before && !ChangeCodec.Continues(before, records[0].Revision, records[0].Record))
             return new FeedItem.Diverged(incarnation);
-        StoredChange last = records.Last(static one => one.Part == 0);
+        StoredChange last = records[^1];
         position = position with { Next = last.Revision + 1, Chain = ChangeCodec.ReadChain(last.Record) };
-        return new FeedItem.Commands(Commands(records)) { BytesBehind = source.BytesLeft };
+        return new FeedItem.Commands(ImmutableArray.CreateRange(records, CommandOf)) { BytesBehind = source.BytesLeft };
     }
 
     /// <summary>Checks the position without reading the changelog.</summary>
@@ -109,19 +108,8 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
         return isDivergent ? new FeedItem.Diverged(incarnation) : null;
     }
 
-    private static ImmutableArray<RevisedCommand> Commands(ImmutableArray<StoredChange> records)
-    {
-        ImmutableArray<RevisedCommand>.Builder commands = ImmutableArray.CreateBuilder<RevisedCommand>();
-        foreach (StoredChange record in records)
-        {
-            if (record.Part == 0)
-                commands.Add(new RevisedCommand(record.Revision, ChangeCodec.Read(record.Record).ToCommand()));
-            else
-                commands[^1] = new(record.Revision, commands[^1].Command with { Origin = ChangeCodec.ReadOrigin(record.Record) });
-        }
-
-        return commands.DrainToImmutable();
-    }
+    private static RevisedCommand CommandOf(StoredChange record) =>
+        new(record.Revision, ChangeCodec.Read(record.Record).ToCommand() with { Origin = ChangeCodec.ReadOrigin(record.Record) });
 
     /// <returns>False: the revision was not written within the interval.</returns>
     private async Task<bool> WaitAsync(long revision, CancellationToken cancellationToken)

@@ -71,8 +71,7 @@ public sealed class ChangelogReader(TableStore store, long from, ChangeParts par
             bool isWanted = ChangeCodec.IsWanted(at.Part, record, parts);
             bytes += isWanted ? record.Length : 0;
             skipped += isWanted ? 0 : record.Length;
-            bool mayEnd = items.Count > 0 && (at.Part == 0 || parts != ChangeParts.Origin);
-            if (mayEnd && ((isWanted && bytes > maxBytes) || skipped > MostSkipped))
+            if (items.Count > 0 && ((isWanted && bytes > maxBytes) || skipped > MostSkipped))
             {
                 (_revision, _part) = at;
                 return;

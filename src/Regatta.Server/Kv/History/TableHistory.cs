@@ -229,17 +229,19 @@ internal sealed class TableHistory(
     /// <summary>Nodes note a revision about once a minute. This goes on from there to the last write whose own time is not later.</summary>
     private async Task<long> RefineAsync(ITableReader table, long revision, long milliseconds, CancellationToken token)
     {
-        IChangeReader changes = table.OpenChanges(Math.Max(revision + 1, table.ReadChain(table.Revision).Oldest), ChangeParts.Origin);
+        IChangeReader changes = table.OpenChanges(Math.Max(revision + 1, table.ReadChain(table.Revision).Oldest), ChangeParts.Effects);
         await scheduler.RunAsync(
             _ =>
             {
                 if (changes.Read(PageBytes) is not ChangelogRead.Records { Items: var records })
                     return true;
-                foreach (StoredChange origin in records.Where(static record => record.Part > 0))
+                foreach (StoredChange record in records)
                 {
-                    if (ChangeCodec.ReadOrigin(origin.Record)!.Time > milliseconds)
+                    if (ChangeCodec.ReadOrigin(record.Record) is not { } origin)
+                        continue;
+                    if (origin.Time > milliseconds)
                         return true;
-                    revision = origin.Revision;
+                    revision = record.Revision;
                 }
 
                 return false;
