@@ -1,7 +1,6 @@
 using Google.Protobuf;
 using Google.Protobuf.Reflection;
 using Grpc.Health.V1;
-using Grpc.Reflection;
 using Regatta.Api.Transport;
 using Regatta.Protocol.Etcd;
 using Regatta.Server.Access;
@@ -44,12 +43,12 @@ internal sealed class EtcdServices(
         port.Add<EtcdMaintenanceService>(binder => Maintenance.BindService(binder, new EtcdMaintenanceService(table, maintenance, copies)));
         port.Add<EtcdAuthService>(binder => Auth.BindService(binder, new EtcdAuthService(table, maintenance, access)));
         port.Add<HealthService>(binder => Health.BindService(binder, health));
-        ServiceDescriptor[] descriptors =
+        static ServiceDescriptor[] Descriptors() =>
         [
             KV.Descriptor, Lease.Descriptor, Watch.Descriptor, Protocol.Etcd.Lock.Descriptor, Election.Descriptor, Cluster.Descriptor,
             Maintenance.Descriptor, Auth.Descriptor, Health.Descriptor, ReflectionAlpha.Descriptor,
         ];
-        port.Add<ReflectionServiceImpl>(binder => ReflectionAlpha.BindService(binder, new ReflectionServiceImpl(descriptors)));
+        port.Add<LazyAlphaReflection>(binder => ReflectionAlpha.BindService(binder, new LazyAlphaReflection(Descriptors)));
     }
 
     private EtcdTable Table(ByteString name) => new(name, terms, options);

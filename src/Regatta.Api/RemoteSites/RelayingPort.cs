@@ -46,7 +46,7 @@ internal sealed class RelayingPort(IServicePort port, RelayedCalls relayed, Lead
         /// <returns>Null: this node answers the call.</returns>
         private RelayOrder? OrderOf(IMethod method, ServerCallContext context)
         {
-            if (SiteMetadata.ReadOrder(context.GetHttpContext().Request.Headers) is not { } order)
+            if (SiteMetadata.ReadOrder(HttpCall.Of(context).Request.Headers) is not { } order)
                 return null;
             bool isOfClient = method.ServiceName is "regatta.v1.KV" or "regatta.v1ext.Etcd" or "regatta.v1ext.Releases";
             bool isOfSite = method is { ServiceName: "replication.v1.Metadata", Name: "Probe" or "Break" or "Revoke" or "Meet" };

@@ -14,7 +14,7 @@ internal static class CallEnd
     /// </summary>
     public static bool HasEnded(ServerCallContext context) => context.CancellationToken.IsCancellationRequested
         || context.Status.StatusCode == StatusCode.DeadlineExceeded
-        || context.GetHttpContext().RequestAborted.IsCancellationRequested;
+        || HttpCall.Of(context).RequestAborted.IsCancellationRequested;
 
     /// <summary>Sends the response's headers.</summary>
     /// <exception cref="OperationCanceledException">The call has ended.</exception>

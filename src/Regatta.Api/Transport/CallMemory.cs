@@ -53,19 +53,25 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
 
     /// <summary>Serves a method so that the memory of its calls is counted and bounded.</summary>
     /// <param name="refuse">Answers a call for which there is none.</param>
-    public static RequestDelegate Counting(RequestDelegate call, Func<HttpContext, RpcException, Task> refuse) => context =>
+    public static RequestDelegate Counting(RequestDelegate call, Func<HttpContext, RpcException, Task> refuse) =>
+        context => CountAsync(context, call, static (http, serve) => serve(http), refuse);
+
+    /// <summary>As <see cref="Counting"/>, for one call.</summary>
+    public static Task CountAsync<TState>(
+        HttpContext context, TState state, Func<HttpContext, TState, Task> call, Func<HttpContext, RpcException, Task> refuse)
     {
-        ClientConnection connection = context.Features.Get<ClientConnection>()!;
+        // Not Get and Set: native code looks up a generic virtual method at each call.
+        var connection = (ClientConnection)context.Features[typeof(ClientConnection)]!;
         connection.MarkUsed();
         if (connection.All.IsFull && !connection.HasFewCalls)
             return refuse(context, connection.All.Full());
         CallMemory memory = new(connection, context, context.Request.BodyReader);
-        context.Features.Set<IRequestBodyPipeFeature>(memory);
-        Task done = call(context);
+        context.Features[typeof(IRequestBodyPipeFeature)] = memory;
+        Task done = call(context, state);
         return done.IsCompletedSuccessfully && memory._held == 0 ? done : memory.FinishAsync(done);
-    };
+    }
 
-    public static CallMemory Of(ServerCallContext context) => (CallMemory)context.GetHttpContext().Features.Get<IRequestBodyPipeFeature>()!;
+    public static CallMemory Of(ServerCallContext context) => Of(HttpCall.Of(context));
 
     /// <summary>The size of a message that is counted by itself; 0: it is small.</summary>
     public static long LargeSize<T>(T message) => message switch

@@ -26,7 +26,7 @@ internal static class CallSpans
     /// <returns>Null: the call is not traced.</returns>
     public static Activity? Start(object request, ServerCallContext call)
     {
-        HttpContext http = call.GetHttpContext();
+        HttpContext http = HttpCall.Of(call);
         // The web server's own, which nobody records.
         Activity.Current = null;
         _ = ActivityContext.TryParse(

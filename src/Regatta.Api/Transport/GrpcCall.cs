@@ -26,7 +26,7 @@ internal sealed class GrpcCall : Call
     /// <summary>Begins a call. Services find it with <see cref="Of"/>.</summary>
     public GrpcCall(Port port, ServerCallContext context)
     {
-        (_port, _context, _http) = (port, context, context.GetHttpContext());
+        (_port, _context, _http) = (port, context, HttpCall.Of(context));
         HasEtcdRules = port.HasEtcdRules;
         Memory = CallMemory.Of(_http);
         Memory.Call = this;
@@ -96,7 +96,7 @@ internal sealed class GrpcCall : Call
             ? header[BearerScheme.Length..]
             : null;
 
-    public static GrpcCall Of(ServerCallContext context) => (GrpcCall)CallMemory.Of(context.GetHttpContext()).Call!;
+    public static GrpcCall Of(ServerCallContext context) => (GrpcCall)CallMemory.Of(HttpCall.Of(context)).Call!;
 
     /// <summary>
     /// Sends the session's token with the trailers, if the server has used it. Call this once, also if the call has failed.

@@ -1,4 +1,5 @@
 using System.Globalization;
+using System.Text;
 using Grpc.AspNetCore.Server;
 using Grpc.AspNetCore.Server.Model;
 using Grpc.Core;
@@ -68,35 +69,45 @@ internal static class GrpcServer
             grpc.IgnoreUnknownServices = http is not null;
             grpc.CompressionProviders = [.. MessageEncodings.All];
         });
-        Endpoints endpoints = new(builder.Services, port);
+        ShortPath shortPath = new(connections);
+        Endpoints endpoints = new(builder.Services, port, shortPath);
         addServices(endpoints);
         WebApplication application = builder.Build();
+        application.Use(shortPath.ServeAsync);
+        application.UseRouting();
         endpoints.Map(application);
         if (http is not null)
             application.MapFallback("{**path}", http);
         return new WebServer(option, address, application);
     }
 
-    /// <summary>Ends a gRPC call before its request is read. The message must be ASCII.</summary>
+    /// <summary>Ends a gRPC call that has sent nothing yet.</summary>
     public static Task RefuseAsync(HttpContext context, RpcException why)
     {
         context.Response.ContentType = "application/grpc";
         context.Response.Headers.GrpcStatus = ((int)why.StatusCode).ToString(CultureInfo.InvariantCulture);
-        context.Response.Headers.GrpcMessage = why.Status.Detail;
-        foreach (Metadata.Entry trailer in why.Trailers.Where(static one => one.IsBinary))
-            context.Response.Headers[trailer.Key] = Convert.ToBase64String(trailer.ValueBytes);
+        context.Response.Headers.GrpcMessage = string.Concat(Encoding.UTF8.GetBytes(why.Status.Detail)
+            .Select(static one => (char)one is >= ' ' and <= '~' and not '%' ? $"{(char)one}" : $"%{one:X2}"));
+        AddMetadata(context.Response.Headers, why.Trailers);
         return Task.CompletedTask;
     }
 
+    public static void AddMetadata(IHeaderDictionary headers, Metadata metadata)
+    {
+        // Its enumerator would be allocated.
+        for (int i = 0; i < metadata.Count; i++)
+            headers.Append(metadata[i].Key, metadata[i].IsBinary ? Convert.ToBase64String(metadata[i].ValueBytes) : metadata[i].Value);
+    }
+
     /// <summary>Collects services before the server is built and maps their methods afterwards.</summary>
-    private sealed class Endpoints(IServiceCollection container, Port port) : IServicePort
+    private sealed class Endpoints(IServiceCollection container, Port port, ShortPath shortPath) : IServicePort
     {
         private readonly List<Action<IEndpointRouteBuilder>> _maps = [];
 
         /// <inheritdoc/>
         public void Add<TService>(Action<ServiceBinderBase> bind)
         {
-            EndpointMethods<TService> methods = new(bind, port);
+            EndpointMethods<TService> methods = new(bind, port, shortPath);
             container.AddSingleton<IServiceMethodProvider<GrpcEndpoint<TService>>>(methods);
             container.AddSingleton<IGrpcServiceActivator<GrpcEndpoint<TService>>>(methods);
             _maps.Add(routes => routes.MapGrpcService<GrpcEndpoint<TService>>().Add(

@@ -76,7 +76,7 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
     {
         long started = statistics.Started();
         GrpcCall call = new(port, context);
-        if (context.GetHttpContext().Request.Headers.GrpcEncoding.Count > 0 && CallMemory.LargeSize(request) is > 0 and var bytes)
+        if (HttpCall.Of(context).Request.Headers.GrpcEncoding.Count > 0 && CallMemory.LargeSize(request) is > 0 and var bytes)
             call.Memory.TakeDecompressed(bytes);
 
         Task<TResponse> reply;
@@ -142,7 +142,7 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
     {
         port.Admit?.Invoke(call);
         if (port.IsForSites)
-            SiteVersions.Admit(call.Method, context.GetHttpContext().Request.Headers[FormatVersionHeader.Name]);
+            SiteVersions.Admit(call.Method, HttpCall.Of(context).Request.Headers[FormatVersionHeader.Name]);
     }
 
     private void Succeeded(GrpcCall call, long started)

@@ -14,7 +14,7 @@ internal static class ReplyEncoding
     /// <summary>The encoding for the reply; null: none. Costs almost nothing for a request without encoding.</summary>
     public static string? InKind(ServerCallContext context)
     {
-        IHeaderDictionary headers = context.GetHttpContext().Request.Headers;
+        IHeaderDictionary headers = HttpCall.Of(context).Request.Headers;
         StringValues used = headers.GrpcEncoding;
         if (used.Count == 0)
             return null;

@@ -1,6 +1,5 @@
 using Google.Protobuf.Reflection;
 using Grpc.Health.V1;
-using Grpc.Reflection;
 using Regatta.Api.Transport;
 using Regatta.Protocol.Maintenance;
 using Regatta.Protocol.V1;
@@ -23,11 +22,6 @@ internal sealed class V1Services(
     /// <summary>Adds them to a port. Reflection lists exactly these.</summary>
     public void AddTo(IServicePort port)
     {
-        List<ServiceDescriptor> descriptors =
-        [
-            KV.Descriptor, Cluster.Descriptor, Site.Descriptor, Access.Descriptor, Backup.Descriptor, Leases.Descriptor, History.Descriptor,
-            Import.Descriptor, Releases.Descriptor, Quotas.Descriptor, Maintenance.Descriptor, Health.Descriptor,
-        ];
         port.Add<KvService>(binder => KV.BindService(binder, kv));
         port.Add<ClusterService>(binder => Cluster.BindService(binder, cluster));
         port.Add<SiteService>(binder => Site.BindService(binder, site));
@@ -41,14 +35,17 @@ internal sealed class V1Services(
         port.Add<ReleaseService>(binder => Releases.BindService(binder, releases));
         port.Add<HealthService>(binder => Health.BindService(binder, health));
         if (options.TablesEnabled)
-        {
-            descriptors.Add(Protocol.V1.Tables.Descriptor);
             port.Add<TablesService>(binder => Protocol.V1.Tables.BindService(binder, tables));
-        }
 
         // Generic clients use either version of the reflection protocol.
-        descriptors.AddRange(Reflection.Descriptor, ReflectionAlpha.Descriptor);
-        port.Add<ReflectionV1ServiceImpl>(binder => Reflection.BindService(binder, new ReflectionV1ServiceImpl(descriptors)));
-        port.Add<ReflectionServiceImpl>(binder => ReflectionAlpha.BindService(binder, new ReflectionServiceImpl(descriptors)));
+        port.Add<LazyReflection>(binder => Reflection.BindService(binder, new LazyReflection(Descriptors)));
+        port.Add<LazyAlphaReflection>(binder => ReflectionAlpha.BindService(binder, new LazyAlphaReflection(Descriptors)));
     }
+
+    private ServiceDescriptor[] Descriptors() =>
+    [
+        KV.Descriptor, Cluster.Descriptor, Site.Descriptor, Access.Descriptor, Backup.Descriptor, Leases.Descriptor, History.Descriptor,
+        Import.Descriptor, Releases.Descriptor, Quotas.Descriptor, Maintenance.Descriptor, Health.Descriptor,
+        .. options.TablesEnabled ? new[] { Protocol.V1.Tables.Descriptor } : [], Reflection.Descriptor, ReflectionAlpha.Descriptor,
+    ];
 }

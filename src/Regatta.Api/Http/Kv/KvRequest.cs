@@ -41,7 +41,7 @@ internal sealed class KvRequest
 
     public ServerCallContext Context { get; }
 
-    public HttpContext Http => Context.GetHttpContext();
+    public HttpContext Http => HttpCall.Of(Context);
 
     public Call Call => GrpcCall.Of(Context);
 

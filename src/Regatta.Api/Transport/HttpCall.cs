@@ -1,0 +1,37 @@
+using Grpc.Core;
+using Microsoft.AspNetCore.Http;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>The context of a call that the gRPC library does not serve. Services read its metadata from the HTTP headers.</summary>
+/// <param name="deadline"><see cref="DateTime.MaxValue"/>: the node's default applies.</param>
+internal abstract class HttpCall(HttpContext http, string method, DateTime deadline) : ServerCallContext
+{
+    protected HttpContext Http => http;
+
+    protected override string MethodCore => method;
+
+    protected override string HostCore => http.Request.Host.Value ?? "";
+
+    protected override DateTime DeadlineCore => deadline;
+
+    protected override Metadata RequestHeadersCore => [];
+
+    protected override CancellationToken CancellationTokenCore => http.RequestAborted;
+
+    protected override Metadata ResponseTrailersCore { get; } = [];
+
+    protected override Status StatusCore { get; set; }
+
+    protected override WriteOptions? WriteOptionsCore { get; set; }
+
+    protected override AuthContext AuthContextCore => new(null, []);
+
+    /// <summary>The HTTP request of any call.</summary>
+    public static HttpContext Of(ServerCallContext context) => context is HttpCall own ? own.Http : context.GetHttpContext();
+
+    protected override ContextPropagationToken CreatePropagationTokenCore(ContextPropagationOptions? options) =>
+        throw new NotSupportedException("nothing passes calls on in this way");
+
+    protected override Task WriteResponseHeadersAsyncCore(Metadata responseHeaders) => Task.CompletedTask;
+}

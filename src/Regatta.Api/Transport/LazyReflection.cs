@@ -1,0 +1,29 @@
+using Google.Protobuf.Reflection;
+using Grpc.Core;
+using Grpc.Reflection;
+using Alpha = Grpc.Reflection.V1Alpha;
+using Stable = Grpc.Reflection.V1;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>gRPC's server reflection. It builds the descriptors at its first call: they are large, and most nodes get none.</summary>
+internal sealed class LazyReflection(Func<ServiceDescriptor[]> services) : Stable.ServerReflection.ServerReflectionBase
+{
+    private readonly Lazy<ReflectionV1ServiceImpl> _service = new(() => new(services()));
+
+    public override Task ServerReflectionInfo(
+        IAsyncStreamReader<Stable.ServerReflectionRequest> requestStream,
+        IServerStreamWriter<Stable.ServerReflectionResponse> responseStream, ServerCallContext context) =>
+        _service.Value.ServerReflectionInfo(requestStream, responseStream, context);
+}
+
+/// <summary>As <see cref="LazyReflection"/>, in the earlier version of the protocol.</summary>
+internal sealed class LazyAlphaReflection(Func<ServiceDescriptor[]> services) : Alpha.ServerReflection.ServerReflectionBase
+{
+    private readonly Lazy<ReflectionServiceImpl> _service = new(() => new(services()));
+
+    public override Task ServerReflectionInfo(
+        IAsyncStreamReader<Alpha.ServerReflectionRequest> requestStream,
+        IServerStreamWriter<Alpha.ServerReflectionResponse> responseStream, ServerCallContext context) =>
+        _service.Value.ServerReflectionInfo(requestStream, responseStream, context);
+}

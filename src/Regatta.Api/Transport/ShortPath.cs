@@ -1,0 +1,136 @@
+using System.Buffers;
+using System.Buffers.Binary;
+using System.Globalization;
+using System.IO.Pipelines;
+using System.Net.Sockets;
+using Google.Protobuf;
+using Grpc.Core;
+using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Http.Features;
+using Regatta.Protocol;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>
+/// Serves the usual Range and Put without routing and the gRPC library, through the same <see cref="GuardedMethod"/>. A usual request is
+/// small, well-formed, not compressed, and has arrived completely. The library gets all others untouched. Thread-safe once it serves.
+/// </summary>
+internal sealed class ShortPath(ClientConnections connections)
+{
+    private const string ContentType = "application/grpc";
+
+    // Each message is preceded by a compression flag and its length.
+    private const int FrameHeader = 5;
+
+    private readonly List<(string Path, Func<HttpContext, DateTime, RequestDelegate, Task> Serve)> _methods = [];
+    private readonly long _mostBytes = Math.Min(CallMemory.Least, connections.Limits.RequestBytes);
+
+    public void Add<TRequest, TResponse>(
+        Method<TRequest, TResponse> method, GuardedMethod guarded, UnaryServerMethod<TRequest, TResponse> handler)
+        where TRequest : class
+        where TResponse : class
+    {
+        Func<HttpContext, (TRequest Request, DateTime Deadline), Task> serve = async (http, sent) =>
+        {
+            ShortCall call = new(http, method.FullName, sent.Deadline);
+            IMessage reply;
+            try
+            {
+                reply = (IMessage)await guarded.RunAsync(handler, sent.Request, call);
+            }
+            catch (RpcException e)
+            {
+                GrpcServer.AddMetadata(http.Response.Headers, call.ResponseTrailers);
+                await GrpcServer.RefuseAsync(http, e);
+                return;
+            }
+
+            http.Response.ContentType = ContentType;
+            await http.Response.StartAsync(CancellationToken.None);
+            Answer(http, reply, call.ResponseTrailers);
+        };
+        _methods.Add((method.FullName, (http, deadline, library) =>
+            TryRead(http.Request.BodyReader, method.RequestMarshaller) is { } request
+                ? CallMemory.CountAsync(http, (request, deadline), serve, GrpcServer.RefuseAsync)
+                : library(http)));
+    }
+
+    /// <param name="library">Serves all other requests.</param>
+    public Task ServeAsync(HttpContext http, RequestDelegate library)
+    {
+        HttpRequest request = http.Request;
+        foreach ((string path, Func<HttpContext, DateTime, RequestDelegate, Task> serve) in _methods)
+        {
+            if (path == request.Path.Value && IsPlain(request) && DeadlineOf(request.Headers.GrpcTimeout) is { } deadline)
+                return serve(http, deadline, library);
+        }
+
+        return library(http);
+    }
+
+    private static void Answer(HttpContext http, IMessage reply, Metadata metadata)
+    {
+        ReadOnlySpan<byte> encoded = reply is IHasEncodedFields more ? more.EncodedFields.Span : [];
+        PipeWriter output = http.Response.BodyWriter;
+        Span<byte> header = output.GetSpan(FrameHeader);
+        header[0] = 0;
+        BinaryPrimitives.WriteInt32BigEndian(header[1..], reply.CalculateSize() + encoded.Length);
+        output.Advance(FrameHeader);
+        reply.WriteTo(output);
+        if (!encoded.IsEmpty)
+            output.Write(encoded);
+        IHeaderDictionary trailers = ((IHttpResponseTrailersFeature)http.Features[typeof(IHttpResponseTrailersFeature)]!).Trailers;
+        GrpcServer.AddMetadata(trailers, metadata);
+        trailers.GrpcStatus = "0";
+    }
+
+    private bool IsPlain(HttpRequest request) => HttpMethods.IsPost(request.Method) && HttpProtocol.IsHttp2(request.Protocol)
+        && request.ContentType == ContentType && request.Headers.GrpcEncoding.Count == 0 && (request.ContentLength ?? 0) <= _mostBytes;
+
+    /// <returns>Null: the header is malformed, or has a rare unit.</returns>
+    private DateTime? DeadlineOf(string? timeout)
+    {
+        if (timeout is null)
+            return DateTime.MaxValue;
+        long nanoseconds = timeout switch { [.., 'S'] => 1_000_000_000, [.., 'm'] => 1_000_000, [.., 'u'] => 1000, [.., 'n'] => 1, _ => 0 };
+        return nanoseconds > 0 && int.TryParse(timeout.AsSpan()[..^1], NumberStyles.None, provider: null, out int count) && count > 0
+            ? connections.Time.GetUtcNow().UtcDateTime.AddTicks(count * nanoseconds / TimeSpan.NanosecondsPerTick)
+            : null;
+    }
+
+    private T? TryRead<T>(PipeReader body, Marshaller<T> marshaller)
+        where T : class
+    {
+        T? request = null;
+        try
+        {
+            if (!body.TryRead(out ReadResult read))
+                return null;
+            try
+            {
+                SequenceReader<byte> frame = new(read.Buffer);
+                if (read.IsCompleted && frame.Length <= _mostBytes && frame.IsNext(0, advancePast: true)
+                    && frame.TryReadBigEndian(out int length) && length == frame.Remaining)
+                    request = marshaller.ContextualDeserializer(new ReceivedMessage(frame.UnreadSequence));
+            }
+            finally
+            {
+                body.AdvanceTo(request is null ? read.Buffer.Start : read.Buffer.End);
+            }
+        }
+        catch (Exception e) when (e is IOException or OperationCanceledException)
+        {
+            // The message is malformed or the stream is broken. The library finds the same, and answers.
+        }
+
+        return request;
+    }
+
+    private sealed class ShortCall(HttpContext http, string method, DateTime deadline) : HttpCall(http, method, deadline)
+    {
+        // As the library has it, for the audit log.
+        protected override string PeerCore => Http.Connection.RemoteIpAddress is { AddressFamily: AddressFamily.InterNetworkV6 } address
+            ? $"ipv6:[{address}]:{Http.Connection.RemotePort}"
+            : $"ipv4:{Http.Connection.RemoteIpAddress}:{Http.Connection.RemotePort}";
+    }
+}
