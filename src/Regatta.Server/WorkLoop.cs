@@ -1,5 +1,6 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
+using Regatta.Platform;
 using Regatta.Replication.Pull;
 
 namespace Regatta.Server;
@@ -36,7 +37,7 @@ internal static partial class WorkLoop
                     LogFailed(logger, IsExpected(e) ? LogLevel.Warning : LogLevel.Error, e);
             }
 
-            await next.WaitAsync(delay, time, stopping);
+            await next.WaitAsync(time.Align(delay), time, stopping);
         }
     }
 

@@ -24,6 +24,8 @@ let main argv =
               HostileInputTests.tests
               HealthTests.tests
               EncodingTests.tests
+              ShortPathTests.tests
+              QuietNodeTests.tests
               ReflectionTests.tests
               CallGuardTests.tests
               AccessTests.tests

@@ -25,7 +25,8 @@ internal static class NodeCommand
 
     public static Command Create(string name, CommandContext context)
     {
-        NodeOptions defaults = new() { Role = name == Leader ? NodeRole.Leader : NodeRole.Follower };
+        NodeOptions defaults = MemoryBudgets.Fit(
+            new() { Role = name == Leader ? NodeRole.Leader : NodeRole.Follower }, GC.GetGCMemoryInfo().TotalAvailableMemoryBytes);
         ValueOption<string?> config = new(
             "--config", "FILE", "Configuration file in YAML (.yaml, .yml) or JSON (.json). You can also set REGATTA_CONFIG.");
         Flag print = new("--print-config", "Print the effective value and source of every option as YAML, then exit.");

@@ -40,6 +40,7 @@ internal static class NodeRunner
         using ILoggerFactory loggers = ConsoleLog.Open(
             options[0], context, () => !Volatile.Read(ref areStarted) && clock.GetElapsedTime(begun) < UsualStart);
         using Telemetry? telemetry = Telemetry.Open(options[0]);
+        using ManagedHeap? heap = clock is BootClock ? new(clock) : null;
         try
         {
             await using StartedNodes nodes = await StartedNodes.StartAsync(options, loggers, clock, stop);

@@ -4,17 +4,18 @@ namespace Regatta.Core.Apply;
 
 /// <summary>
 /// Caches the headers (revisions, version, lease) of one table's recently written keys: a put needs the previous header, and looking it up
-/// is expensive if the table is not in the CPU cache (decision 0010). All tables of the process share 12 MiB, for 131,072 keys of at most
-/// 63 bytes. Not thread-safe, but instances for different tables may be used concurrently.
+/// is expensive if the table is not in the CPU cache (decision 0010). All tables of the process share its slots. They grow with use to
+/// 13 MiB, for 131,072 keys of at most 63 bytes. Not thread-safe, but instances for different tables may be used concurrently.
 /// </summary>
 internal sealed class RecentHeaders
 {
     private const int Ways = 4;
-    private const int Sets = 1 << 15;
+    private const int Stripes = 256;
+    private const int MostSlotsOfStripe = 512;
     private const int MostKeyBytes = 63;
 
-    private static readonly Slot[] Slots = new Slot[Sets * Ways];
-    private static readonly Lock[] Locks = [.. Enumerable.Range(0, 256).Select(static _ => new Lock())];
+    private static readonly Slot[][] Slots = [.. Enumerable.Range(0, Stripes).Select(static _ => new Slot[Ways])];
+    private static readonly Lock[] Locks = [.. Enumerable.Range(0, Stripes).Select(static _ => new Lock())];
     private static long _lastOwner;
 
     /// <summary>Marks this table's slots. Never used again, so a new one forgets them all.</summary>
@@ -67,28 +68,38 @@ internal sealed class RecentHeaders
 
     private static long NewOwner() => Interlocked.Increment(ref _lastOwner);
 
-    private static Lock LockOf(int set) => Locks[set % Locks.Length];
+    private static Lock LockOf(int set) => Locks[set % Stripes];
+
+    private static Span<Slot> SlotsOf(int set)
+    {
+        Slot[] stripe = Slots[set % Stripes];
+        return stripe.AsSpan((set / Stripes * Ways) & (stripe.Length - 1), Ways);
+    }
 
     /// <summary>An empty slot of the set, or one whose key is forgotten.</summary>
     /// <param name="draw">Any number that changes from put to put.</param>
     private static ref Slot Free(int set, long draw)
     {
-        Span<Slot> slots = Slots.AsSpan(set * Ways, Ways);
+        Span<Slot> slots = SlotsOf(set);
         for (int way = 0; way < Ways; way++)
         {
             if (slots[way].Owner == 0)
                 return ref slots[way];
         }
 
-        return ref slots[(int)(draw % Ways)];
+        // A stripe forgets its keys when it grows.
+        ref Slot[] stripe = ref Slots[set % Stripes];
+        if (stripe.Length < MostSlotsOfStripe)
+            stripe = new Slot[2 * stripe.Length];
+        return ref SlotsOf(set)[(int)(draw % Ways)];
     }
 
-    private int Set(ReadOnlySpan<byte> key) => (KeyComparer.Instance.GetHashCode(key) + (int)_owner) & (Sets - 1);
+    private int Set(ReadOnlySpan<byte> key) => (KeyComparer.Instance.GetHashCode(key) + (int)_owner) & int.MaxValue;
 
     /// <returns>A null reference: not found.</returns>
     private ref Slot Find(int set, ReadOnlySpan<byte> key)
     {
-        Span<Slot> slots = Slots.AsSpan(set * Ways, Ways);
+        Span<Slot> slots = SlotsOf(set);
         for (int way = 0; way < Ways; way++)
         {
             ref Slot slot = ref slots[way];

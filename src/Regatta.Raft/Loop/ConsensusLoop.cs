@@ -331,7 +331,16 @@ public sealed partial class ConsensusLoop
 
     private bool IsRunning(LoopGroup group) => _groups.TryGetValue(group.Id, out LoopGroup? running) && running == group;
 
-    private Peer? PeerOf(int node) => Array.Find(_peers, peer => peer.Node == node);
+    private Peer? PeerOf(int node)
+    {
+        foreach (Peer peer in _peers)
+        {
+            if (peer.Node == node)
+                return peer;
+        }
+
+        return null;
+    }
 
     /// <summary>
     /// An event queued for the loop's thread: a received frame, an action to run (perhaps for a group), or a group's request to propose its

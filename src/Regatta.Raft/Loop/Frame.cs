@@ -108,7 +108,7 @@ internal sealed record Frame(FrameHeader Header, FrameItem[] Items)
             throw new InvalidDataException("A message between nodes has an unknown format.");
         FrameHeader header = new(
             (FrameFlags)reader.Byte(), (ulong)reader.Number(), reader.Number(), (ulong)reader.Number(), reader.Number());
-        List<FrameItem> items = [];
+        List<FrameItem> items = new(reader.IsAtEnd ? 0 : 1);
         while (!reader.IsAtEnd)
             items.Add(ReadItem(ref reader, from, to));
         return new Frame(header, [.. items]);
@@ -135,8 +135,9 @@ internal sealed record Frame(FrameHeader Header, FrameItem[] Items)
         uint count = reader.UInt();
         if (count == 0)
             return new FrameItem(group, message, [], needsReply);
-        ImmutableArray<EntryHeader>.Builder headers = ImmutableArray.CreateBuilder<EntryHeader>();
-        List<ReadOnlyMemory<byte>> contents = [];
+        reader.Need((long)count * (sizeof(long) + sizeof(uint)));
+        ImmutableArray<EntryHeader>.Builder headers = ImmutableArray.CreateBuilder<EntryHeader>((int)count);
+        var contents = new ReadOnlyMemory<byte>[count];
         long previous = message.LogTerm;
         for (uint i = 0; i < count; i++)
         {
@@ -149,10 +150,10 @@ internal sealed record Frame(FrameHeader Header, FrameItem[] Items)
             Membership membership =
                 (length & MembershipFlag) == 0 ? default : new(new NodeSet((ulong)reader.Number()), new NodeSet((ulong)reader.Number()));
             headers.Add(new EntryHeader(term, membership));
-            contents.Add(reader.Take((int)(length & ~MembershipFlag)));
+            contents[i] = reader.Take((int)(length & ~MembershipFlag));
         }
 
-        return new FrameItem(group, message with { Entries = headers.ToImmutable() }, [.. contents], needsReply);
+        return new FrameItem(group, message with { Entries = headers.MoveToImmutable() }, contents, needsReply);
     }
 
     private static void Write(IBufferWriter<byte> target, byte value)
@@ -180,10 +181,15 @@ internal sealed record Frame(FrameHeader Header, FrameItem[] Items)
 
         public readonly bool IsAtEnd => _rest.IsEmpty;
 
-        public ReadOnlyMemory<byte> Take(int length)
+        public readonly void Need(long length)
         {
             if (length > _rest.Length)
                 throw new InvalidDataException("A message between nodes is cut short.");
+        }
+
+        public ReadOnlyMemory<byte> Take(int length)
+        {
+            Need(length);
             ReadOnlyMemory<byte> taken = _rest[..length];
             _rest = _rest[length..];
             return taken;

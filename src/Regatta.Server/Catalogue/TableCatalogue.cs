@@ -1,6 +1,6 @@
 using System.Collections.Immutable;
 using Regatta.Core;
-using Regatta.RaftLog;
+using Regatta.Platform;
 using Regatta.Server.Options;
 using Regatta.Tables;
 
@@ -271,31 +271,35 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// <returns>Whether there were only new changes.</returns>
     public async Task<bool> WaitForChangeAsync(CataloguePlace seen, CancellationToken cancellationToken)
     {
-        while (true)
+        // One wait for all looks: cancelling it throws exceptions, which are slow.
+        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        Task advanced = Group.WaitForRevisionAsync(seen.Revision + 1, ending.Token).AsTask();
+        while (await Task.WhenAny(advanced, Task.Delay(time.Align(LookAgain), time, CancellationToken.None)) != advanced)
         {
-            using TimeLimit look = new(LookAgain, time, cancellationToken);
-            try
+            if (Group.Reader.Revision < seen.Revision || Epoch != seen.Epoch)
             {
-                await Group.WaitForRevisionAsync(seen.Revision + 1, look.Token);
-                return Epoch == seen.Epoch;
-            }
-            catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
-            {
-                if (Group.Reader.Revision < seen.Revision || Epoch != seen.Epoch)
-                    return false;
+                await ending.CancelAsync();
+                return false;
             }
         }
+
+        await advanced;
+        return Epoch == seen.Epoch;
     }
 
     /// <summary>As <see cref="WaitForChangeAsync"/>, but a group that has stopped does not end the wait.</summary>
     /// <returns>False: the wait was cancelled.</returns>
-    public Task<bool> TryWaitForChangeAsync(CataloguePlace seen, CancellationToken cancellationToken) => NextChange.TryUntilAsync(
-        next =>
+    public async Task<bool> TryWaitForChangeAsync(CataloguePlace seen, CancellationToken cancellationToken)
+    {
+        while (Place == seen && !cancellationToken.IsCancellationRequested)
         {
-            next.Of(Group);
-            return Place != seen;
-        },
-        time, cancellationToken);
+            await ((Task)WaitForChangeAsync(seen, cancellationToken)).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (Place == seen)
+                await Task.Delay(LookAgain, time, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+
+        return Place != seen;
+    }
 
     /// <summary>Where other sites find a node. No effect if that is known.</summary>
     public async Task RegisterAsync(SiteNodeRecord node, CancellationToken cancellationToken)

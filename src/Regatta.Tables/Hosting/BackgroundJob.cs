@@ -1,9 +1,10 @@
 using Microsoft.Extensions.Logging;
+using Regatta.Platform;
 
 namespace Regatta.Tables.Hosting;
 
 /// <summary>
-/// A background task that runs after a fixed delay once it is scheduled, and repeats as long as it returns true. Runs never overlap. An
+/// A background task that runs within a fixed delay once it is scheduled, and repeats as long as it returns true. Runs never overlap. An
 /// unscheduled job causes no timer wake-ups. Thread-safe.
 /// </summary>
 internal sealed partial class BackgroundJob : IAsyncDisposable
@@ -11,6 +12,7 @@ internal sealed partial class BackgroundJob : IAsyncDisposable
     private readonly Lock _gate = new();
     private readonly CancellationTokenSource _stopping = new();
     private readonly TimeSpan _delay;
+    private readonly TimeProvider _time;
     private readonly Func<CancellationToken, Task<bool>> _work;
     private readonly ILogger _logger;
     private readonly ITimer _timer;
@@ -21,7 +23,7 @@ internal sealed partial class BackgroundJob : IAsyncDisposable
     /// <param name="work">Returns whether to run again. After an exception it runs again, too.</param>
     public BackgroundJob(TimeSpan delay, Func<CancellationToken, Task<bool>> work, TimeProvider time, ILogger logger)
     {
-        (_delay, _work, _logger) = (delay, work, logger);
+        (_delay, _work, _time, _logger) = (delay, work, time, logger);
         _timer = time.CreateTimer(_ => _ = RunAsync(), null, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
     }
 
@@ -33,7 +35,7 @@ internal sealed partial class BackgroundJob : IAsyncDisposable
         lock (_gate)
         {
             if (!_isScheduled && _running is null && !_isDisposed)
-                _timer.Change(_delay, Timeout.InfiniteTimeSpan);
+                _timer.Change(_time.Align(_delay), Timeout.InfiniteTimeSpan);
             _isScheduled = true;
         }
     }
@@ -75,7 +77,7 @@ internal sealed partial class BackgroundJob : IAsyncDisposable
         {
             (_isScheduled, _running) = (_isScheduled || again, null);
             if (_isScheduled && !_isDisposed)
-                _timer.Change(_delay, Timeout.InfiniteTimeSpan);
+                _timer.Change(_time.Align(_delay), Timeout.InfiniteTimeSpan);
         }
 
         done.SetResult();

@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
+using Regatta.Platform;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
@@ -40,7 +41,7 @@ internal sealed partial class Lessor(
         while (!cancellationToken.IsCancellationRequested)
         {
             long before = time.GetTimestamp();
-            await Task.Delay(Interval, time, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await Task.Delay(time.Align(Interval), time, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             if (time.GetElapsedTime(before) is var slept && slept > LongestPause)
             {
                 foreach (TableTimes times in _tables.Values)
