@@ -1,6 +1,8 @@
+using System.Diagnostics.CodeAnalysis;
 using Amazon.Runtime;
 using Amazon.S3;
 using Amazon.S3.Model;
+using Amazon.SecurityToken;
 
 namespace Regatta.Backups;
 
@@ -74,6 +76,9 @@ internal sealed class S3Storage(string bucket, string prefix) : IBackupStorage
             _client.Value.Dispose();
     }
 
+    // The library finds these by name when it assumes a role.
+    [DynamicDependency(DynamicallyAccessedMemberTypes.PublicConstructors, typeof(AmazonSecurityTokenServiceClient))]
+    [DynamicDependency(DynamicallyAccessedMemberTypes.PublicConstructors, typeof(AmazonSecurityTokenServiceConfig))]
     private static AmazonS3Client MakeClient()
     {
         // Setting it again keeps it from being replaced by the region's.

@@ -121,6 +121,8 @@ let private pruning =
 
             let! verified = regatta $"backup verify {place}" |> output
             Expect.stringContains verified newestData "the newest backup"
+            let! mistyped = regatta $"backup prune {place} --keep x"
+            Expect.stringContains mistyped.Errors "--keep must be a number" "the error"
             do! regatta $"backup prune {place} --keep 1" |> succeeds
             let! kept = ids place
             Expect.equal kept [ newestData; newestCopy; newestRules; madeLast ] "backups"

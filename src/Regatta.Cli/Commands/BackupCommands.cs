@@ -113,8 +113,8 @@ internal static class BackupCommands
         };
         keep.Validators.Add(static result =>
         {
-            if (result.GetValueOrDefault<int>() < 1)
-                result.AddError("--keep must be at least 1");
+            if (result.Tokens is not [var count] || !int.TryParse(count.Value, out int number) || number < 1)
+                result.AddError("--keep must be a number, at least 1");
         });
         Command command = new("prune",
             "Delete the backups with the oldest data, along with any files that no other backup uses. Always keeps the most recently "
