@@ -176,8 +176,9 @@ internal sealed partial class PromotionCatchUp(
                 {
                     // No repetition helps, and the next site usually has the same history.
                     throw ServerError.Precondition(
-                        $"site {node.Site} has a longer history of '{name}' that differs from this site's: one of them was restored from "
-                            + $"older copies; {NotPromoted}. Promote {node.Site} instead, or give up all that this site lacks: "
+                        $"site {node.Site} has another history of '{name}': one of the two was restored from older copies; "
+                            + $"{NotPromoted}. Only one history can stay. Either let {node.Site} lead and give up what only this site has, "
+                            + "or give up all that this site lacks: "
                             + $"--skip-sites {string.Join(',', others.Select(static one => one.Site).Distinct())}").ToException();
                 }
 
