@@ -9,14 +9,14 @@ type PlantedNodes() =
     let scratch = new Scratch()
     let copy = scratch.Sub "tree"
 
-    /// The path of the built regatta.dll, or what the failed build printed.
+    /// The path of the built program, or what the failed build printed.
     member _.Build(bug: string option) : Result<string, string> =
         let file (path: string) = Path.Combine(Build.repository, path)
         let patch = bug |> Option.map (fun name -> file $"chaos/planted-bugs.d/{name}.patch") |> Option.toList
         let build = Machine.run (TimeSpan.FromMinutes 20.0) (file "tests/scripts/plant") ([ copy; "src/Regatta.Cli" ] @ patch)
 
         if build.ExitCode = 0 then
-            Ok(Path.Combine(copy, "src/Regatta.Cli/bin/Release/net10.0/regatta.dll"))
+            Ok(Path.Combine(copy, "src/Regatta.Cli/bin/Release/net10.0/regatta"))
         else
             Error $"tests/scripts/plant failed with exit code {build.ExitCode}: {build.Error.Trim()} {build.Out.Trim()}"
 

@@ -22,7 +22,7 @@ type RunOptions =
         Nemeses: Nemesis list
         Workloads: Workload list
         Seed: int
-        /// The path of the regatta.dll that all nodes run.
+        /// The path of the program that all nodes run.
         Regatta: string
         /// The value of the option raft.engine.
         Engine: string

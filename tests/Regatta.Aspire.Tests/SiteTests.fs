@@ -24,8 +24,7 @@ let private orchestrator =
     Assembly.GetExecutingAssembly().GetCustomAttributes<AssemblyMetadataAttribute>()
     |> Seq.pick (fun attribute -> if attribute.Key = "Orchestrator" then Option.ofObj attribute.Value else None)
 
-/// The command as an executable: next to regatta.dll.
-let private command = (Path.ChangeExtension(Build.regatta, null) |> nonNull)
+let private command = Build.regatta
 
 let private compose (directory: string) =
     DistributedApplication.CreateBuilder(

@@ -183,7 +183,7 @@ let private killed =
         // The last fsync of a switch lies between the switch and the command.
         let rec killUntilSwitched step =
             apply step
-            let strace = $"-f -o /dev/null -e trace=fsync -e inject=fsync:signal=KILL:when={step} dotnet"
+            let strace = $"-f -o /dev/null -e trace=fsync -e inject=fsync:signal=KILL:when={step}"
             let result = Machine.run Launched.patience "strace" (shell.Words strace @ Build.regatta :: shell.Words once)
             Expect.equal result.ExitCode (128 + Signal.kill) result.Error
             let left = shell.Files "out"
@@ -207,7 +207,7 @@ let private failedDisk =
         shell.Write [ for number in 1..101 -> $"in/{number}", "2" ]
         let once = $"sync ~/out --once --endpoints {shell.Endpoint} --timeout 60s"
         List.iter shell.Do [ "kv put a 1"; once; "apply ~/in --prune -y" ]
-        let strace = shell.Words "-f -o /dev/null -e trace=syncfs -e inject=syncfs:error=EIO dotnet"
+        let strace = shell.Words "-f -o /dev/null -e trace=syncfs -e inject=syncfs:error=EIO"
         let result = Machine.run Launched.patience "strace" (strace @ Build.regatta :: shell.Words once)
         Expect.stringContains result.Error "Input/output error" "the reason"
         Expect.equal (result.ExitCode, shell.Files "out", (snapshots shell).Length) (ExitCode.Failed, [ "a", "1" ], 1) "after the failure"

@@ -19,19 +19,17 @@ let private commands (scratch: Scratch) heading =
 let private useMade scratch (setup: string list) heading =
     Page.run scratch [ "unshare"; "-mn" ] ("ip link set lo up" :: setup @ (commands scratch heading).Tail)
 
-let private singleFile =
-    testCase "the single file runs without .NET, and with a read-only home directory" (fun () ->
-        Machine.needsRoot "the single file"
+let private nativeProgram =
+    testCase "the archive's program runs without .NET, and with a read-only home directory" (fun () ->
+        Machine.needsRoot "the archive's program"
         use scratch = new Scratch()
         let withoutDotnet = "mount -t tmpfs none \"$(dirname \"$(readlink -f \"$(command -v dotnet)\")\")\""
-        Page.run scratch [] [ (commands scratch "Standalone binary").Head ]
-        useMade scratch [ withoutDotnet; $"export HOME={scratch.Path}" ] "Standalone binary"
+        Page.run scratch [] [ (commands scratch "Archive").Head ]
+        useMade scratch [ withoutDotnet; $"export HOME={scratch.Path}" ] "Archive"
         let regatta = scratch.Sub "regatta-install/regatta"
         let nobody = [ "--reuid=65534"; "--regid=65534"; "--clear-groups"; "env"; "-i"; "HOME=/proc" ]
         Machine.must "chmod" [ "755"; scratch.Path ] |> ignore
-        Machine.must "install" [ "-d"; "-o"; "65534"; scratch.Sub "extracted" ] |> ignore
-        let extracted = $"""DOTNET_BUNDLE_EXTRACT_BASE_DIR={scratch.Sub "extracted"}"""
-        Expect.isMatch (Machine.must "setpriv" (nobody @ [ extracted; regatta; "--version" ])) @"^\d+\.\d+\.\d+" "its version")
+        Expect.isMatch (Machine.must "setpriv" (nobody @ [ regatta; "--version" ])) @"^\d+\.\d+\.\d+" "its version")
 
 /// Environment variables that keep everything of Podman in the scratch directory.
 let private podman (scratch: Scratch) =
@@ -110,7 +108,7 @@ let private chartValues =
             for configuration in configurations do
                 File.WriteAllText(scratch.Sub "node.yaml", Regex.Replace(configuration.Groups[1].Value, "(?m)^    ", ""))
                 let role = if set.Contains "role=follower" then "follower" else "leader"
-                Machine.must "dotnet" [ Build.regatta; role; "--print-config"; "--config"; scratch.Sub "node.yaml" ] |> ignore)
+                Machine.must Build.regatta [ role; "--print-config"; "--config"; scratch.Sub "node.yaml" ] |> ignore)
 
 let private labels =
     testCase "the Helm chart gives metrics the labels that alerts and dashboards need" (fun () ->
@@ -161,7 +159,7 @@ let private site =
         inCluster
             scratch
             [ $"start_machine {scratch.Sub archiveName}"
-              $"regatta() {{ dotnet {Build.regatta} \"$@\"; }}"
+              $"regatta() {{ {Build.regatta} \"$@\"; }}"
               for line in commands scratch "Kubernetes" do
                   if line.StartsWith "helm install" then $"{line} {forOneMachine} {patient}" else line
               // The page's certificate is for the name that the chart tells clients.
@@ -169,4 +167,4 @@ let private site =
               $"openssl x509 -noout -in {certificate} -checkhost $name | grep 'does match'"
               "remove_pods" ])
 
-let tests = testList "installation" [ chartValues; labels; apiserver; singleFile; image; site ]
+let tests = testList "installation" [ chartValues; labels; apiserver; nativeProgram; image; site ]

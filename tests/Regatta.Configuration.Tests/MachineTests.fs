@@ -52,7 +52,7 @@ let private threeMachines (scratch: Scratch) =
     // With the page's longer election timeout: after an election, which a busy machine may cause, a write may have an unknown outcome.
     let options = [ "One site on three machines"; "Good to know" ] |> List.collect (Page.files "docs/how-to/services.md")
     File.WriteAllText(scratch.Sub "node.yaml", String.concat "" options)
-    File.WriteAllText(scratch.Sub "regatta", $"#!/bin/sh\nexec dotnet {Build.regatta} \"$@\"\n")
+    File.WriteAllText(scratch.Sub "regatta", $"#!/bin/sh\nexec {Build.regatta} \"$@\"\n")
     File.SetUnixFileMode(scratch.Sub "regatta", UnixFileMode.UserRead ||| UnixFileMode.UserExecute)
 
     Page.run

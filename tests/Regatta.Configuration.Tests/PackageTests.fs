@@ -51,10 +51,7 @@ let private ofDotnet =
         use ports = Ports.Take()
         let node = Launch.leader (scratch.Sub "node") ports []
 
-        use running =
-            NodeProcess.Start
-                { node with
-                    Regatta = Directory.GetFiles(place, "regatta.dll", SearchOption.AllDirectories)[0] }
+        use running = NodeProcess.Start { node with Regatta = $"{place}/tools/regatta" }
 
         running.Ready().GetAwaiter().GetResult()
 

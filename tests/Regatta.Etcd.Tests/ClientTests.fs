@@ -80,8 +80,7 @@ let private snapshots =
                 let leader = sites.Leader.Head
                 let etcdctl (ports: Ports) arguments = run $"127.0.0.1:{ports.Etcd}" ("", arguments)
 
-                let regatta arguments =
-                    Machine.must "dotnet" (Build.regatta :: arguments @ [ "--endpoints"; $"127.0.0.1:{leader.Clients}" ])
+                let regatta arguments = Machine.must Build.regatta (arguments @ [ "--endpoints"; $"127.0.0.1:{leader.Clients}" ])
 
                 for number, ports in List.indexed [ leader; sites.Follower ] do
                     etcdctl ports $"put key {number}" |> ignore

@@ -242,8 +242,7 @@ let private passwords =
         withSites 1 (fun sites ->
             task {
                 let regatta arguments =
-                    (Machine.must "dotnet" (Build.regatta :: arguments @ [ "--endpoints"; $"127.0.0.1:{sites.Leader.Head.Clients}" ]))
-                        .Trim()
+                    (Machine.must Build.regatta (arguments @ [ "--endpoints"; $"127.0.0.1:{sites.Leader.Head.Clients}" ])).Trim()
 
                 let etcdctl (ports: Ports) (arguments: string) =
                     let ran =

@@ -139,12 +139,11 @@ type private Scene(etcd: EtcdClient, sites: Sites) =
     member scene.Endpoints = endpoints scene.Site
 
     member private scene.Line(command: string) =
-        [ Build.regatta
-          yield! command.Split ' '
+        [ yield! command.Split ' '
           if command.StartsWith "import" then yield! [ "--from"; scene.From ]
           yield! [ "--timeout"; "2m"; "--endpoints"; scene.Endpoints ] ]
 
-    member scene.Run command = Machine.run (TimeSpan.FromMinutes 10.) "dotnet" (scene.Line command)
+    member scene.Run command = Machine.run (TimeSpan.FromMinutes 10.) Build.regatta (scene.Line command)
 
     member scene.Must command =
         let result = scene.Run command
@@ -156,7 +155,7 @@ type private Scene(etcd: EtcdClient, sites: Sites) =
         Expect.stringContains result.Error reason command
         Expect.equal result.ExitCode 1 $"{command}: {result.Error}"
 
-    member scene.Start command = new Background("dotnet", scene.Line command)
+    member scene.Start command = new Background(Build.regatta, scene.Line command)
 
     interface IDisposable with
         member _.Dispose() = List.iter (fun (client: IDisposable) -> client.Dispose()) [ ours; follower ]

@@ -167,8 +167,7 @@ let private recovers =
                 use server = new ApiServer(scratch, "one", ports.Clients, [ link.Address ])
 
                 let regatta arguments =
-                    Machine.must "dotnet" [ Build.regatta; yield! arguments; "--endpoints"; $"127.0.0.1:{sites.Follower.Clients}" ]
-                    |> ignore
+                    Machine.must Build.regatta [ yield! arguments; "--endpoints"; $"127.0.0.1:{sites.Follower.Clients}" ] |> ignore
 
                 do! ready server
                 do! create server "kept"

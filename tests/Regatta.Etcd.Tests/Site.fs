@@ -94,7 +94,7 @@ let isLoss (error: RpcException) =
 
 /// Runs a command at a node. It must succeed.
 let regatta (node: Ports) (arguments: string list) =
-    Machine.must "dotnet" (Build.regatta :: arguments @ [ "--endpoints"; $"127.0.0.1:{node.Clients}" ]) |> ignore
+    Machine.must Build.regatta (arguments @ [ "--endpoints"; $"127.0.0.1:{node.Clients}" ]) |> ignore
 
 /// Completes when a write through the node succeeds. The node then has all earlier writes.
 let writable (node: Ports) =

@@ -186,7 +186,7 @@ let private scheduled =
 
                 let regatta arguments =
                     let endpoints = [ "--endpoints"; $"127.0.0.1:{ports.Clients}"; "--output"; "simple" ]
-                    Machine.must "env" (List.tail environment @ [ "dotnet"; Build.regatta ] @ arguments @ endpoints)
+                    Machine.must "env" (List.tail environment @ [ Build.regatta ] @ arguments @ endpoints)
 
                 /// Ids of the backups, and the revisions of the table in them.
                 let listed () =
@@ -223,4 +223,27 @@ let private scheduled =
                 server.Dispose()
         })
 
-let tests = testList "backups" [ unfinished; refusals; scheduled ]
+let private role =
+    Case.ofTask "with a web identity, the command asks the token service for its role" (fun () ->
+        task {
+            use scratch = new Scratch()
+            use service = new Net.Sockets.TcpListener(Net.IPAddress.Loopback, 0)
+            service.Start()
+            File.WriteAllText(scratch.Sub "token", "token")
+
+            let environment =
+                [ $"AWS_ENDPOINT_URL=http://{service.LocalEndpoint}"
+                  "AWS_REGION=us-east-1"
+                  "AWS_ROLE_ARN=arn:aws:iam::123456789012:role/backups"
+                  $"""AWS_WEB_IDENTITY_TOKEN_FILE={scratch.Sub "token"}""" ]
+
+            use _command =
+                new Background("env", "-uAWS_ACCESS_KEY_ID" :: environment @ [ Build.regatta; "backup"; "list"; "s3://backups" ])
+
+            use! caller = service.AcceptTcpClientAsync().WaitAsync(TimeSpan.FromMinutes 1.)
+            use request = new StreamReader(caller.GetStream())
+            let! line = request.ReadLineAsync()
+            Expect.equal (string line) "POST / HTTP/1.1" "the first request, which is not for the bucket"
+        })
+
+let tests = testList "backups" [ role; unfinished; refusals; scheduled ]

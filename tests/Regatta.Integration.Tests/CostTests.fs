@@ -85,7 +85,7 @@ let private budgets =
 
             let! put = ofCall 300 (fun () -> client.Put("key", String('v', 128)))
             let! get = ofCall 1000 (fun () -> client.Get("key", false))
-            let all = [ "a put", put, 24_000., 21.; "a get", get, 3_200., 8.; "an idle second", idle, 550_000., 550. ]
+            let all = [ "a put", put, 23_000., 21.; "a get", get, 3_200., 8.; "an idle second", idle, 550_000., 550. ]
 
             for name, cost, _, _ in all do
                 Report.fact $"%s{name} costs three nodes %.0f{cost.Bytes} allocated bytes and %.1f{cost.WorkItems} work items"

@@ -42,7 +42,7 @@ let private stageTable (scratch: Scratch) (port: int) =
         [ [ "table"; "create"; "flags" ]
           [ "table"; "set"; "flags"; "--max-bytes"; "1GiB" ]
           [ "release"; "init"; "flags"; "--plan"; scratch.Sub "plan.yaml" ] ] do
-        Machine.must "dotnet" (Build.regatta :: command @ [ "--endpoints"; $"127.0.0.1:{port}" ]) |> ignore
+        Machine.must Build.regatta (command @ [ "--endpoints"; $"127.0.0.1:{port}" ]) |> ignore
 
 /// One row per metric of the nodes, with its labels.
 let private reference (texts: string list) =

@@ -24,8 +24,8 @@ let private packages = "packages"
 let private patience = TimeSpan.FromMinutes 5.0
 
 let private regattaAt (clients: int) arguments =
-    let line = Build.regatta :: arguments @ [ "--endpoints"; $"127.0.0.1:{clients}"; "--timeout"; "60s" ]
-    let result = Machine.run patience "dotnet" line
+    let line = arguments @ [ "--endpoints"; $"127.0.0.1:{clients}"; "--timeout"; "60s" ]
+    let result = Machine.run patience Build.regatta line
 
     if result.ExitCode <> 0 then
         let command = String.concat " " arguments

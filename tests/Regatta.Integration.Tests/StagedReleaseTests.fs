@@ -27,7 +27,7 @@ type private SyncedNginx(endpoint: string) =
           $"server {{ listen 127.0.0.1:{ports.Base}; include live/site.conf; }} }}" ]
 
     do File.WriteAllLines(file "nginx.conf", configuration)
-    let sync = new Background("dotnet", [ Build.regatta; "sync"; "--endpoints"; endpoint; file "live"; "--exec"; hook ])
+    let sync = new Background(Build.regatta, [ "sync"; "--endpoints"; endpoint; file "live"; "--exec"; hook ])
     let owned = ResizeArray<IDisposable> [ scratch :> IDisposable; ports; http; sync ]
 
     member _.Address = $"127.0.0.1:{ports.Base}"
@@ -86,8 +86,8 @@ let private plan (prometheus: Prometheus) =
 
 /// Runs a command, and checks its exit code and a part of its output.
 let private expectAt (endpoint: string) (code: int) (text: string) (command: string) =
-    let arguments = [ Build.regatta; yield! command.Split ' '; "--endpoints"; endpoint; "--timeout"; "60s" ]
-    let result = Machine.run (TimeSpan.FromMinutes 3.0) "dotnet" arguments
+    let arguments = [ yield! command.Split ' '; "--endpoints"; endpoint; "--timeout"; "60s" ]
+    let result = Machine.run (TimeSpan.FromMinutes 3.0) Build.regatta arguments
     Expect.equal result.ExitCode code $"{command}: {result.Out}{result.Error}"
     Expect.stringContains (result.Out + result.Error) text command
 
@@ -153,7 +153,7 @@ let private realPrograms =
 let private withTls (scratch: Scratch) (name: string) =
     let file (name: string) = Path.Join(scratch.Sub "certs", name)
 
-    Machine.must "dotnet" [ Build.regatta; "certs"; "create"; "--dir"; file ""; "--nodes"; $"{name}+127.0.0.1"; "--site"; name ]
+    Machine.must Build.regatta [ "certs"; "create"; "--dir"; file ""; "--nodes"; $"{name}+127.0.0.1"; "--site"; name ]
     |> ignore
 
     [ "--tls.cert"; file $"{name}.crt"; "--tls.key"; file $"{name}.key"; "--tls.ca"; file "ca.crt" ] @ named name

@@ -109,15 +109,15 @@ let private sites =
             do! put (stating current)
         })
 
-/// The regatta.dll of a build with an older format version.
+/// The program of a build with an older format version.
 let private olderBuild () =
     match Environment.GetEnvironmentVariable "REGATTA_TEST_PREVIOUS" with
     | null
-    | "" -> skiptest "REGATTA_TEST_PREVIOUS does not name the regatta.dll of an older build; use tests/run upgrade"
+    | "" -> skiptest "REGATTA_TEST_PREVIOUS does not name the program of an older build; use tests/run upgrade"
     | path -> path
 
 let private startOlder (start: NodeStart) = NodeProcess.Start { start with Regatta = olderBuild () }
-let private runOlder (line: string) = Machine.run patience "dotnet" [ olderBuild (); yield! line.Split ' ' ]
+let private runOlder (line: string) = Machine.run patience (olderBuild ()) [ yield! line.Split ' ' ]
 let private logs (text: string) (node: NodeProcess) = until $"the log has '{text}'" (fun () -> Task.FromResult(node.Output.Contains text))
 
 let private olderData =

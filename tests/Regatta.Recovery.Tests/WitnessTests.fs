@@ -185,16 +185,18 @@ let private twoCandidates =
         })
 
 let private unleasedCandidate (isReplaced: bool) =
-    onlySimulated $"""a forced promotion ends if its site is {if isReplaced then "replaced" else "cut off"} before its first lease""" (fun fleet ->
-        task {
-            let! eu, us, asia = witnessed fleet
-            [ eu; asia ] |> List.iter _.Link.Delay(TimeSpan.FromMilliseconds 400.)
-            let promotion = us.Run force
-            do! fleet.Logs "after Promote"
-            [ eu; asia ] |> List.iter _.Link.Close()
-            if isReplaced then do! asia.Run force |> succeeds
-            do! promotion |> fails (if isReplaced then "promoted meanwhile" else unleased)
-        })
+    onlySimulated
+        $"""a forced promotion ends if its site is {if isReplaced then "replaced" else "cut off"} before its first lease"""
+        (fun fleet ->
+            task {
+                let! eu, us, asia = witnessed fleet
+                [ eu; asia ] |> List.iter _.Link.Delay(TimeSpan.FromMilliseconds 400.)
+                let promotion = us.Run force
+                do! fleet.Logs "after Promote"
+                [ eu; asia ] |> List.iter _.Link.Close()
+                if isReplaced then do! asia.Run force |> succeeds
+                do! promotion |> fails (if isReplaced then "promoted meanwhile" else unleased)
+            })
 
 let private handover =
     simulated "a planned handover passes the lease on, and is refused at a site that could not keep it" (fun fleet ->
@@ -309,7 +311,12 @@ let private stagedRelease =
         task {
             let! eu, us, asia = witnessed fleet
             let plan = fleet.Path "plan.yaml"
-            IO.File.WriteAllText(plan, "thresholds: { min-readers: 0 }\nrings: [{ name: canary, sites: [asia], bake: 30s }, { name: world }]")
+
+            IO.File.WriteAllText(
+                plan,
+                "thresholds: { min-readers: 0 }\nrings: [{ name: canary, sites: [asia], bake: 30s }, { name: world }]"
+            )
+
             do! runAll eu.Run [ $"release init default --plan {plan}"; "kv put tea 4 -t default@draft"; "release start default --yes" ]
             do! untilPrints "4" (fun () -> asia.Run "kv get tea")
             do! cutOff eu [ us; asia ]

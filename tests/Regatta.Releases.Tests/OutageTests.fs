@@ -61,7 +61,7 @@ type private Applications(node: Node, ring: string, directory: string, revision:
 
     let sync =
         let load = $"p=$(cat {directory}/policy); echo \"$p\"; test ${{#p}} -lt {doubled.Length}"
-        new Reader("dotnet", [ Build.regatta; "sync"; directory; "--endpoints"; $"127.0.0.1:{node.Ports.Clients}"; "--exec"; load ])
+        new Reader(Build.regatta, [ "sync"; directory; "--endpoints"; $"127.0.0.1:{node.Ports.Clients}"; "--exec"; load ])
 
     let edge =
         let script = Path.Combine(Build.repository, "tests/Regatta.Releases.Tests/edge.py")

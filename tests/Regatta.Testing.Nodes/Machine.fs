@@ -32,7 +32,9 @@ module Machine =
         |> Seq.exists (fun directory -> File.Exists(Path.Combine(directory, name)))
 
     /// Outside Linux, skips a test that starts a program which a .NET developer need not have, or which has other options there.
-    let needsSystemFor (program: string) = if program <> "dotnet" && program <> "git" then Needs.linux $"the command {program}"
+    let needsSystemFor (program: string) =
+        if not (List.contains (nonNull (System.IO.Path.GetFileName program)) [ "dotnet"; "git"; "regatta" ]) then
+            Needs.linux $"the command {program}"
 
     /// Runs a command to its end and returns what it printed. A command that is still running at the deadline is killed, and that is an error.
     let run (deadline: TimeSpan) (file: string) (arguments: string seq) =

@@ -25,7 +25,7 @@ module Build =
 
         Path.GetFullPath(Path.Combine(AppContext.BaseDirectory, value))
 
-    /// The regatta.dll that tests start as a process: REGATTA_TEST_COMMAND, or the one that was built with them.
+    /// The program that tests start as a process: REGATTA_TEST_COMMAND, or the one that was built with them.
     let regatta =
         match Environment.GetEnvironmentVariable "REGATTA_TEST_COMMAND" with
         | null
@@ -46,7 +46,7 @@ type private Tail(capacity: int) =
 
     member _.Text = lock lines (fun () -> String.concat "\n" lines)
 
-/// How to start a node: `Prefix` is what runs it (strace and its options, or nothing), `Regatta` is the path of regatta.dll, `Arguments` is
+/// How to start a node: `Prefix` is what runs it (strace and its options, or nothing), `Regatta` is the path of the program, `Arguments` is
 /// what follows it.
 type NodeStart = { Prefix: string list; Regatta: string; Arguments: string list; Rest: int }
 
@@ -111,7 +111,7 @@ type NodeProcess private (running: Process, rest: Uri, tail: Tail, mistakes: Con
 
     /// Starts the process and returns at once.
     static member Start(start: NodeStart) =
-        let command = start.Prefix @ [ "dotnet"; start.Regatta ] @ start.Arguments
+        let command = start.Prefix @ [ start.Regatta ] @ start.Arguments
         Machine.needsSystemFor command.Head
 
         let info =

@@ -17,7 +17,7 @@ type AlertRunOptions =
         /// The rules' durations are divided by this.
         Factor: float
         Seed: int
-        /// The path of the regatta.dll that all nodes run.
+        /// The path of the program that all nodes run.
         Regatta: string
         Say: string -> unit
         /// Ends the run after the present fault.

@@ -11,7 +11,7 @@ open Regatta.Testing.Nodes
 type FleetOptions =
     {
         Shape: Shape
-        /// The path of the regatta.dll that all nodes run.
+        /// The path of the program that all nodes run.
         Regatta: string
         /// The value of the option raft.engine.
         Engine: string

@@ -53,7 +53,7 @@ type Operator(sites: Deployment, tokens: Tokens, backupPlace: string, history: H
     let current site name = answered soon (fun () -> (table site name).List V1.Consistency.Global)
 
     let execute (words: string list) =
-        let start words = Machine.run (TimeSpan.FromMinutes 5.0) "setsid" ("dotnet" :: sites.Regatta :: words)
+        let start words = Machine.run (TimeSpan.FromMinutes 5.0) "setsid" (sites.Regatta :: words)
 
         Task.Run(fun () ->
             let result = start words

@@ -15,7 +15,7 @@ open Regatta.Toxiproxy
 [<NoComparison; NoEquality>]
 type SequenceOptions =
     {
-        /// The path of the regatta.dll that nodes and operators run.
+        /// The path of the program that nodes and operators run.
         Regatta: string
         /// The directory for the accounts of sequences that have not passed.
         Output: string

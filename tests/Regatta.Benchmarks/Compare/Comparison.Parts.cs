@@ -16,11 +16,12 @@ internal sealed partial class Comparison
 
     private async Task PutsAsync(Side ours, Side peer)
     {
-        await Task.Delay(Warmup, TimeProvider.System);
-        _report.Add("resident memory of an idle node, MiB", Memory(), Gate.AtMost(100));
+        // A node returns the garbage of its start after two quiet intervals at most.
+        await Task.Delay(3 * Warmup, TimeProvider.System);
+        _report.Add("resident memory of an idle node, MiB", Memory(), Gate.AtMost(75));
         await WarmUpAsync(Put, ours, peer);
         foreach (int callers in (int[])[64, 256])
-            _report.Add($"puts a second, {callers} callers", await RatesAsync(ours, peer, Put, callers), Gate.RatioAtLeast(2.3));
+            _report.Add($"puts a second, {callers} callers", await RatesAsync(ours, peer, Put, callers), Gate.RatioAtLeast(2.4));
         _report.Add(
             "put of one caller, p50 in ms",
             await PairsAsync(ours, peer, static async side => (await side.RunAsync(Put, 1)).Latencies.PercentileMs(0.5)),
@@ -44,7 +45,7 @@ internal sealed partial class Comparison
         await Site.RunAsync([.. ours.Site.GetCommand(key), "--session", token]);
         Side session = ours with { Load = ours.Load with { Session = (await File.ReadAllTextAsync(token)).Trim() } };
         _report.Add("gets with a session token, against those without", await RatesAsync(session, ours, Get, 64), Gate.RatioAtLeast(0.95));
-        _report.Add("reading a key with the command, ms", await PairsAsync(ours, peer, CommandAsync), Gate.AtMost(100));
+        _report.Add("reading a key with the command, ms", await PairsAsync(ours, peer, CommandAsync), Gate.RatioAtMost(2));
 
         async Task<double> CommandAsync(Side side)
         {
@@ -72,7 +73,7 @@ internal sealed partial class Comparison
             chart.Add(peerName, isOurs: false, tables, rates[tables].Other);
         }
 
-        _report.Add("puts a second, 200 callers over 100 tables", rates[100], Gate.RatioAtLeast(1.2));
+        _report.Add("puts a second, 200 callers over 100 tables", rates[100], Gate.RatioAtLeast(1.3));
         _report.Add("the same, against one table", (rates[100].Ours, rates[1].Ours), Gate.RatioAtLeast(0.6));
         chart.Save(options.Pictures, "tables.svg");
     }
