@@ -1,7 +1,7 @@
 # Node 2 of the leader site in docs/tutorials/quickstart.md. Each node has its own directory, ID and addresses.
 data-dir: /tmp/regatta/node-2
 log-level: WARN
-memberlist.cluster-name: frankfurt
+site-name: frankfurt
 tables.names: [default]
 raft:
   node-id: 2

@@ -1,7 +1,7 @@
 # Node 4 of the leader site in docs/how-to/operations.md. It joins the running site and replaces node 3.
 data-dir: /tmp/regatta/node-4
 log-level: WARN
-memberlist.cluster-name: frankfurt
+site-name: frankfurt
 raft:
   join: true
   node-id: 4
