@@ -41,8 +41,8 @@ jobs:
           trap 'cat "$RUNNER_TEMP/dev.log"; kill "$dev"' EXIT
           until grep -qsx ready "$RUNNER_TEMP/dev.log"; do kill -0 "$dev"; sleep 1; done
           regatta kv put --context dev-asia greeting hello
-          regatta dev kill eu
+          regatta dev set eu down
           test "$(regatta kv get --context dev-asia greeting)" = hello
-          regatta dev heal
+          regatta dev set '*' up
           regatta status --wait 60s
       - run: dotnet test

@@ -52,6 +52,7 @@ export const sections = {
   },
   'Reference': {
     'docs/reference/guarantees.md': 'Guarantees',
+    'docs/reference/grammar.md': 'Command grammar',
     'docs/reference/cli.md': 'Commands',
     'docs/reference/options.md': 'Node options',
     'docs/reference/release-plan.md': 'Release plans',

@@ -49,7 +49,7 @@ groups:
           summary: "Table {{ $labels.table }} has not arrived at site {{ $labels.site }}"
           description: >-
             Reads from the table at this site fail or return data from before a restore, and the site can't back it up. A large
-            table may just need more time. Run `regatta table status` to check progress or see why it has stalled.
+            table may just need more time. Run `regatta table list` to check progress or see why it has stalled.
           runbook: docs/how-to/operations.md#a-follower-site-lags
 
       - alert: RegattaNodeNotReady

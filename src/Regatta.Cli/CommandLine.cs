@@ -7,8 +7,8 @@ using Regatta.Cli.Commands.Kv;
 using Regatta.Cli.Commands.Releases;
 using Regatta.Cli.Completion;
 using Regatta.Cli.Dev;
-using Regatta.Cli.Docs;
 using Regatta.Cli.Health;
+using Regatta.Cli.Help;
 using Regatta.Cli.Input;
 using Regatta.Cli.Nodes;
 using Regatta.Cli.Running;
@@ -31,11 +31,11 @@ internal static class CommandLine
             RootCommand root = Tree(context, common, NeedsNodeOptions(arguments));
             if (await new NameCompletion(root, parser, common, context).TryPrintAsync(arguments, interrupted))
                 return ExitCode.Ok;
-            ParseResult parsed = root.Parse(WithContextAfterCommand(arguments), parser);
+            ParseResult parsed = root.Parse(arguments is [] ? ["--help"] : WithContextAfterCommand(arguments), parser);
             if (MistypedOption(parsed) is { } mistyped)
                 return RefuseOption(mistyped, parsed, context);
             if (parsed.Action is ParseErrorAction)
-                return Refuse(arguments, parsed, context);
+                return Refuse(parsed, context);
             using StreamWriter output = new(context.Output, leaveOpen: true);
             InvocationConfiguration configuration = new()
             {
@@ -62,7 +62,7 @@ internal static class CommandLine
 
     private static RootCommand Tree(CommandContext context, CommonOptions common, bool withNodeOptions)
     {
-        RootCommand root = new("Regatta, a geo-distributed key-value store: run a node, and work with its tables.")
+        RootCommand root = new("Regatta is a geo-distributed key-value store.")
         {
             DevCommand.Create(context),
             withNodeOptions ? NodeCommand.Create(NodeCommand.Leader, context) : NodeCommand.Bare(NodeCommand.Leader),
@@ -72,24 +72,25 @@ internal static class CommandLine
             ApplyCommand.Create(common),
             DiffCommand.Create(common),
             ExportCommand.Create(common),
+            ImportCommand.Create(common),
             SyncCommand.Create(common),
             ReleaseCommands.Create(common),
             LeaseCommands.Create(common),
             LockCommand.Create(common),
             TableCommands.Create(common),
+            LimitCommands.Create(common),
             SiteCommands.Create(common, SiteListCommand.Create(common)),
             SiteNodeCommands.Create(common),
             TopCommand.Create(common),
             BackupCommands.Create(common),
-            ImportCommands.Create(common),
+            MigrateCommands.Create(common),
             ContextCommands.Create(common, context),
             AccessCommands.Create(common),
             CertsCommand.Create(context),
-            VersionCommand.Create(context),
             CompletionCommand.Create(context),
-            DocsCommand.Create(context, static plain => Tree(plain, withNodeOptions: true)),
         };
         AddAliases(root);
+        HelpPage.AddTo(root, common.ConnectionOptions);
         return root;
     }
 
@@ -120,20 +121,17 @@ internal static class CommandLine
     private static bool NeedsNodeOptions(string[] arguments) => arguments switch
     {
         [] => false,
-        [NodeCommand.Leader or NodeCommand.Follower or "docs", ..] => true,
+        [NodeCommand.Leader or NodeCommand.Follower, ..] => true,
         // An option in the wrong place is only recognized if its command is known.
         [['-', ..], ..] => arguments.Contains(NodeCommand.Leader) || arguments.Contains(NodeCommand.Follower),
         [string first, ..] => first.StartsWith("[suggest", StringComparison.Ordinal),
     };
 
-    private static int Refuse(string[] arguments, ParseResult parsed, CommandContext context)
+    private static int Refuse(ParseResult parsed, CommandContext context)
     {
-        string path = Path(parsed.CommandResult);
+        string path = parsed.CommandResult.Command.FullName();
         string? habit = parsed.UnmatchedTokens is [string word, ..] ? Habits.Hint(path, word) : null;
-        if (arguments.Length == 0)
-            context.Error.WriteLine("Usage: regatta COMMAND; `regatta --help` lists the commands");
-        else
-            ErrorReport.Write(context.Error, Cause(parsed, path), habit ?? $"see `{path} --help`");
+        ErrorReport.Write(context.Error, Cause(parsed, path), habit ?? $"see `{path} --help`");
         return ExitCode.Usage;
     }
 
@@ -151,13 +149,13 @@ internal static class CommandLine
     }
 
     private static bool NeedsValue(Token? token, ParseResult parsed) => token?.Type == TokenType.Option
-        && Options(parsed.CommandResult).Any(option =>
+        && parsed.CommandResult.Command.AllOptions().Any(option =>
             (option.Name == token.Value || option.Aliases.Contains(token.Value)) && option.Arity.MinimumNumberOfValues > 0);
 
     private static int RefuseOption(string word, ParseResult parsed, CommandContext context)
     {
-        string path = Path(parsed.CommandResult);
-        string[] known = [.. Options(parsed.CommandResult).Select(option => option.Name)];
+        string path = parsed.CommandResult.Command.FullName();
+        string[] known = [.. parsed.CommandResult.Command.AllOptions().Select(option => option.Name)];
         string literal = parsed.CommandResult.Command.Arguments.Count > 0 ? "; if it is a key or a value, put -- before it" : "";
         (string message, string hint) = known.Contains(word)
             ? ($"{word} is an option of `{path}` and must come after it", $"write `{path} {word} ...`")
@@ -170,20 +168,10 @@ internal static class CommandLine
     private static string Cause(ParseResult parsed, string path)
     {
         if (parsed.UnmatchedTokens is not [string word, ..])
-            return parsed.Errors[0].Message.TrimEnd('.');
-        IEnumerable<string> known = parsed.CommandResult.Command.Subcommands.Where(sub => !sub.Hidden).Select(sub => sub.Name);
-        return $"`{path}` does not know {word}{Suggestions.Question(word, known)}";
+            return UsageErrors.Describe(parsed.Errors[0]);
+        IEnumerable<string> known = parsed.CommandResult.Command.Subcommands.Select(sub => sub.Name);
+        return known.Any()
+            ? $"`{path}` has no command {word}{Suggestions.Question(word, known)}"
+            : $"`{path}` got an unexpected argument: {word}";
     }
-
-    /// <summary>The options of a command: its own, and the recursive ones of its parents.</summary>
-    private static IEnumerable<Option> Options(CommandResult result)
-    {
-        IEnumerable<Option> options = result.Command.Options;
-        for (CommandResult? above = result.Parent as CommandResult; above is not null; above = above.Parent as CommandResult)
-            options = options.Concat(above.Command.Options.Where(option => option.Recursive));
-        return options;
-    }
-
-    private static string Path(CommandResult result) =>
-        result.Parent is CommandResult parent ? $"{Path(parent)} {result.Command.Name}" : "regatta";
 }

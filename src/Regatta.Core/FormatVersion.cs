@@ -11,7 +11,7 @@ public static class FormatVersion
 
     /// <summary>The remedy for stored data of another version.</summary>
     public const string HowToMove =
-        "use the build that wrote it; to move the data, run `regatta kv dump` with that build and `regatta kv load` at a new site";
+        "use the build that wrote it; to move the data, run `regatta export` with that build and `regatta import` at a new site";
 
     /// <summary>Says how a version differs from <see cref="Current"/>; null: it does not.</summary>
     /// <param name="subject">What has the version; begins the sentence.</param>

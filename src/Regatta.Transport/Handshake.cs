@@ -44,7 +44,7 @@ internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
             return new HandshakeOutcome(
                 expected,
                 "closed the connection during the handshake: it is stopping, or refuses this node, and then its log has the reason. "
-                    + "Check that the build, memberlist.cluster-name and raft.initial-members are the same on both nodes, "
+                    + "Check that the build, site-name and raft.initial-members are the same on both nodes, "
                     + "and that both data directories belong to this site");
         }
 
@@ -109,7 +109,7 @@ internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
         if (peer.Site != options.SiteName)
         {
             return $"Node {peer.NodeId} belongs to the site '{CertificateNames.Printable(peer.Site)}', and node {options.NodeId} to "
-                + $"'{options.SiteName}'. Set memberlist.cluster-name to the same name on all nodes of a site.";
+                + $"'{options.SiteName}'. Set site-name to the same name on all nodes of a site.";
         }
 
         if (peer.Engine != options.Engine)

@@ -59,7 +59,7 @@ internal sealed class ReleaseBenchmark(GrpcChannel[] sites)
         return isFast & await run.TimeStepsAsync(keys, changed: 100) & await run.TimeStepsAsync(keys, Changed) ? 0 : 1;
     }
 
-    private static SiteShape Named(string name) => new() { Options = [$"--memberlist.cluster-name={name}"] };
+    private static SiteShape Named(string name) => new() { Options = [$"--site-name={name}"] };
 
     private static ByteString Bytes(string text) => ByteString.CopyFromUtf8(text);
 

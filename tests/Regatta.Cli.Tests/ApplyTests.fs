@@ -27,17 +27,17 @@ let private expectConflict (shell: Shell) (apply: string) (others: string list) 
 let private basics =
     oneSite "writes one revision after confirmation, and nothing without changes" (fun shell ->
         shell.Write [ "in/a", "1"; "in/db/url", "x"; "in/.git/config", "hidden" ]
-        Expect.equal (shell.Output(0, "apply ~/in --prefix app --dry-run")) "+ app/a\n    + 1\n+ app/db/url\n    + x\n" "the plan"
-        shell.Fails(ExitCode.Usage, "apply ~/in --prefix app", "needs confirmation; nothing was changed\n  read the plan, then add --yes")
-        Expect.equal (shell.Output(0, "apply ~/in --prefix app -y")) "revision 1\ncreated 2\nupdated 0\ndeleted 0\n" "the first run"
+        Expect.equal (shell.Output(0, "apply ~/in --prefix app/ --dry-run")) "+ app/a\n    + 1\n+ app/db/url\n    + x\n" "the plan"
+        shell.Fails(ExitCode.Usage, "apply ~/in --prefix app/", "needs confirmation; nothing was changed\n  read the plan, then add --yes")
+        Expect.equal (shell.Output(0, "apply ~/in --prefix app/ -y")) "revision 1\ncreated 2\nupdated 0\ndeleted 0\n" "the first run"
         Expect.equal (shell.Output(0, "apply ~/in --prefix app/")) "revision 1\ncreated 0\nupdated 0\ndeleted 0\n" "the second run"
         Expect.equal shell.Keys "app/a=1 app/db/url=x" "the keys"
 
         shell.Write [ "keys.yaml", "a: 1.10\ndb:\n  tls: no\n"; "keys.json", """{"a": 1.10, "db/tls": "no"}""" ]
-        shell.Fails(ExitCode.Ok, "apply ~/keys.yaml --prefix app -y -m ticket-7", "plan: each entry of the file becomes a key")
+        shell.Fails(ExitCode.Ok, "apply ~/keys.yaml --prefix app/ -y -m ticket-7", "plan: each entry of the file becomes a key")
         Expect.stringContains (shell.Output(0, "kv history app/a")) "ticket-7" "the message"
         Expect.equal shell.Keys "app/a=1.10 app/db/tls=no app/db/url=x" "scalars are stored as written"
-        shell.Do "diff ~/keys.json --prefix app")
+        shell.Do "diff ~/keys.json --prefix app/")
 
 let private pruning =
     oneSite "--prune needs rights only for its prefix, and spares leased keys and other folders" (fun shell ->
@@ -47,10 +47,10 @@ let private pruning =
         shell.Do $"access grant ci default read,write --prefix app/ --token={root}"
         let ci = shell.Output(0, $"access token create ci --token={root}").Trim()
         shell.Write [ "in/a", "1"; "leased/lock", "1" ]
-        shell.Do $"apply ~/in --prefix app --prune -y --token={ci}"
-        shell.Fails(ExitCode.Failed, $"apply ~/in --prefix other -y --token={ci}", "these keys")
-        shell.Fails(ExitCode.Failed, $"apply ~/leased --prefix app -y --token={ci}", "key app/lock has a lease")
-        Expect.equal (shell.Output(0, $"kv range --all --keys-only -o simple --token={root}")) "app/a\napp/lock\napple\n" "the keys")
+        shell.Do $"apply ~/in --prefix app/ --prune -y --token={ci}"
+        shell.Fails(ExitCode.Failed, $"apply ~/in --prefix other/ -y --token={ci}", "these keys")
+        shell.Fails(ExitCode.Failed, $"apply ~/leased --prefix app/ -y --token={ci}", "key app/lock has a lease")
+        Expect.equal (shell.Output(0, $"kv get --all --keys-only -o simple --token={root}")) "app/a\napp/lock\napple\n" "the keys")
 
 let private badInput =
     oneSite "refuses bad input and writes nothing" (fun shell ->
@@ -70,6 +70,7 @@ let private badInput =
               "~/pipe", "fifo is not a regular file"
               "~/blank", "defines an empty key"
               "~/blank --prefix ", "--prefix is empty"
+              "~/blank --prefix app", "write --prefix app/"
               "", "the path is empty"
               "~/list.yaml", "line 2: b is a list"
               "~/null.yaml", "a has no value"
@@ -103,7 +104,7 @@ let private conflicts =
                 expectConflict shell apply [ write ] $"{key} changed"
 
         expectConflict shell "apply ~/mine.yaml" [ "kv del d"; "kv put e 1" ] "d, e changed"
-        let code, errors = shell.Confirm("apply ~/z.yaml --prefix app --prune", fun () -> shell.Do "kv put apple 9")
+        let code, errors = shell.Confirm("apply ~/z.yaml --prefix app/ --prune", fun () -> shell.Do "kv put apple 9")
         Expect.equal (code, shell.Keys) (ExitCode.Ok, "app/z=1 apple=9 b=1 e=1") $"other prefixes are no conflict: {errors}")
 
 let private racingPrunes =
@@ -165,7 +166,7 @@ let private raisedLimit =
 
             for reader in shells do
                 reader.Do $"kv get 1 --min-revision {revision}"
-                reader.Do "diff ~/in --prune --local")
+                reader.Do "diff ~/in --prune --consistency local")
 
 let private limitOfLeaderSite =
     testCase "a follower site with a raised limit reports that of the leader site before the plan" (fun () ->
@@ -198,7 +199,7 @@ let private atFollower =
         leader.Do "kv put a 2"
         follower.Fails(ExitCode.Unreachable, "apply ~/in -y", "leader site")
         follower.Fails(ExitCode.Unreachable, "diff ~/in", "leader site")
-        follower.Do "diff ~/in --local"
+        follower.Do "diff ~/in --consistency local"
         Expect.equal (leader.Output(1, $"diff --to-endpoints {follower.Endpoint}")) "~ a\n    - 2\n    + 1\n" "the sites differ")
 
 let private unknownOutcome =

@@ -4,7 +4,6 @@ module BackupTests
 open System
 open System.IO
 open System.Text.Json
-open System.Text.RegularExpressions
 open System.Threading
 open System.Threading.Tasks
 open Expecto
@@ -144,8 +143,7 @@ let private replaced =
                 let! sites =
                     launch [] [ "dev"; "--sites"; "2"; "--nodes"; "1"; "--base-port"; "0"; "--data-dir"; data; "--log-level"; "ERROR" ]
 
-                let clients = Regex.Matches(sites.Announced, "^clients: (.*)$", RegexOptions.Multiline)
-                let follower = clients[1].Groups[1].Value
+                let follower = (endpoints sites)[1]
                 let atLeader = Run.at sites.Site
                 let! _ = ok atLeader [ "kv"; "put"; "a"; "1" ]
                 let! _ = create atLeader place

@@ -48,16 +48,16 @@ let private roundTrip =
 
                         let file = Path.Combine(directory, "dump.jsonl")
                         let again = Path.Combine(directory, "again.jsonl")
-                        let! dumped = Run.at first [ "kv"; "dump"; file ]
+                        let! dumped = Run.at first [ "export"; file ]
                         let count = first.State.Keys.Count
                         Expect.equal (dumped.Code, dumped.Output) (ExitCode.Ok, "") dumped.Errors
 
                         Expect.equal
                             dumped.Errors
-                            $"dumped {count} records of table default at revision {first.State.Header.Revision}\n"
+                            $"exported {count} records of table default at revision {first.State.Header.Revision}\n"
                             "what it says"
 
-                        let! loaded = Run.at second [ "kv"; "load"; file ]
+                        let! loaded = Run.at second [ "import"; file ]
 
                         Expect.equal
                             (loaded.Code, loaded.Output)
@@ -65,9 +65,9 @@ let private roundTrip =
                             $"{loaded.Errors}, seed {Seed.current}"
 
                         Expect.equal (contents second) (contents first) $"the pairs, seed {Seed.current}"
-                        let! _ = Run.at second [ "kv"; "dump"; again ]
+                        let! _ = Run.at second [ "export"; again ]
                         Expect.equal (File.ReadAllBytes again) (File.ReadAllBytes file) $"the second dump, seed {Seed.current}"
-                        let! toOutput = Run.at second [ "kv"; "dump" ]
+                        let! toOutput = Run.at second [ "export" ]
                         Expect.equal toOutput.Bytes (File.ReadAllBytes file) "standard output"
                         Expect.sequenceEqual (Directory.GetFiles directory |> Array.sort) [ again; file ] "no other files"
                     })
@@ -75,7 +75,7 @@ let private roundTrip =
 
 let private dump =
     testList
-        "kv dump"
+        "export"
         [ testCaseTask "that fails half-way leaves the old file unchanged and no temporary file" (fun () ->
               task {
                   do!
@@ -95,7 +95,7 @@ let private dump =
 
                               let file = Path.Combine(directory, "dump.jsonl")
                               File.WriteAllText(file, "the last good dump\n")
-                              let! result = Run.at site [ "kv"; "dump"; file ]
+                              let! result = Run.at site [ "export"; file ]
 
                               Expect.equal
                                   (result.Code, result.Errors)
@@ -119,11 +119,11 @@ let private dump =
                               File.WriteAllText(file, "old")
                               Needs.unix "symbolic links"
                               File.CreateSymbolicLink(link, "file") |> ignore
-                              let! linked = Run.at site [ "kv"; "dump"; link ]
+                              let! linked = Run.at site [ "export"; link ]
                               Expect.equal linked.Code ExitCode.Ok linked.Errors
                               Expect.equal (File.ReadAllText file) (record "a" "1" + "\n") "the file"
                               Expect.equal (FileInfo(link).LinkTarget) "file" "the link is still one"
-                              let! device = Run.at site [ "kv"; "dump"; "/dev/null" ]
+                              let! device = Run.at site [ "export"; "/dev/null" ]
                               Expect.equal device.Code ExitCode.Ok device.Errors
                           })
               })
@@ -135,21 +135,21 @@ let private dump =
                   for key in [ "a"; "lib/a"; "lib/b"; "m" ] do
                       site.State.Put(ByteString.CopyFromUtf8 key, ByteString.CopyFromUtf8 "v") |> ignore
 
-                  let! result = Run.at site [ "kv"; "dump"; "--prefix"; "lib/" ]
+                  let! result = Run.at site [ "export"; "--prefix"; "lib/" ]
                   Expect.equal result.Output (record "lib/a" "v" + "\n" + record "lib/b" "v" + "\n") "pairs"
               })
 
           testCaseTask "into a directory that does not exist is refused and names it" (fun () ->
               task {
                   use! site = start ()
-                  let! result = Run.at site [ "kv"; "dump"; "/nowhere/dump.jsonl" ]
+                  let! result = Run.at site [ "export"; "/nowhere/dump.jsonl" ]
                   Expect.equal result.Code ExitCode.Failed "exit code"
                   Expect.stringContains result.Errors "/nowhere/dump.jsonl" "the name"
               }) ]
 
 let private load =
     testList
-        "kv load"
+        "import"
         [ testCaseTask "stops at the first record that is refused, names file and line, and says what is written" (fun () ->
               task {
                   do!
@@ -166,7 +166,7 @@ let private load =
 
                               let file = Path.Combine(directory, "records.jsonl")
                               File.WriteAllLines(file, [ for i in 1..1000 -> record $"k{i}" "v" ])
-                              let! result = Run.at site [ "kv"; "load"; file; "--concurrency"; "4" ]
+                              let! result = Run.at site [ "import"; file; "--concurrency"; "4" ]
                               Expect.equal result.Code ExitCode.Failed "exit code"
 
                               Expect.stringStarts
@@ -177,7 +177,7 @@ let private load =
                               Expect.stringContains result.Errors "every line before 50 is written" "what is certain"
                               Expect.equal result.Output $"written {site.State.Keys.Count}\nfailed 1\n" "the count"
                               site.State.Fault <- fun _ _ -> Task.CompletedTask
-                              let! rest = Run.at site [ "kv"; "load"; file; "--from-line"; "50" ]
+                              let! rest = Run.at site [ "import"; file; "--from-line"; "50" ]
                               Expect.equal (rest.Code, rest.Output) (ExitCode.Ok, "written 951\nfailed 0\n") "the rest"
                               Expect.equal site.State.Keys.Count 1000 "all there"
                           })
@@ -191,7 +191,7 @@ let private load =
                       fun _ key -> if key = Bytes.ofText "bad" then refuseWith StatusCode.FailedPrecondition "no" else Task.CompletedTask
 
                   let text = String.concat "\n" [ record "a" "1"; "nonsense"; record "bad" "2"; record "b" "3" ]
-                  let! result = Run.atWithInput site (Bytes.ofText text) [ "kv"; "load"; "-"; "--continue"; "-o"; "json" ]
+                  let! result = Run.atWithInput site (Bytes.ofText text) [ "import"; "-"; "--continue"; "-o"; "json" ]
                   Expect.equal (result.Code, result.Output) (ExitCode.Failed, "{\"written\":2,\"failed\":2}\n") "count"
                   let errors = result.Errors.Split '\n'
                   Expect.stringStarts errors[0] "regatta: standard input, line 2: this is not JSON" "malformed"
@@ -203,7 +203,7 @@ let private load =
               task {
                   use! site = start ()
                   let text = String.concat "\n" [ record "a" "1"; "{\"key\":\"b\"}"; record "c" "3" ]
-                  let! result = Run.atWithInput site (Bytes.ofText text) [ "kv"; "load"; "-" ]
+                  let! result = Run.atWithInput site (Bytes.ofText text) [ "import"; "-" ]
                   Expect.equal (result.Code, result.Output) (ExitCode.Failed, "written 1\nfailed 1\n") "count"
                   Expect.stringContains result.Errors "standard input, line 2: value is missing" "why"
                   Expect.equal (contents site) [ Bytes.ofText "a", Bytes.ofText "1" ] "nothing behind it"
@@ -217,7 +217,7 @@ let private load =
                       fun _ key -> if key = Bytes.ofText "b" then refuseWith StatusCode.Unknown "lost" else Task.CompletedTask
 
                   let text = String.concat "\n" [ record "a" "1"; record "b" "2" ]
-                  let! result = Run.atWithInput site (Bytes.ofText text) [ "kv"; "load"; "-"; "--continue"; "--retry-for"; "1ms" ]
+                  let! result = Run.atWithInput site (Bytes.ofText text) [ "import"; "-"; "--continue"; "--retry-for"; "1ms" ]
                   Expect.equal result.Code ExitCode.OutcomeUnknown "exit code"
                   Expect.stringContains result.Errors "line 2: lost (the write may have been applied" "why"
               })
@@ -234,7 +234,7 @@ let private load =
                           Input = Bytes.ofText (String.concat "\n" [ for i in 1..5000 -> record $"k{i}" "v" ])
                           Interrupted = interrupt.Token }
 
-                  let! result = Run.withSetup setup [ "kv"; "load"; "-"; "--concurrency"; "4" ]
+                  let! result = Run.withSetup setup [ "import"; "-"; "--concurrency"; "4" ]
                   Expect.equal result.Code ExitCode.Interrupted "exit code"
                   Expect.equal result.Output $"written {site.State.Keys.Count}\nfailed 0\n" "the count"
                   Expect.isLessThan site.State.Keys.Count 25 "it stopped within the window"
@@ -251,7 +251,7 @@ let private load =
                               Environment = [ "REGATTA_ENDPOINTS", site.Endpoint ] @ environment
                               Input = Bytes.ofText text
                               Terminal = terminal }
-                          [ "kv"; "load"; "-" ]
+                          [ "import"; "-" ]
 
                   let coloured = System.Text.RegularExpressions.Regex @"\x1b\[[0-9;]*m"
                   let! shown = load [] true
@@ -265,13 +265,13 @@ let private load =
                   Expect.equal quiet.Errors "" "nothing where there is no terminal"
               })
 
-          testCaseTask "reads what kv range -o jsonl prints" (fun () ->
+          testCaseTask "reads what kv get -o jsonl prints" (fun () ->
               task {
                   use! first = start ()
                   use! second = start ()
                   first.State.Put(ByteString.CopyFrom [| 0xFFuy |], ByteString.CopyFromUtf8 "v") |> ignore
-                  let! printed = Run.at first [ "kv"; "range"; "--all"; "-o"; "jsonl" ]
-                  let! loaded = Run.atWithInput second printed.Bytes [ "kv"; "load"; "-" ]
+                  let! printed = Run.at first [ "kv"; "get"; "--all"; "-o"; "jsonl" ]
+                  let! loaded = Run.atWithInput second printed.Bytes [ "import"; "-" ]
                   Expect.equal loaded.Code ExitCode.Ok loaded.Errors
                   Expect.equal (contents second) (contents first) "the pairs"
               })
@@ -279,7 +279,7 @@ let private load =
           testCaseTask "from a missing file is refused and names it" (fun () ->
               task {
                   use! site = start ()
-                  let! result = Run.at site [ "kv"; "load"; "/nowhere/records.jsonl" ]
+                  let! result = Run.at site [ "import"; "/nowhere/records.jsonl" ]
                   Expect.equal result.Code ExitCode.Failed "exit code"
                   Expect.stringContains result.Errors "/nowhere/records.jsonl" "the name"
               }) ]

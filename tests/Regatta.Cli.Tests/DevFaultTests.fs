@@ -109,21 +109,21 @@ let private cutAndPromote (terminal: Terminal) =
         do! terminal.Writes "asia" "blue"
         do! terminal.Ends ExitCode.Failed "table revert default --to 0 --context dev-asia" @"^regatta: asia .*\(eu\)\n.*--context dev-eu\n$"
         do! terminal.Prints "table revert default --to 0 --context dev-asia --dry-run" "with --context dev-eu\nplan: "
-        do! terminal.Prints "dev cut asia" "asia +cut off"
+        do! terminal.Prints "dev set asia cut" "asia +cut off"
         do! terminal.Prints "kv put --context dev-us color green" "^revision 2"
         do! terminal.IsStuckAt "asia" "blue"
-        do! terminal.Prints "dev heal asia" "asia +up"
+        do! terminal.Prints "dev set asia up" "asia +up"
         do! terminal.Prints "kv get --context dev-asia --min-revision 2 color" "^green"
-        do! terminal.Prints "dev kill eu" "eu +killed"
+        do! terminal.Prints "dev set eu down" "eu +down"
         do! terminal.Ends ExitCode.Unreachable "kv get --context dev-eu color" "with --context dev-us or --context dev-asia\n"
         do! terminal.IsStuckAt "us" "green"
         do! terminal.Ends ExitCode.Failed "status --context dev-us" "itself: regatta status --context dev-eu\n"
         do! terminal.Ends ExitCode.Failed "site promote --context dev-us" "this site is not up to date with the leader site"
         do! terminal.Prints "site promote --context dev-us --force --yes" @"(?s)\(us\) becomes.*revisions jump.*us is now the leader site"
         do! terminal.Ends ExitCode.Failed "table revert default --to 4 --context dev-us" "the last one before the jump is 2\n"
-        do! terminal.Prints "dev heal" "eu +up"
+        do! terminal.Prints "dev set * up" "eu +up"
         do! terminal.Writes "eu" "red"
-        do! terminal.Prints "dev cut us" "us +cut off"
+        do! terminal.Prints "dev set us cut" "us +cut off"
         do! terminal.Prints "kv put --context dev-us color black" "^revision"
         do! terminal.IsStuckAt "eu" "red"
     }
@@ -136,7 +136,7 @@ let private running (terminal: Terminal) (line: string) (body: Terminal -> Task<
         let! stopped = dev.Stop()
         do! steps
         expectCleanStop stopped
-        Expect.hasLength (dev.Announced.Split "clients:") 2 "a terminal gets the details of one node"
+        Expect.isLessThan (dev.Announced.Split '\n').Length 20 "it prints only a summary"
     }
 
 let private promotion =
@@ -149,7 +149,7 @@ let private promotion =
                     running (Terminal directory) "dev" (fun terminal ->
                         task {
                             do! terminal.Writes "asia" "white"
-                            do! terminal.Prints "dev kill eu" "eu +killed"
+                            do! terminal.Prints "dev set eu down" "eu +down"
                             do! terminal.Prints "kv get --context dev-asia --consistency global color" "^white"
                         })
             }))
@@ -159,26 +159,26 @@ let private mistakes =
         inDirectory (fun directory ->
             task {
                 let terminal = Terminal directory
-                do! terminal.Ends ExitCode.Unreachable "dev heal" "is not running in .*\n  start it"
+                do! terminal.Ends ExitCode.Unreachable "dev set * up" "is not running in .*\n  start it"
                 do! terminal.Ends ExitCode.Usage "dev --sites eu,eu" "different names"
-                do! terminal.Ends ExitCode.Usage "dev delay eu 150" "try 150ms"
+                do! terminal.Ends ExitCode.Usage "dev set eu 150" "try 150ms"
 
                 do!
                     running terminal "dev --nodes 1 --sites eu" (fun _ ->
                         task {
-                            do! terminal.Ends ExitCode.Usage "dev kill us" "the sites are eu"
+                            do! terminal.Ends ExitCode.Usage "dev set us down" "the sites are eu"
                             do! terminal.Ends ExitCode.Usage "kv get --context dev-ue color" "did you mean dev-eu"
                             do! terminal.Ends ExitCode.Usage "context delete dev-eu" "not a saved context"
                             do! terminal.Ends ExitCode.Usage "kv get --context eu color" "did you mean dev-eu"
                             do! terminal.Prints "--context dev-eu kv put color red" "^revision 1"
                             do! terminal.Prints "--context=dev-eu kv put -- color blue" "^revision 2"
-                            do! terminal.Prints "kv revert --context dev-eu color" @"- blue\n +\+ red"
-                            do! terminal.Prints "dev kill eu" "eu +killed"
+                            do! terminal.Prints "table revert default --context dev-eu color" @"- blue\n +\+ red"
+                            do! terminal.Prints "dev set eu down" "eu +down"
                             do! terminal.Ends ExitCode.Failed "dev --base-port 0" "is already running in"
-                            do! terminal.Prints "dev heal" "eu +up"
+                            do! terminal.Prints "dev set * up" "eu +up"
                         })
 
-                do! terminal.Ends ExitCode.Unreachable "dev kill eu" "is not running"
+                do! terminal.Ends ExitCode.Unreachable "dev set eu down" "is not running"
             }))
 
 let tests = testList "dev faults" [ relay; mistakes; Tier.medium promotion ]

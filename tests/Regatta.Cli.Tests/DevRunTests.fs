@@ -14,19 +14,15 @@ open Regatta.Testing
 open Regatta.Cli.Running
 open Launched
 
-let private endpoints (site: Running) =
-    [ for found in Regex.Matches(site.Announced, "^clients: (.*)$", RegexOptions.Multiline) -> found.Groups[1].Value ]
-
 let private development =
     testCaseTask "regatta dev creates the table default, prints its addresses, gets ready, and keeps its data for the next run" (fun () ->
         inDirectory (fun directory ->
             task {
                 let! first = dev directory
-                let data = Path.Combine(directory, "site-0", "node-1")
                 let export = if OperatingSystem.IsWindows() then "$env:REGATTA_DEV_DIR = " else "export REGATTA_DEV_DIR="
-                Expect.stringContains first.Announced $"data:    {data}\n" "where the data is"
+                Expect.stringContains first.Announced $"data: {directory}\n" "where the data is"
                 Expect.stringContains first.Announced $"{export}'{directory}'\n" "how to find it"
-                Expect.isMatch first.Announced $"site-0 +up +dev-site-0 +{first.Site.Endpoint} +{first.Rest}\n" "its addresses"
+                Expect.isMatch first.Announced $"site-0 +up +dev-site-0 +{first.Site.Endpoint} +{first.Rest} +127" "its addresses"
                 use http = new HttpClient()
                 let! ready = http.GetAsync(first.Rest + "/readyz")
                 Expect.equal (int ready.StatusCode) 200 "/readyz"
@@ -63,7 +59,7 @@ let private three =
                 let! again = run ()
 
                 for endpoint in endpoints again do
-                    let! got = Run.regatta [ "kv"; "get"; "--linearizable"; "--endpoints"; endpoint; "key 0" ]
+                    let! got = Run.regatta [ "kv"; "get"; "--consistency"; "site"; "--endpoints"; endpoint; "key 0" ]
                     expectOutput [ nodes[0] ] got
 
                 let! _ = again.Stop()
@@ -108,7 +104,7 @@ let private twoSites =
                 Expect.equal wrong.Code ExitCode.Usage "no session"
                 Expect.stringContains wrong.Errors "is not a session: this is not a session token" "why"
                 Expect.stringContains wrong.Errors "use another file, or delete this one" "what to do"
-                let! status = Run.regatta [ "table"; "status"; "--endpoints"; follower; "-o"; "json" ]
+                let! status = Run.regatta [ "table"; "list"; "--endpoints"; follower; "-o"; "json" ]
                 Expect.equal (status.Code, status.Errors) (ExitCode.Ok, "") "it follows"
                 use rows = JsonDocument.Parse status.Output
 
@@ -169,10 +165,10 @@ let private onPath =
                 let! first = dev directory
                 let! _ = first.Stop()
                 let line = Regex.Match(first.Announced, "^ +(export PATH=.*)$", RegexOptions.Multiline).Groups[1].Value
-                let shell = ProcessStartInfo("sh", [ "-c"; $"{line}; regatta version" ], RedirectStandardOutput = true)
+                let shell = ProcessStartInfo("sh", [ "-c"; $"{line}; regatta --version" ], RedirectStandardOutput = true)
                 use child = nonNull (Process.Start shell)
                 let! printed = child.StandardOutput.ReadToEndAsync()
-                Expect.stringStarts printed "regatta " $"the version, after `{line}`"
+                Expect.isMatch printed @"^\d+\.\d+" $"the version, after `{line}`"
 
                 let arguments = [ "dev"; "--nodes"; "1"; "--base-port"; "0"; "--data-dir"; directory; "--log-level"; "ERROR" ]
                 let! again = launch [ "PATH", $"/nowhere:{AppContext.BaseDirectory}" ] arguments

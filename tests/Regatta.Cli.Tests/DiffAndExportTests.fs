@@ -55,7 +55,7 @@ let private roundTrip =
             let request = PutRequest(Table = ClientCalls.table, Key = ByteString.CopyFrom key, Value = value)
             wait (client.Kv.PutAsync(request, CancellationToken.None)) |> ignore
 
-        List.iter shell.Do [ "export ~/up/up/exported"; "sync ~/up/up/synced --once"; "table create copy" ]
+        List.iter shell.Do [ "export --dir ~/up/up/exported"; "sync ~/up/up/synced --once"; "table create copy" ]
         Expect.equal (shell.Output(0, "diff ~/up/up/exported --prune")) "" "the export"
         shell.Fails(ExitCode.Usage, "diff ~/up/up/synced", "synced/..data")
         shell.Do "diff ~/up/up/synced/..data --prune"
@@ -64,10 +64,10 @@ let private roundTrip =
         Expect.hasLength (shell.Files "up") (2 * hostileNames.Length) "no file elsewhere"
         Expect.stringContains (shell.Output(1, "diff --to-table copy -o jsonl")) """{"change":"delete","key":"\\xff"}""" "JSON"
         shell.Do "apply ~/up/up/exported -t copy -y --no-validate"
-        Expect.equal (shell.Output(0, "kv dump -t copy")) (shell.Output(0, "kv dump")) "the copy"
+        Expect.equal (shell.Output(0, "export -t copy")) (shell.Output(0, "export")) "the copy"
 
         shell.Do $"kv put {String('x', 5000)} 1"
-        shell.Fails(ExitCode.Failed, "export ~/long", "too long for a path; nothing was exported")
+        shell.Fails(ExitCode.Failed, "export --dir ~/long", "too long for a path; nothing was exported")
         shell.Fails(ExitCode.Ok, "sync ~/up/up/synced --once", "too long for a path"))
 
 let private exportAgain =
@@ -75,25 +75,25 @@ let private exportAgain =
         List.iter shell.Do [ "kv put a 1"; "kv put b 1"; "kv put lock 1 --ttl 1h" ]
         shell.Write [ "out/b", "edited"; "out/mine/notes", "mine"; "out/.git/HEAD", "main" ]
         let before = shell.Files "out"
-        shell.Fails(ExitCode.Usage, "export ~/out", "--yes")
-        shell.Fails(ExitCode.NotFound, "export ~/out --prefix typo --prune -y", "has no keys")
-        shell.Do "export ~/out --prune --dry-run"
+        shell.Fails(ExitCode.Usage, "export --dir ~/out", "--yes")
+        shell.Fails(ExitCode.NotFound, "export --dir ~/out --prefix typo/ --prune -y", "has no keys")
+        shell.Do "export --dir ~/out --prune --dry-run"
         Expect.equal (shell.Files "out") before "nothing has changed"
-        shell.Do "export ~/out -y"
+        shell.Do "export --dir ~/out -y"
         Expect.equal (shell.Files "out") [ "a", "1"; "b", "1"; "mine/notes", "mine" ] "without --prune"
 
         List.iter shell.Do [ "kv put a/x 2"; "kv put mine 3" ]
-        shell.Fails(ExitCode.Usage, "export ~/out -y", "mine/notes has no key, and is in the way")
-        shell.Do "export ~/out --prune -y"
+        shell.Fails(ExitCode.Usage, "export --dir ~/out -y", "mine/notes has no key, and is in the way")
+        shell.Do "export --dir ~/out --prune -y"
         Expect.equal (shell.Files "out") [ "a/%value", "1"; "a/x", "2"; "b", "1"; "mine", "3" ] "files and folders trade places"
         Expect.isTrue (File.Exists(shell.Path "out/.git/HEAD")) ".git stays"
 
         shell.Link("out/link", "b")
-        List.iter shell.Do [ "kv put link 1"; "kv put c 1"; "export ~/out" ]
+        List.iter shell.Do [ "kv put link 1"; "kv put c 1"; "export --dir ~/out" ]
 
         for key in [ "link"; "b" ] do
             shell.Do $"kv put {key} 2"
-            shell.Fails(ExitCode.Usage, "export ~/out -y", $"{key} has to change, but is a symbolic link or the target of one")
+            shell.Fails(ExitCode.Usage, "export --dir ~/out -y", $"{key} has to change, but is a symbolic link or the target of one")
             shell.Do $"kv put {key} 1")
 
 let private text =
@@ -112,7 +112,7 @@ let private text =
         Expect.stringContains (diffWith terminal) "\027[31m- 6\027[0m" "a terminal"
         Expect.equal (diffWith { terminal with Environment = ("NO_COLOR", "1") :: terminal.Environment }) expected "NO_COLOR"
         shell.Fails(ExitCode.Usage, "diff ~/in -t typo", "table not found")
-        shell.Fails(ExitCode.NotFound, "diff --prefix typo --from-revision 1", "has no keys to compare")
+        shell.Fails(ExitCode.NotFound, "diff --prefix typo/ --from-revision 1", "has no keys to compare")
         shell.Write [ "ignored/.env", "1" ]
         shell.Fails(ExitCode.Usage, "diff ~/ignored", "defines no keys")
         shell.Fails(ExitCode.Usage, "diff", "specify either PATH")
@@ -133,7 +133,7 @@ let private revisions =
                         do! client.Kv.PutAsync(ClientCalls.put "p/a" value, CancellationToken.None) :> Task
             }
 
-        let outputs = set [ for _ in 1..20 -> shell.Run("diff --from-revision 2 --to-revision 5 --prefix p").Output ]
+        let outputs = set [ for _ in 1..20 -> shell.Run("diff --from-revision 2 --to-revision 5 --prefix p/").Output ]
         stop.Cancel()
         wait writer
         Expect.equal outputs (set [ "~ p/a\n    - 1\n    + 2\n- p/b\n    - 1\n" ]) "every run gives the same answer")
@@ -143,8 +143,8 @@ let private spared =
         List.iter shell.Do [ "kv put a 1"; "kv put lock theirs --ttl 1h" ]
         let files = [ ".regattaignore", "build/"; "a", "1"; "build/x", "1"; "lock", "mine" ]
         shell.Write [ for name, text in files -> $"out/{name}", text ]
-        List.iter shell.Do [ "export ~/out --prune -y"; "kv put a 2"; "kv put build 1" ]
-        shell.Fails(ExitCode.Usage, "export ~/out --prune -y", "is ignored, and is in the way")
+        List.iter shell.Do [ "export --dir ~/out --prune -y"; "kv put a 2"; "kv put build 1" ]
+        shell.Fails(ExitCode.Usage, "export --dir ~/out --prune -y", "is ignored, and is in the way")
         Expect.equal (shell.Files "out") files "the files")
 
 let all = testList "regatta diff and export" [ paths; roundTrip; exportAgain; spared; text; revisions ]

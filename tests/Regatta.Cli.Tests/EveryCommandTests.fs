@@ -27,44 +27,40 @@ type private Target =
 let private steps =
     [ "leader", Nowhere, "--print-config --data-dir {dir}/unused"
       "follower", Nowhere, "--print-config --data-dir {dir}/unused --replication.leader-address http://127.0.0.1:1"
-      "version", Nowhere, ""
-      "docs", Nowhere, ""
-      "completion bash", Nowhere, ""
-      "completion zsh", Nowhere, ""
-      "completion fish", Nowhere, ""
+      "completion", Nowhere, "bash"
       "certs create", Nowhere, "--dir {dir}/certs --clients one"
       "context set", Nowhere, "saved --table default"
-      "context use", Nowhere, "saved"
+      "context set", Nowhere, "saved"
       "context list", Nowhere, ""
       "context delete", Nowhere, "saved"
       "table create", LeaderSite, "table-{format}"
       "table list", LeaderSite, ""
-      "table set", LeaderSite, "default --max-bytes 1GiB"
-      "table quotas", LeaderSite, ""
-      "access rate set", LeaderSite, "user-{format} --writes 100"
-      "access rate list", LeaderSite, ""
+      "limit set", LeaderSite, "table-size default 1GiB"
+      "limit list", LeaderSite, ""
+      "limit set", LeaderSite, "write-rate user-{format} 100/s"
+      "limit list", LeaderSite, "write-rate"
       "kv put", LeaderSite, "key {format} --prev-kv"
       "kv get", LeaderSite, "key"
-      "kv range", LeaderSite, "--all"
+      "kv get", LeaderSite, "--all"
       "kv watch", LeaderSite, "key --from-revision 1"
       "kv history", LeaderSite, "key"
       "kv list", LeaderSite, ""
-      "kv edit", LeaderSite, "key"
-      "kv revert", LeaderSite, "key"
-      "kv dump", LeaderSite, "{dir}/dump"
-      "kv load", LeaderSite, "{dir}/dump"
+      "kv put", LeaderSite, "key --edit"
+      "table revert", LeaderSite, "default key"
+      "export", LeaderSite, "{dir}/dump"
+      "import", LeaderSite, "{dir}/dump"
       "kv txn", LeaderSite, "{dir}/txn"
       "kv del", LeaderSite, "key --prev-kv"
       "table revert", LeaderSite, "default --to 1 --dry-run"
       "table revert", LeaderSite, "default --to 1 --yes"
       "table purge", LeaderSite, "table-{format} --through 0 --dry-run"
-      "export", LeaderSite, "{dir}/exported"
+      "export", LeaderSite, "--dir {dir}/exported"
       "apply", LeaderSite, "{dir}/exported --table table-{format} --yes"
-      "diff", LeaderSite, "{dir}/exported --prefix elsewhere"
+      "diff", LeaderSite, "{dir}/exported --prefix elsewhere/"
       "sync", LeaderSite, "{dir}/synced --once"
       "release init", LeaderSite, "table-{format} --plan {dir}/plan.yaml"
       "kv put", LeaderSite, "new 1 --table table-{format}@draft"
-      "release diff", LeaderSite, "table-{format}"
+      "release start", LeaderSite, "table-{format} --dry-run"
       "release start", LeaderSite, "table-{format} --yes"
       "release abort", LeaderSite, "table-{format}"
       "release start", LeaderSite, "table-{format} --insist --yes"
@@ -80,26 +76,26 @@ let private steps =
       "release hotfix", LeaderSite, "table-{format} kill/all --lift"
       "release log", LeaderSite, "table-{format}"
       "release remove", LeaderSite, "table-{format} --discard-draft --yes"
-      "table hash", LeaderSite, ""
+      "table hash", LeaderSite, "default"
       "table adopt", Fake, "default --yes"
       "lease grant", LeaderSite, "1h"
       "lease renew", LeaderSite, "{lease}"
-      "lease get", LeaderSite, "{lease}"
+      "lease list", LeaderSite, "{lease}"
       "lease list", LeaderSite, ""
       "lease revoke", LeaderSite, "{lease}"
       "lock", LeaderSite, "door"
       // The etcd port of the table `default` stands in for an etcd; Regatta.Etcd.Tests imports a real one.
-      "import etcd", LeaderSite, "--from {etcd} --table import-{format} --history 0 --once"
-      "import finish", LeaderSite, "--from {etcd} --table import-{format}"
-      "import verify", LeaderSite, "--from {etcd} --table import-{format}"
+      "migrate start", LeaderSite, "import-{format} --from {etcd} --history 0 --once"
+      "migrate finish", LeaderSite, "import-{format} --from {etcd}"
+      "migrate finish", LeaderSite, "import-{format} --from {etcd} --dry-run"
       "top", LeaderSite, "--once"
-      "table status", LeaderSite, "--raft"
-      "table move-leader", LeaderSite, "--to 1"
+      "table list", LeaderSite, "--raft"
+      "table move-leader", LeaderSite, "default --to 1"
       "node config", LeaderSite, ""
       "node list", LeaderSite, ""
       "node add", Fake, "2=host-2:8445"
       "node remove", Fake, "2 --yes"
-      "node replace", Fake, "1 1=host-1:8445"
+      "node add", Fake, "1=host-1:8445 --replace 1"
       "backup create", LeaderSite, "{dir}/backups --tables default"
       "backup list", LeaderSite, "{dir}/backups"
       "backup verify", LeaderSite, "{dir}/backups"
@@ -116,18 +112,18 @@ let private steps =
       "access revoke", LeaderSite, "user-{format} default"
       "status", LeaderSite, "--wait 50s"
       "site list", FollowerSite, ""
-      "table status", FollowerSite, ""
-      "site set", LeaderSite, "gone-{format} --tables default --yes"
-      "site tables", LeaderSite, ""
+      "table list", FollowerSite, ""
+      "limit set", LeaderSite, "site-tables gone-{format} default --yes"
+      "limit list", LeaderSite, "site-tables"
       "site witnesses", LeaderSite, "--off --dry-run"
       "site forget", LeaderSite, "gone-{format} --force --yes"
-      "site unset", LeaderSite, "gone-{format} --yes"
+      "limit set", LeaderSite, "site-tables gone-{format} unlimited --yes"
       "site surplus", FollowerSite, ""
       "site promote", FollowerSite, ""
-      "dev delay", Nowhere, "site-1 1ms --data-dir {dir}/data"
-      "dev cut", Nowhere, "site-1 --data-dir {dir}/data"
-      "dev kill", Nowhere, "site-1 --data-dir {dir}/data"
-      "dev heal", Nowhere, "site-1 --data-dir {dir}/data"
+      "dev set", Nowhere, "site-1 1ms --data-dir {dir}/data"
+      "dev set", Nowhere, "site-1 cut --data-dir {dir}/data"
+      "dev set", Nowhere, "site-1 down --data-dir {dir}/data"
+      "dev set", Nowhere, "site-1 up --data-dir {dir}/data"
       "backup create", Stopped, "{dir}/from-disk --data-dir {node}"
       "site recover", Stopped, "--data-dir {node} --dry-run"
       "site recover", Stopped, "--data-dir {node} --yes" ]
@@ -136,7 +132,7 @@ let private steps =
 let private endless = [ "kv watch"; "lock" ]
 
 /// They may have nothing to print.
-let private mayBeSilent = [ "kv dump"; "top"; "site surplus"; "context set"; "context use"; "context delete" ]
+let private mayBeSilent = [ "export"; "top"; "site surplus"; "context set"; "context delete" ]
 
 /// The commands that do something, each with whether it has the option --output.
 let rec private leaves (path: string list) hasOutput (command: System.CommandLine.Command) =
@@ -208,9 +204,7 @@ let private everyCommand (directory: string) =
         let! dev =
             launch [] [ "dev"; "--nodes"; "1"; "--sites"; "2"; "--base-port"; "0"; "--data-dir"; data; "--log-level"; "ERROR" ]
 
-        let nodes =
-            [ for found in Regex.Matches(dev.Announced, "^clients: (.*)$", RegexOptions.Multiline) -> found.Groups[1].Value ]
-
+        let nodes = endpoints dev
         use! fake = FakeSite.start ()
         fake.State.Nodes <- [ [ SiteNode(NodeId = 1UL, Address = "host-1:8445", State = SiteNode.Types.State.Member) ] ]
         File.WriteAllText(Path.Combine(directory, "txn"), "compares:\nexists(\"key\")\nsuccess:\nget key\nput other 1\n")
@@ -221,8 +215,8 @@ let private everyCommand (directory: string) =
         File.WriteAllText(Path.Combine(directory, "plan.yaml"), plan)
         let endpoints = Map [ LeaderSite, nodes[0]; FollowerSite, nodes[1]; Fake, fake.Endpoint; Nowhere, "127.0.0.1:1" ]
         let stopped = lazy (dev.Stop())
-        let node = Regex.Match(dev.Announced, "^data: +(.*)$", RegexOptions.Multiline).Groups[1].Value
-        let etcd = Regex.Match(dev.Announced, @"^etcd: +(\S+)", RegexOptions.Multiline).Groups[1].Value
+        let node = Path.Combine(data, "site-0", "node-1")
+        let etcd = etcdEndpoint dev
         let leases = Collections.Generic.Dictionary<string, string>()
         let problems = ResizeArray()
 

@@ -112,7 +112,7 @@ let private closedPipe =
 
             let start = ProcessStartInfo("dotnet", RedirectStandardOutput = true, RedirectStandardError = true)
 
-            for argument in [ Path.Combine(AppContext.BaseDirectory, "regatta.dll"); "kv"; "range"; "--all"; "--endpoints"; site.Endpoint ] do
+            for argument in [ Path.Combine(AppContext.BaseDirectory, "regatta.dll"); "kv"; "get"; "--all"; "--endpoints"; site.Endpoint ] do
                 start.ArgumentList.Add argument
 
             use child = nonNull (Process.Start start)

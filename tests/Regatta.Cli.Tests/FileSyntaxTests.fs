@@ -60,7 +60,7 @@ let private guard =
         for text, expected in json do
             shell.Write [ "value", text ]
             shell.Do "kv put a @~/value -t default@draft"
-            let result = shell.Run "release diff default"
+            let result = shell.Run "release start default --dry-run"
             Expect.equal (result.Errors.Contains "not valid JSON") (expected = "invalid") (text + result.Errors))
 
 let private console =

@@ -32,7 +32,7 @@ let private names =
         let files = List.sort [ for name in names.Split ' ' -> name, name ]
         shell.Write [ for name, text in files -> $"in/{name}", text ]
         Expect.equal (read (shell.Path "in")) files "the keys"
-        List.iter shell.Do [ "apply ~/in -y"; "sync ~/synced --once"; "export ~/exported" ]
+        List.iter shell.Do [ "apply ~/in -y"; "sync ~/synced --once"; "export --dir ~/exported" ]
         Expect.equal (shell.Files "synced", shell.Files "exported") (files, files) "the files"
 
         for index, name in List.indexed [ "..data"; "a\nb"; "x%more/y"; "%value" ] do
@@ -83,7 +83,7 @@ let private ignoredKeys =
         let files = [ ".env", "mine"; ".regattaignore", "logs/"; "a", "1"; "logs/b", "1" ]
         shell.Write [ for name, text in files -> $"in/{name}", text ]
 
-        for command in [ "apply ~/in --prune -y"; "diff ~/in --prune"; "export ~/in --prune -y" ] do
+        for command in [ "apply ~/in --prune -y"; "diff ~/in --prune"; "export --dir ~/in --prune -y" ] do
             shell.Fails(ExitCode.Ok, command, "match the ignore rules: .env, .regattaignore, logs/a")
 
         Expect.equal (shell.Keys, shell.Files "in") (".env=theirs .regattaignore=!* a=1 logs/a=1", files) "both sides"

@@ -33,7 +33,7 @@ let private reverting =
                 Expect.equal shown [ [ "a"; "2"; "1" ]; [ "b"; "-"; "1" ]; [ "c"; "3"; "-" ] ] "key, now and then"
                 let! reverted = ok (run [ "table"; "revert"; "default"; "--to"; "2"; "--yes" ])
                 Expect.equal reverted "revision 6\nchanged 3\nskipped 0\nas_of_revision 2\n" "one revision"
-                let! content = rows (run [ "kv"; "range"; "--all"; "-o"; "simple" ])
+                let! content = rows (run [ "kv"; "get"; "--all"; "-o"; "simple" ])
                 Expect.equal content [ [ "a"; "1" ]; [ "b"; "1" ] ] "the content of revision 2"
                 let! again = ok (run [ "table"; "revert"; "default"; "--to"; "2"; "--yes" ])
                 Expect.equal again "revision 6\nchanged 0\nskipped 0\nas_of_revision 2\n" "nothing to do"
@@ -42,7 +42,7 @@ let private reverting =
                 let! _ = ok (run [ "kv"; "put"; "d"; "4"; "-t"; "other" ])
                 let! like = ok (run [ "table"; "revert"; "default"; "--like"; "other"; "--yes" ])
                 Expect.equal like "revision 7\nchanged 3\nskipped 0\nas_of_revision -\n" "two deleted, one written"
-                let! copied = rows (run [ "kv"; "range"; "--all"; "-o"; "simple" ])
+                let! copied = rows (run [ "kv"; "get"; "--all"; "-o"; "simple" ])
                 Expect.equal copied [ [ "d"; "4" ] ] "the content of the other table"
 
                 for arguments, code, reason in
@@ -68,7 +68,7 @@ let private history =
                 let! _ = ok (alice [ "access"; "grant"; "alice"; "*"; "admin" ])
                 let! _ = ok (alice [ "kv"; "put"; "a"; "2" ])
                 let! _ = ok (alice [ "kv"; "put"; "aa"; "no" ])
-                let! _ = ok (alice [ "kv"; "del"; "a"; "--prefix"; "--yes" ])
+                let! _ = ok (alice [ "kv"; "del"; "--prefix"; "a"; "--yes" ])
                 let! shown = rows (alice [ "kv"; "history"; "a"; "-o"; "simple" ])
                 let strip (row: string list) = [ row[0]; row[2]; row[3]; row[4] ]
 

@@ -1,4 +1,4 @@
-/// Conditional puts, `kv edit`, `kv revert`, `kv ls` and the completion of names, with a real node.
+/// Conditional puts, `kv put --edit`, `table revert`, `kv ls` and the completion of names, with a real node.
 module KvEditingTests
 
 open System
@@ -13,7 +13,7 @@ open Launched
 /// Runs command lines whose arguments contain no spaces.
 type private Shell(regatta: (string * string) list -> string list -> Task<Run.Result>) =
     member _.Run(line: string) = regatta [] (List.ofArray (line.Split ' '))
-    member _.Edit(key, editor) = regatta [ "EDITOR", editor ] [ "kv"; "edit"; key ]
+    member _.Edit(key, editor) = regatta [ "EDITOR", editor ] [ "kv"; "put"; key; "--edit" ]
     member _.Complete(line: string) = regatta [] [ $"[suggest:{line.Length}]"; line ]
 
     member shell.Do(lines: string list) =
@@ -46,7 +46,7 @@ let private conditions =
             do! shell.Run "kv put a 3 --if-revision 1" |> ends ExitCode.Failed "last changed at revision 2, not 1"
             do! shell.Run "kv put b 3 --if-revision 1" |> ends ExitCode.Failed "b does not exist"
             do! shell.Run "kv put b 3 --if-absent --ttl 1h" |> ends ExitCode.Usage "cannot be combined with --ttl"
-            do! shell.Run "kv range --all" |> prints [ "a\t2" ]
+            do! shell.Run "kv get --all" |> prints [ "a\t2" ]
         })
 
 let private editing =
@@ -82,20 +82,24 @@ let private reverting =
     withShell "revert restores one key, and refuses points that its history does not cover" (fun shell ->
         task {
             do! shell.Do [ "kv put b 1"; "kv put a 1"; "kv put b 2"; "kv put a 2"; "kv rm a" ]
-            do! shell.Run "kv revert a" |> prints [ "revision 6"; "changed 1"; "as_of_revision 4" ]
-            do! shell.Run "kv revert a --to 3" |> prints [ "revision 7"; "changed 1"; "as_of_revision 2" ]
-            do! shell.Run "kv range --all" |> prints [ "a\t1"; "b\t2" ]
+            do! shell.Run "table revert default a" |> prints [ "revision 6"; "changed 1"; "as_of_revision 4" ]
+            do! shell.Run "table revert default a --to 3" |> prints [ "revision 7"; "changed 1"; "as_of_revision 2" ]
+            do! shell.Run "kv get --all" |> prints [ "a\t1"; "b\t2" ]
             let! history = rows (shell.Run "kv history a -o simple")
-            do! shell.Run $"kv revert a --to {(List.last history)[1]}" |> prints [ "revision 7"; "changed 0"; "as_of_revision 7" ]
+
+            do!
+                shell.Run $"table revert default a --to {(List.last history)[1]}"
+                |> prints [ "revision 7"; "changed 0"; "as_of_revision 7" ]
+
             do! shell.Run $"table revert default --dry-run --to {(List.last history)[1]}" |> ends ExitCode.Ok "content of revision 7"
-            do! shell.Do [ "kv revert a --to 5" ]
+            do! shell.Do [ "table revert default a --to 5" ]
             do! shell.Run "kv ls" |> prints [ "b" ]
-            do! shell.Run "kv revert a --to 1" |> ends ExitCode.Failed "no value before revision 2"
-            do! shell.Run "kv revert a --to 5h" |> ends ExitCode.Failed "no value before revision 2"
-            do! shell.Run "kv revert a --to 99" |> ends ExitCode.Failed "in the future"
-            do! shell.Run "kv revert c" |> ends ExitCode.NotFound "no history"
+            do! shell.Run "table revert default a --to 1" |> ends ExitCode.Failed "no value before revision 2"
+            do! shell.Run "table revert default a --to 5h" |> ends ExitCode.Failed "no value before revision 2"
+            do! shell.Run "table revert default a --to 99" |> ends ExitCode.Failed "in the future"
+            do! shell.Run "table revert default c" |> ends ExitCode.NotFound "no history"
             do! shell.Do [ "kv put lock 1 --ttl 1h"; "kv rm lock" ]
-            do! shell.Run "kv revert lock" |> ends ExitCode.Failed "had a lease"
+            do! shell.Run "table revert default lock" |> ends ExitCode.Failed "had a lease"
         })
 
 let private listing =
@@ -112,7 +116,7 @@ let private listing =
                 do! shell.Run "kv ls a/big/" |> prints many
                 do! shell.Run "kv ls c" |> ends ExitCode.NotFound "no folder c/"
                 do! shell.Complete "regatta kv get a/b" |> prints [ "a/big/"; "a/big0" ]
-                do! shell.Complete "regatta kv edit -t docks " |> prints [ "north" ]
+                do! shell.Complete "regatta kv put -t docks " |> prints [ "north" ]
                 do! shell.Complete "regatta kv get -t " |> prints [ "default"; "docks" ]
                 do! shell.Complete "regatta table rm do" |> prints [ "docks" ]
             }))

@@ -97,14 +97,14 @@ let private get =
 
 let private range =
     testList
-        "kv range"
+        "kv get of a range"
         [ testCaseTask "prints all pages in every format" (fun () ->
               task {
                   use! site = withKeys ()
-                  let! simple = Run.at site [ "kv"; "range"; "--all" ]
+                  let! simple = Run.at site [ "kv"; "get"; "--all" ]
                   let v = String('v', 100)
                   expectOutput (lines [ "a\t1"; "b\t\\xff\\x00"; "lib/x\ttwo\\nlines \"quoted\""; $"\\xfe\t{v}" ]) simple
-                  let! table = Run.at site [ "kv"; "range"; "--all"; "-o"; "table" ]
+                  let! table = Run.at site [ "kv"; "get"; "--all"; "-o"; "table" ]
 
                   expectOutput
                       (lines
@@ -115,7 +115,7 @@ let private range =
                             $"\\xfe    4         4          1         {String('v', 57)}..." ])
                       table
 
-                  let! json = Run.at site [ "kv"; "range"; "--all"; "-o"; "json"; "--keys-only"; "--limit"; "3" ]
+                  let! json = Run.at site [ "kv"; "get"; "--all"; "-o"; "json"; "--keys-only"; "--limit"; "3" ]
 
                   expectOutput
                       (lines
@@ -125,7 +125,7 @@ let private range =
                             + "{\"key\":\"lib/x\",\"create_revision\":3,\"mod_revision\":3,\"version\":1}],\"count\":3,\"more\":true}" ])
                       json
 
-                  let! jsonl = Run.at site [ "kv"; "range"; "--prefix"; "\\xfe"; "--escaped"; "-o"; "jsonl" ]
+                  let! jsonl = Run.at site [ "kv"; "get"; "--prefix"; "\\xfe"; "--escaped"; "-o"; "jsonl" ]
 
                   expectOutput
                       (lines [ $"{{\"key_b64\":\"/g==\",\"value\":\"{v}\",\"create_revision\":4,\"mod_revision\":4,\"version\":1}}" ])
@@ -140,29 +140,28 @@ let private range =
                       [ [ "--prefix"; "lib" ], [ "lib/x" ]
                         [ "b"; "c" ], [ "b" ]
                         [ "--from"; "b" ], [ "b"; "lib/x"; "\\xfe" ]
-                        [ "--prefix"; "" ], [ "a"; "b"; "lib/x"; "\\xfe" ]
-                        [ "x"; "y" ], [] ] do
-                      let! result = Run.at site ([ "kv"; "range"; "--keys-only" ] @ arguments)
+                        [ "--all" ], [ "a"; "b"; "lib/x"; "\\xfe" ] ] do
+                      let! result = Run.at site ([ "kv"; "get"; "--keys-only" ] @ arguments)
                       expectOutput (String.concat "" [ for key in expected -> key + "\n" ]) result
               })
 
           testCaseTask "prints an empty range as an empty one" (fun () ->
               task {
                   use! site = withKeys ()
-                  let! json = Run.at site [ "kv"; "range"; "x"; "y"; "-o"; "json" ]
-                  expectOutput (lines [ "{\"revision\":4,\"kvs\":[],\"count\":0,\"more\":false}" ]) json
-                  let! table = Run.at site [ "kv"; "range"; "x"; "y"; "-o"; "table" ]
-                  expectOutput (lines [ "KEY   CREATED   MODIFIED   VERSION   VALUE" ]) table
+                  let! json = Run.at site [ "kv"; "get"; "x"; "y"; "-o"; "json" ]
+                  Expect.equal json.Output "{\"revision\":4,\"kvs\":[],\"count\":0,\"more\":false}\n" "JSON"
+                  let! table = Run.at site [ "kv"; "get"; "x"; "y"; "-o"; "table" ]
+                  Expect.equal (table.Code, table.Output) (ExitCode.NotFound, "KEY   CREATED   MODIFIED   VERSION   VALUE\n") "a table"
               })
 
           testCaseTask "counts without reading" (fun () ->
               task {
                   use! site = withKeys ()
-                  let! simple = Run.at site [ "kv"; "range"; "--all"; "--count-only" ]
+                  let! simple = Run.at site [ "kv"; "get"; "--all"; "--count-only" ]
                   expectOutput "4\n" simple
-                  let! json = Run.at site [ "kv"; "range"; "--all"; "--count-only"; "-o"; "json" ]
+                  let! json = Run.at site [ "kv"; "get"; "--all"; "--count-only"; "-o"; "json" ]
                   expectOutput "{\"revision\":4,\"count\":4,\"more\":false}\n" json
-                  let! jsonl = Run.at site [ "kv"; "range"; "--all"; "--count-only"; "-o"; "jsonl" ]
+                  let! jsonl = Run.at site [ "kv"; "get"; "--all"; "--count-only"; "-o"; "jsonl" ]
                   expectOutput "{\"count\":4}\n" jsonl
               })
 
@@ -173,7 +172,7 @@ let private range =
                   for i in 1..1001 do
                       site.State.Put(ByteString.CopyFromUtf8 $"k%04d{i}", ByteString.CopyFromUtf8 "v") |> ignore
 
-                  let! result = Run.at site [ "kv"; "range"; "--all"; "-o"; "table" ]
+                  let! result = Run.at site [ "kv"; "get"; "--all"; "-o"; "table" ]
                   let headings = result.Output.Split '\n' |> Array.filter (fun line -> line.StartsWith "KEY") |> Array.length
                   Expect.equal (headings, result.Output.Split('\n').Length) (2, 1004) "headings, lines"
               }) ]

@@ -61,7 +61,7 @@ let private writes =
                   use! site = withKeys ()
                   let! one = Run.at site [ "kv"; "del"; "a" ]
                   expectOutput "revision 5\n" one
-                  let! counted = Run.at site [ "kv"; "del"; "lib"; "--prefix"; "--yes" ]
+                  let! counted = Run.at site [ "kv"; "del"; "--prefix"; "lib"; "--yes" ]
                   expectOutput (lines [ "revision 6"; "deleted 1" ]) counted
                   let! previous = Run.at site [ "kv"; "del"; "a"; "z"; "--yes"; "--prev-kv"; "-o"; "json" ]
 

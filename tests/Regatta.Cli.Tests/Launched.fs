@@ -55,9 +55,9 @@ let launchWith (setup: Run.Setup) (arguments: string list) =
             { Announced = announced
               Site =
                 { State = FakeSite.State()
-                  Endpoint = found "^clients: (.*)$"
+                  Endpoint = found @"^clients: (?<1>.*)$|(?<1>\S+:\d+) +http://"
                   Stop = fun () -> Task.CompletedTask }
-              Rest = found "^health:  (.*)/readyz$"
+              Rest = found @"(https?://[^\s/]+)"
               Stop =
                 fun () ->
                     task {
@@ -66,6 +66,11 @@ let launchWith (setup: Run.Setup) (arguments: string list) =
                         return code, errors.ToString()
                     } }
     }
+
+/// The client addresses in the summary of `regatta dev`, node by node.
+let endpoints (dev: Running) = [ for found in Regex.Matches(dev.Announced, @"(\S+) +http://") -> found.Groups[1].Value ]
+
+let etcdEndpoint (dev: Running) = Regex.Match(dev.Announced, @"http://\S+ +(\S+)").Groups[1].Value
 
 let launch environment arguments = launchWith { Run.plain with Environment = environment } arguments
 

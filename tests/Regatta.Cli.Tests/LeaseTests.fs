@@ -24,7 +24,7 @@ let private leases =
 
                 let! renewed = rows (run [ "lease"; "renew"; id; "-o"; "jsonl" ])
                 Expect.equal renewed [ [ $$"""{"lease":"{{id}}","ttl_seconds":60,"left_seconds":60,"keys":[]}""" ] ] "its full time again"
-                let! shown = rows (run [ "lease"; "get"; id ])
+                let! shown = rows (run [ "lease"; "list"; id ])
                 Expect.equal (List.last shown) [ "keys a,b" ] "its keys"
                 let! listed = rows (run [ "lease"; "list" ])
                 Expect.equal listed [ [ id ] ] "the only lease"
@@ -45,13 +45,13 @@ let private leases =
                 Expect.equal code ExitCode.NotFound "it has ended"
 
                 for arguments, code, reason in
-                    [ [ "lease"; "get"; id ], ExitCode.Failed, "there is no such lease, or it has ended"
+                    [ [ "lease"; "list"; id ], ExitCode.Failed, "there is no such lease, or it has ended"
                       [ "lease"; "renew"; id ], ExitCode.Failed, "there is no such lease, or it has ended"
                       [ "lease"; "revoke"; id ], ExitCode.Failed, "there is no such lease, or it has ended"
                       [ "kv"; "put"; "a"; "1"; "--lease"; id ], ExitCode.Failed, "there is no such lease, or it has ended"
                       [ "kv"; "put"; "a"; "1"; "--lease"; id; "--ttl"; "9s" ], ExitCode.Failed, "exclude each other"
                       [ "kv"; "put"; "a"; "1"; "--ttl"; "9" ], ExitCode.Usage, "--ttl: \"9\" is not a duration"
-                      [ "lease"; "get"; "x" ], ExitCode.Usage, "\"x\" is not a valid lease ID"
+                      [ "lease"; "list"; "x" ], ExitCode.Usage, "\"x\" is not a valid lease ID"
                       [ "lease"; "grant"; "9s"; "-t"; "none" ], ExitCode.Failed, "table not found" ] do
                     let! result = run arguments
                     Expect.equal result.Code code $"%A{arguments}"
@@ -88,7 +88,7 @@ let private locks =
                 while not (File.Exists file && FileInfo(file).Length > 0L) do
                     do! Task.Delay(10, CancellationToken.None)
 
-                let! key = ok (regatta [] [ "kv"; "range"; "--prefix"; "jobs/"; "--keys-only"; "-o"; "simple" ])
+                let! key = ok (regatta [] [ "kv"; "get"; "--prefix"; "jobs/"; "--keys-only"; "-o"; "simple" ])
                 let! _ = ok (regatta [] [ "lease"; "revoke"; key.Trim().Split('/')[1] ])
                 let! lost = running
                 Expect.equal lost.Code ExitCode.Failed "the command was ended"

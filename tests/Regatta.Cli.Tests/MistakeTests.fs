@@ -58,15 +58,15 @@ let private mistakes directory =
             at "none", $"""{at "none"} cannot be read: it does not exist"""
             at "none/file", $"""{at "none/file"} cannot be read: its directory does not exist"""
             at "full", $"""{at "full"} cannot be read: it is a directory""" ] do
-          [ "kv"; "load"; name ] @ unreachable, ExitCode.Failed, reason
+          [ "import"; name ] @ unreachable, ExitCode.Failed, reason
           [ "kv"; "put"; "a"; "@" + name ] @ unreachable, ExitCode.Failed, reason
           [ "kv"; "txn"; name ] @ unreachable, ExitCode.Failed, reason
 
       [ "kv"; "get"; "a"; "--session"; "" ] @ unreachable, ExitCode.Failed, "\"\" cannot be read: the file name is empty"
       [ "kv"; "get"; "a"; "--session"; at "full" ] @ unreachable, ExitCode.Failed, "it is a directory"
-      [ "kv"; "dump"; "" ] @ unreachable, ExitCode.Failed, "\"\" cannot be written: the file name is empty"
-      [ "kv"; "dump"; at "full" ] @ unreachable, ExitCode.Failed, $"""{at "full"} cannot be written: it is a directory"""
-      [ "kv"; "dump"; at "none/file" ] @ unreachable, ExitCode.Failed, "its directory does not exist"
+      [ "export"; "" ] @ unreachable, ExitCode.Usage, "the path is empty"
+      [ "export"; at "full" ] @ unreachable, ExitCode.Usage, "put --dir before it"
+      [ "export"; at "none/file" ] @ unreachable, ExitCode.Failed, "its directory does not exist"
       [ "kv"; "get"; "a"; "--endpoints"; "0.0.0.0:8443" ], ExitCode.Usage, "write an address of its machine, such as 127.0.0.1:8443"
       [ "table"; "list"; "--token"; "two\nlines" ] @ unreachable, ExitCode.Usage, "--token"
       [ "table"; "list"; "--token"; "schlüssel" ] @ unreachable, ExitCode.Usage, "--token" ]
@@ -99,4 +99,25 @@ let private refused =
                 Expect.isTrue (ListenFailure.Is e) part
                 Expect.stringStarts (ListenFailure.Describe("api.address", "X", e)) $"api.address: cannot listen on X: {part}" part)
 
-let all = testList "mistakes" [ reported; refused ]
+let private wrongPort =
+    testCaseTask "A command that is sent to a node's HTTP or etcd port says which port is right" (fun () ->
+        inDirectory (fun directory ->
+            task {
+                let! node = dev directory
+                let! http = Run.regatta [ "kv"; "put"; "a"; "1"; "--endpoints"; node.Rest ]
+                let! etcd = Run.regatta [ "status"; "--endpoints"; etcdEndpoint node ]
+                let! _ = node.Stop()
+                Expect.equal http.Code ExitCode.Unreachable http.Errors
+                Expect.stringContains http.Errors $"use --endpoints http://{node.Site.Endpoint}" "the HTTP port"
+                Expect.stringContains etcd.Errors "use a node's client port (api.address" "the etcd port"
+            }))
+
+let private json =
+    testCaseTask "An error in a JSON file gives no advice that is meant for programmers" (fun () ->
+        task {
+            use! site = FakeSite.start ()
+            let! result = Run.atWithInput site (Bytes.ofText """{"key":"a","value":"b",}""") [ "import"; "-" ]
+            Expect.stringContains result.Errors "this is not JSON: remove the comma before the closing bracket\n" "the message"
+        })
+
+let all = testList "mistakes" [ reported; refused; wrongPort; json ]

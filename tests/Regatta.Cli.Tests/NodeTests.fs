@@ -71,14 +71,14 @@ let private leader =
                 File.WriteAllText(
                     file,
                     "api.address: http://127.0.0.1:0\nrest: {address: 'http://127.0.0.1:0'}\nreplication.address: http://127.0.0.1:0\nraft.address: 127.0.0.1:0\n"
-                    + "tables.names: [policies, flags]\nmemberlist.node-name: from-file\nlog-level: INFO\n"
+                    + "tables.names: [policies, flags]\nnode-name: from-file\nlog-level: INFO\n"
                 )
 
                 let data = Path.Combine(directory, "data")
                 let! node = launch [ "REGATTA_LOG_LEVEL", "ERROR" ] [ "leader"; "--config"; file; "--data-dir"; data ]
                 let! tables = Run.at node.Site [ "table"; "list"; "-o"; "jsonl" ]
                 Expect.equal tables.Code ExitCode.Ok tables.Errors
-                Expect.equal (Regex.Matches(tables.Output, "\"name\":\"(flags|policies)\"").Count) 2 "the file's tables"
+                Expect.equal (Regex.Matches(tables.Output, "\"table\":\"(flags|policies)\"").Count) 2 "the file's tables"
                 let! members = Run.at node.Site [ "node"; "list"; "-o"; "simple" ]
                 Expect.stringContains members.Output "\tfrom-file\t" "the file's name"
                 let! level = Run.at node.Site [ "node"; "config"; "-o"; "simple" ]
@@ -183,14 +183,14 @@ let private site =
         withNode (fun site ->
             task {
                 let! _ = Run.at site [ "kv"; "put"; "a"; "1" ]
-                let! moved = Run.at site [ "table"; "move-leader"; "--to"; "1" ]
+                let! moved = Run.at site [ "table"; "move-leader"; "default"; "--to"; "1" ]
                 expectOutput [ "table default"; "leader 1" ] moved
-                let! newest = Run.at site [ "table"; "hash"; "-o"; "simple" ]
+                let! newest = Run.at site [ "table"; "hash"; "default"; "-o"; "simple" ]
                 Expect.equal (newest.Code, newest.Errors) (ExitCode.Ok, "") "of the newest revision"
                 Expect.isTrue (Regex.IsMatch(newest.Output, "^1\t1\t[0-9a-f]{32}\t[0-9a-f]{32}\n$")) newest.Output
-                let! future = Run.at site [ "table"; "hash"; "--revision"; "2"; "--timeout"; "200ms" ]
+                let! future = Run.at site [ "table"; "hash"; "default"; "--revision"; "2"; "--timeout"; "200ms" ]
                 Expect.equal future.Code ExitCode.Unreachable "a revision that does not come in time"
-                let! stranger = Run.at site [ "table"; "move-leader"; "--to"; "2" ]
+                let! stranger = Run.at site [ "table"; "move-leader"; "default"; "--to"; "2" ]
                 Expect.equal stranger.Code ExitCode.Failed "no such node"
                 Expect.equal stranger.Errors "regatta: node_id 2 is not a node of this site; its nodes are 1\n" "why"
             }))
@@ -219,18 +219,18 @@ let private roundTrip =
 
                     let input = Path.Combine(directory, "input.jsonl")
                     let output = Path.Combine(directory, "output.jsonl")
-                    let! _ = Run.at memory [ "kv"; "dump"; input ]
-                    let! loaded = Run.at site [ "kv"; "load"; input; "--timeout"; "30s" ]
+                    let! _ = Run.at memory [ "export"; input ]
+                    let! loaded = Run.at site [ "import"; input; "--timeout"; "30s" ]
 
                     Expect.equal
                         (loaded.Code, loaded.Output)
                         (ExitCode.Ok, $"written {memory.State.Keys.Count}\nfailed 0\n")
                         $"{loaded.Errors}, seed {Seed.current}"
 
-                    let! dumped = Run.at site [ "kv"; "dump"; output ]
+                    let! dumped = Run.at site [ "export"; output ]
                     Expect.equal dumped.Code ExitCode.Ok dumped.Errors
                     Expect.equal (File.ReadAllBytes output) (File.ReadAllBytes input) $"the bytes, seed {Seed.current}"
-                    let! counted = Run.at site [ "kv"; "range"; "--prefix"; "big/"; "--count-only" ]
+                    let! counted = Run.at site [ "kv"; "get"; "--prefix"; "big/"; "--count-only" ]
                     expectOutput [ "20" ] counted
                 })))
 
@@ -247,7 +247,7 @@ let private refusals =
 
                 do! expectRefused "table not found\n  see `regatta table list`" [ "kv"; "put"; "-t"; "nope"; "a"; "b" ]
                 do! expectRefused "key length exceeded max allowed value" [ "kv"; "put"; String('k', 1536 * 1024 + 1); "b" ]
-                do! expectRefused "limit must be a positive number" [ "kv"; "range"; "--all"; "--limit"; "-1" ]
+                do! expectRefused "limit must be a positive number" [ "kv"; "get"; "--all"; "--limit"; "-1" ]
                 do! expectRefused "table already exists" [ "table"; "create"; "default" ]
                 do! expectRefused "table name must be" [ "table"; "create"; "a/b" ]
                 do! expectRefused "table not found" [ "table"; "delete"; "nope" ]

@@ -20,6 +20,7 @@ let main argv =
               PutPipelineTests.all
               KvEditingTests.all
               UsageTests.all
+              GrammarTests.all
               KvReadTests.all
               KvWriteTests.all
               TableAndClusterTests.all

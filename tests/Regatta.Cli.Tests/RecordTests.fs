@@ -76,7 +76,7 @@ let private lines =
               expectError "not JSON" "hello"
               expectError "a record is an object" "[]"
               expectError "a record is an object" "1"
-              expectError "are numbers" """{"key":"a","value":"b","version":"1"}"""
+              expectError "must be numbers" """{"key":"a","value":"b","version":"1"}"""
 
               match parse (Array.concat [ Bytes.ofText "{\"key\":\""; [| 0xFFuy |]; Bytes.ofText "\",\"value\":\"\"}" ]) with
               | Error _ -> ()

@@ -92,9 +92,9 @@ let private contexts =
                     let! found = get environment arguments
                     Expect.equal (found.Code, found.Output) (ExitCode.Ok, "1\n") how
 
-                let! _ = regatta [] [ "context"; "use"; "here" ]
+                let! _ = regatta [] [ "context"; "set"; "here" ]
                 let! found = get [] []
-                Expect.equal found.Output "1\n" "after context use"
+                Expect.equal found.Output "1\n" "after context set"
                 let! _ = regatta [] [ "context"; "delete"; "here" ]
                 let! unknown = get [] [ "--context"; "here" ]
                 Expect.equal unknown.Code ExitCode.Usage "it is gone"

@@ -37,7 +37,7 @@ let private precedence =
     testList
         "Of several sources"
         [ testCase "flags override the environment, the environment the file, and the file the defaults" (fun () ->
-              let file = yaml [ "raft.node-id: 2"; "log-level: WARN"; "memberlist.cluster-name: f" ]
+              let file = yaml [ "raft.node-id: 2"; "log-level: WARN"; "site-name: f" ]
               let variables = environment [ "REGATTA_RAFT_NODE_ID", "3"; "REGATTA_LOG_LEVEL", "ERROR" ]
               let settings = resolve [ file; variables; flags [ "raft.node-id", "4"; "data-dir", "/d" ] ]
               Expect.isEmpty settings.Errors "errors"
@@ -47,7 +47,7 @@ let private precedence =
               Expect.equal settings.Options.MaxIterations 64L "default"
               Expect.equal (settings.SourceOf "raft.node-id") "flag --raft.node-id" "source: flag"
               Expect.equal (settings.SourceOf "log-level") "environment variable REGATTA_LOG_LEVEL" "source: environment"
-              Expect.equal (settings.SourceOf "memberlist.cluster-name") "node.yaml, line 3" "source: file"
+              Expect.equal (settings.SourceOf "site-name") "node.yaml, line 3" "source: file"
               Expect.equal (settings.SourceOf "limits.max-iterations") "default" "source: default")
 
           testCase "all are checked, also those that are overridden" (fun () ->
@@ -185,7 +185,7 @@ let private printing =
         [ testCase "prints a file that leads to the same options" (fun () ->
               let settings =
                   resolve
-                      [ yaml [ "raft.initial-members: {1: 'localhost:1'}"; "memberlist.node-name: 'a # b: \"c\"'"; "tables.names: [a, b]" ]
+                      [ yaml [ "raft.initial-members: {1: 'localhost:1'}"; "node-name: 'a # b: \"c\"'"; "tables.names: [a, b]" ]
                         environment [ "REGATTA_LIMITS_MAX_VALUE_BYTES", "1MiB" ]
                         flags [ "data-dir", "/with blank/d"; "api.address", "http://[::1]:0" ] ]
 
@@ -236,13 +236,13 @@ let private printing =
                           File.WriteAllText(path, text)
                           path
 
-                      let one = write "one.yaml" "memberlist.cluster-name: one\ndata-dir: /d\n"
-                      let two = write "two.json" """{"memberlist.cluster-name": "two", "data-dir": "/d"}"""
+                      let one = write "one.yaml" "site-name: one\ndata-dir: /d\n"
+                      let two = write "two.json" """{"site-name": "two", "data-dir": "/d"}"""
                       let setup = { Run.plain with Environment = [ "REGATTA_CONFIG", one ] }
                       let! fromEnvironment = Run.withSetup setup [ "leader"; "--print-config" ]
-                      Expect.stringContains fromEnvironment.Output $"memberlist.cluster-name: one  # {one}, line 1\n" "REGATTA_CONFIG"
+                      Expect.stringContains fromEnvironment.Output $"site-name: one  # {one}, line 1\n" "REGATTA_CONFIG"
                       let! fromFlag = Run.withSetup setup [ "leader"; "--print-config"; "--config"; two ]
-                      Expect.stringContains fromFlag.Output $"memberlist.cluster-name: two  # {two}\n" "--config"
+                      Expect.stringContains fromFlag.Output $"site-name: two  # {two}\n" "--config"
                   finally
                       directory.Delete true
               }) ]

@@ -66,7 +66,7 @@ let all =
                         [ two[0]; joined ] ]
 
                   use! site = seeing (two :: during)
-                  let! shown = Run.at site [ "node"; "replace"; "2"; "4=host-4:8445"; "-o"; "simple" ]
+                  let! shown = Run.at site [ "node"; "add"; "4=host-4:8445"; "--replace"; "2"; "-o"; "simple" ]
                   Expect.equal (changes site) [ "ChangeNode 4 host-4:8445"; "ChangeNode 2 " ] "first one, then the other"
 
                   Expect.equal
@@ -78,7 +78,7 @@ let all =
           testCaseTask "removes no node if its replacement is a member already" (fun () ->
               task {
                   use! site = seeing [ two @ [ joined ]; [ two[0]; joined ] ]
-                  let! refused = Run.at site [ "node"; "replace"; "2"; "4=host-4:8445" ]
+                  let! refused = Run.at site [ "node"; "add"; "4=host-4:8445"; "--replace"; "2" ]
                   Expect.stringContains refused.Errors "node 4 has already joined" "the refusal"
                   Expect.isEmpty (changes site) "changes of the site"
               })
@@ -86,14 +86,14 @@ let all =
           testCaseTask "gives a node another address" (fun () ->
               task {
                   use! site = seeing [ two ]
-                  let! _ = Run.at site [ "node"; "replace"; "2"; "2=elsewhere:8445" ]
+                  let! _ = Run.at site [ "node"; "add"; "2=elsewhere:8445"; "--replace"; "2" ]
                   Expect.equal (changes site) [ "ChangeNode 2 elsewhere:8445" ] "nothing else"
               })
 
           testCaseTask "refuses what is no node" (fun () ->
               task {
                   use! site = seeing [ two ]
-                  let! unknown = Run.at site [ "node"; "replace"; "9"; "4=host-4:8445" ]
+                  let! unknown = Run.at site [ "node"; "add"; "4=host-4:8445"; "--replace"; "9" ]
                   Expect.stringContains unknown.Errors "node 9 is not a member of this site" "an unknown one"
 
                   for text in [ "host-4:8445"; "=host-4:8445"; "4="; "x=host-4:8445" ] do

@@ -1,4 +1,4 @@
-/// How `regatta status` and `regatta table status` print a health check. Regatta.Recovery.Tests runs them against real faults.
+/// How `regatta status` and `regatta table list` print a health check. Regatta.Recovery.Tests runs them against real faults.
 module StatusTests
 
 open System
@@ -129,7 +129,7 @@ let private replication =
 
             cutOff.Following <- Following(State = Following.Types.State.LeaderUnreachable, LeaderRevision = 7UL, Reason = "no answer")
             use! site = saying Verdict.Unhealthy [] [ late; cutOff ]
-            let! shown = Run.at site [ "table"; "status"; "-o"; "simple" ]
+            let! shown = Run.at site [ "table"; "list"; "-o"; "simple" ]
 
             expectOutput
                 (lines [ "a\t1\tcatching_up\t7\t2048\t84\t12\t900\t"; "b\t1\tleader_unreachable\t7\t2048\t-\t-\t-\tno answer" ])
@@ -160,5 +160,4 @@ let private watches (command: string) =
             Expect.equal (result.Output.Split("TABLE").Length - 1) 2 "times"
         })
 
-let all =
-    testList "status" [ screen; many; commands; hostile; waits; replication; watches "status"; watches "table status" ]
+let all = testList "status" [ screen; many; commands; hostile; waits; replication; watches "status"; watches "table list" ]

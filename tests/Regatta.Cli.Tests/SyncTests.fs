@@ -53,7 +53,7 @@ let private hook (shell: Shell) =
 let private following =
     oneSite "follows changes, leases and a restore, and keeps its files when the table is deleted" (fun shell ->
         List.iter shell.Do [ "kv put p/a 1"; "kv put p/d/b 1"; "kv put other 1"; "backup create ~/backups" ]
-        use sync = new Syncing(shell, "~/out --prefix p")
+        use sync = new Syncing(shell, "~/out --prefix p/")
 
         let after command printed files =
             shell.Do command
@@ -62,7 +62,7 @@ let private following =
 
         sync.Await "synced 2 keys at revision 3"
         after "kv put p/a 2 --ttl 1h" "synced" [ "a", "2"; "d/b", "1" ]
-        after "kv del p/ --prefix -y" "synced" []
+        after "kv del --prefix p/ -y" "synced" []
         Expect.hasLength (Directory.GetFileSystemEntries(shell.Path "out")) 3 "only the snapshot, ..data and ..regatta are left"
         after "backup restore ~/backups --tables default --replace -y" "synced 2 keys" [ "a", "1"; "d/b", "1" ]
         after "table delete default -y" "keeping the current files" [ "a", "1"; "d/b", "1" ]
@@ -100,8 +100,8 @@ let private mistyped =
     oneSite "a prefix that never had keys fails with --once, waits without it, and runs no command" (fun shell ->
         shell.Do "kv put shop/a 1"
         shell.Write [ "log", "" ]
-        shell.Fails(ExitCode.NotFound, $"sync ~/out --prefix shpo --once {hook shell}", "shpo/ in table default has no keys")
-        use sync = new Syncing(shell, $"~/out --prefix later {hook shell}")
+        shell.Fails(ExitCode.NotFound, $"sync ~/out --prefix shpo/ --once {hook shell}", "shpo/ in table default has no keys")
+        use sync = new Syncing(shell, $"~/out --prefix later/ {hook shell}")
         sync.Await "waiting for the first one"
         shell.Do "kv put later/a x"
         wait (Polling.until "the command" (fun () -> FileInfo(shell.Path "log").Length > 0L))
@@ -132,7 +132,7 @@ let private ownership =
             sync.Await "synced"
             shell.Fails(ExitCode.Failed, "sync ~/out", "only one `regatta sync`"))
 
-        shell.Fails(ExitCode.Usage, "sync ~/out --prefix typo", "is synced from table default, not from typo/")
+        shell.Fails(ExitCode.Usage, "sync ~/out --prefix typo/", "is synced from table default, not from typo/")
         shell.Write [ "out/notes", "mine"; "out/a", "edited" ]
         List.iter shell.Do [ "sync ~/out --once"; "kv put notes theirs"; "kv put a 2" ]
         shell.Fails(ExitCode.Failed, "sync ~/out --once", "notes was not created by sync")

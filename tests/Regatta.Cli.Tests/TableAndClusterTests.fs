@@ -33,18 +33,15 @@ let private tables =
 
                   let! created = Run.withSetup setup [ "table"; "create"; "policies" ]
                   expectOutput (lines [ "created policies"; "id 10002" ]) created
-                  let! list = Run.at site [ "table"; "list" ]
-                  expectOutput (lines [ "NAME       ID"; "default    10001"; "policies   10002" ]) list
-                  let! json = Run.at site [ "table"; "list"; "-o"; "json" ]
-                  expectOutput "[{\"name\":\"default\",\"id\":\"10001\"},{\"name\":\"policies\",\"id\":\"10002\"}]\n" json
-                  let! simple = Run.at site [ "table"; "list"; "-o"; "simple" ]
-                  expectOutput (lines [ "default\t10001"; "policies\t10002" ]) simple
+                  site.State.Health.Tables.Add(Regatta.Protocol.V1Ext.TableHealth(Name = "policies", Leader = 1UL))
+                  let! list = Run.at site [ "table"; "list"; "-o"; "simple" ]
+                  Expect.stringStarts list.Output "policies\t1\t" "the name and the leader"
                   let! deleted = Run.at site [ "table"; "delete"; "default"; "--yes" ]
                   expectOutput "deleted default\n" deleted
 
                   Expect.sequenceEqual
                       site.State.Calls
-                      [ "Create policies Bearer t0k3n"; "Range"; "Delete default" ]
+                      [ "Create policies Bearer t0k3n"; "Health"; "Range"; "Delete default" ]
                       "what arrived, with the token"
               })
 
@@ -88,7 +85,7 @@ let private tables =
           testCaseTask "show the Raft status of the tables, and the settings of the node" (fun () ->
               task {
                   use! site = start ()
-                  let! status = Run.at site [ "table"; "status"; "--raft" ]
+                  let! status = Run.at site [ "table"; "list"; "--raft" ]
 
                   expectOutput
                       (lines
@@ -103,18 +100,18 @@ let private tables =
           testCaseTask "move-leader prints the table and its new leader" (fun () ->
               task {
                   use! site = start ()
-                  let! moved = Run.at site [ "table"; "move-leader"; "--to"; "2" ]
+                  let! moved = Run.at site [ "table"; "move-leader"; "default"; "--to"; "2" ]
                   expectOutput (lines [ "table default"; "leader 2" ]) moved
-                  let! json = Run.at site [ "table"; "move-leader"; "-t"; "default"; "--to"; "3"; "-o"; "json" ]
+                  let! json = Run.at site [ "table"; "move-leader"; "default"; "--to"; "3"; "-o"; "json" ]
                   expectOutput "{\"table\":\"default\",\"leader\":3}\n" json
                   Expect.sequenceEqual site.State.Calls [ "MoveLeader 2"; "MoveLeader 3" ] "what arrived"
-                  let! unknown = Run.at site [ "table"; "move-leader"; "-t"; "nope"; "--to"; "2" ]
+                  let! unknown = Run.at site [ "table"; "move-leader"; "nope"; "--to"; "2" ]
                   Expect.equal unknown.Code ExitCode.Failed "no such table"
 
                   site.State.Fault <-
                       fun _ _ -> refuseWith StatusCode.InvalidArgument "node_id 7 is not a node of this site; its nodes are 1, 2, 3"
 
-                  let! stranger = Run.at site [ "table"; "move-leader"; "--to"; "7" ]
+                  let! stranger = Run.at site [ "table"; "move-leader"; "default"; "--to"; "7" ]
                   Expect.equal stranger.Code ExitCode.Failed "no such node"
                   Expect.equal stranger.Errors "regatta: node_id 7 is not a node of this site; its nodes are 1, 2, 3\n" "the node's words"
               }) ]
@@ -131,7 +128,7 @@ let private hashes =
               task {
                   use! site = start ()
                   site.State.Hashes <- [ node 1UL (bytes 1uy) (bytes 2uy); node 2UL (bytes 1uy) (bytes 2uy) ]
-                  let! table = Run.at site [ "table"; "hash" ]
+                  let! table = Run.at site [ "table"; "hash"; "default" ]
 
                   expectOutput
                       (lines
@@ -142,7 +139,7 @@ let private hashes =
 
                   // A node that was past the revision only has the chain hash, which is no difference.
                   site.State.Hashes <- [ node 1UL (bytes 1uy) (bytes 2uy); node 2UL ByteString.Empty (bytes 2uy) ]
-                  let! past = Run.at site [ "table"; "hash"; "-t"; "default"; "--revision"; "7"; "-o"; "jsonl" ]
+                  let! past = Run.at site [ "table"; "hash"; "default"; "--revision"; "7"; "-o"; "jsonl" ]
 
                   expectOutput
                       (lines
@@ -160,7 +157,7 @@ let private hashes =
                   for second in
                       [ node 2UL (bytes 9uy) (bytes 2uy); node 2UL (bytes 1uy) (bytes 9uy); node 2UL ByteString.Empty (bytes 9uy) ] do
                       site.State.Hashes <- [ node 1UL (bytes 1uy) (bytes 2uy); second ]
-                      let! result = Run.at site [ "table"; "hash"; "-o"; "simple" ]
+                      let! result = Run.at site [ "table"; "hash"; "default"; "-o"; "simple" ]
                       Expect.equal result.Code ExitCode.Failed "exit code"
 
                       Expect.stringStarts result.Errors "regatta: the nodes differ in table default at revision 7\n" "what is wrong"
@@ -173,7 +170,7 @@ let private hashes =
                   use! site = start ()
                   let silent = NodeHash(NodeId = 3UL, Revision = 7UL, Error = "node 3 is not reachable: connection refused")
                   site.State.Hashes <- [ node 1UL (bytes 1uy) (bytes 2uy); node 2UL (bytes 1uy) (bytes 2uy); silent ]
-                  let! result = Run.at site [ "table"; "hash"; "-o"; "simple" ]
+                  let! result = Run.at site [ "table"; "hash"; "default"; "-o"; "simple" ]
                   Expect.equal result.Code ExitCode.Failed "exit code"
                   Expect.equal result.Errors "regatta: node 3: node 3 is not reachable: connection refused\n" "which"
                   Expect.equal result.Output $"1\t7\t{hex}01\t{hex}02\n2\t7\t{hex}01\t{hex}02\n" "the others"

@@ -93,7 +93,7 @@ let private compares =
               expectError 1 "not a whole number" [ "mod(a) = x" ]
               expectError 1 "is not a comparison" [ "mod(a) , 1" ]
               expectError 1 "not closed" [ "value(\"a) = b" ]
-              expectError 1 "nothing may follow" [ "exists(a) = 1" ]
+              expectError 1 "unexpected = after" [ "exists(a) = 1" ]
               expectError 3 "a compare is" [ "# fine"; "mod(a) = 1"; "put a b" ]) ]
 
 let private operations =
@@ -160,7 +160,7 @@ let private sections =
 
           testCase "cannot be more than three, nor begin before the first heading" (fun () ->
               expectError 7 "a fourth section" [ "mod(a) = 1"; ""; "get a"; ""; "get a"; ""; "get a" ]
-              expectError 1 "must begin first" [ "get a"; "success:"; "get b" ]) ]
+              expectError 1 "start with a section heading" [ "get a"; "success:"; "get b" ]) ]
 
 let private quoting =
     Property.test

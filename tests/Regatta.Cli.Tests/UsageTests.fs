@@ -3,16 +3,7 @@ module UsageTests
 open System
 open System.IO
 open Expecto
-open Regatta.Cli
 open Regatta.Cli.Running
-
-let rec private repository (directory: DirectoryInfo) =
-    if File.Exists(Path.Combine(directory.FullName, "Regatta.sln")) then
-        directory.FullName
-    else
-        repository (nonNull directory.Parent)
-
-let private docs = Path.Combine(repository (DirectoryInfo AppContext.BaseDirectory), "docs", "reference", "cli.md")
 
 let private expectUsage (site: FakeSite.Site) (part: string) (arguments: string list) =
     task {
@@ -28,47 +19,57 @@ let private wrong =
     testCaseTask "A wrong command line is refused with exit code 2 and the reason, and sends nothing" (fun () ->
         task {
             use! site = FakeSite.start ()
-            do! expectUsage site "`regatta kv` does not know gte; did you mean get?" [ "kv"; "gte"; "a" ]
-            do! expectUsage site "`regatta` does not know kw; did you mean kv?" [ "kw" ]
-            do! expectUsage site "see `regatta kv get --help`" [ "kv"; "get" ]
+            do! expectUsage site "`regatta kv` has no command gte; did you mean get?" [ "kv"; "gte"; "a" ]
+            do! expectUsage site "`regatta` has no command kw; did you mean kv?" [ "kw" ]
+            do! expectUsage site "specify exactly one of KEY" [ "kv"; "get" ]
+            do! expectUsage site "KEY is missing\n  see `regatta kv put --help`" [ "kv"; "put" ]
+            do! expectUsage site "either VALUE or --edit" [ "kv"; "put"; "a" ]
+            do! expectUsage site "needs a command: set or list" [ "limit" ]
+            do! expectUsage site "LIMIT must be site-tables, table-size or write-rate" [ "limit"; "list"; "x" ]
+            do! expectUsage site "not a size greater than 0" [ "limit"; "set"; "table-size"; "t"; "0" ]
+            do! expectUsage site "not a rate" [ "limit"; "set"; "write-rate"; "app"; "1/s,2/s" ]
+            do! expectUsage site "--consistency must be global, local or site" [ "export"; "--consistency"; "x" ]
+            do! expectUsage site "need --dir" [ "export"; "--dry-run" ]
+            do! expectUsage site "--table is given more than once" [ "kv"; "get"; "a"; "-t"; "x"; "-t"; "y" ]
+            do! expectUsage site "the table is the first argument" [ "table"; "hash"; "-t"; "x" ]
+            do! expectUsage site "KEY is empty" [ "table"; "revert"; "t"; ""; "--to"; "1"; "--yes" ]
+            do! expectUsage site "cannot be used with KEY" [ "table"; "revert"; "t"; "a"; "--dry-run" ]
+            do! expectUsage site "--prefix is empty" [ "kv"; "del"; "--prefix"; ""; "--yes" ]
             do! expectUsage site "`regatta kv get KEY`" [ "get"; "keys" ]
-            do! expectUsage site "`regatta kv revert KEY`" [ "undo" ]
-            do! expectUsage site "`regatta kv revert KEY`" [ "kv"; "rollback"; "a" ]
+            do! expectUsage site "`regatta table revert TABLE KEY`" [ "undo" ]
+            do! expectUsage site "`regatta table revert TABLE KEY`" [ "kv"; "rollback"; "a" ]
             do! expectUsage site "the path needs no flag" [ "apply"; "-f"; "cfg" ]
             do! expectUsage site "use --prefix" [ "kv"; "get"; "-recurse"; "a" ]
             do! expectUsage site "with --context or --endpoints" [ "site"; "promote"; "us" ]
             do! expectUsage site "to undo an apply" [ "table"; "revert"; "default" ]
-            do! expectUsage site "does not know c" [ "kv"; "get"; "a"; "b"; "c" ]
-            do! expectUsage site "has no option --lineariseable; did you mean --linearizable?" [ "kv"; "get"; "a"; "--lineariseable" ]
+            do! expectUsage site "got an unexpected argument: c" [ "kv"; "get"; "a"; "b"; "c" ]
             do! expectUsage site "has no option --prefx; did you mean --prefix?" [ "kv"; "del"; "a"; "--prefx" ]
             do! expectUsage site "has no option -x" [ "kv"; "put"; "a"; "-x" ]
             // Reports the unknown option and not the unknown value after it.
             do! expectUsage site "has no option --tabel; did you mean --table?" [ "kv"; "get"; "a"; "--tabel"; "x" ]
-            do! expectUsage site "has no option --linear; did you mean --linearizable?" [ "kv"; "get"; "a"; "--linear" ]
+            do! expectUsage site "has no option --consis; did you mean --consistency?" [ "kv"; "get"; "a"; "--consis" ]
             // Nothing is near, not even what the commands above have.
             do! expectUsage site "has no option --size\n  `regatta dev --help` lists its options\n" [ "dev"; "--size"; "3" ]
             do! expectUsage site "has no option --version\n  `regatta kv get --help` lists its options" [ "kv"; "get"; "a"; "--version" ]
             do! expectUsage site "--table is an option of `regatta kv get` and must come after it" [ "--table"; "x"; "kv"; "get"; "a" ]
             do! expectUsage site "--log-level is an option of `regatta leader` and must come after it" [ "--log-level"; "INFO"; "leader" ]
-            do! expectUsage site "exclude each other" [ "kv"; "get"; "a"; "b"; "--prefix" ]
-            do! expectUsage site "exclude each other" [ "kv"; "range"; "--all"; "--keys-only"; "--count-only" ]
+            do! expectUsage site "--prefix needs a value: --prefix PREFIX" [ "kv"; "get"; "a"; "--prefix" ]
+            do! expectUsage site "cannot be combined" [ "kv"; "get"; "--all"; "--keys-only"; "--count-only" ]
             do! expectUsage site "KEY is empty" [ "kv"; "get"; "" ]
             do! expectUsage site "RANGE_END is empty" [ "kv"; "del"; "a"; "" ]
-            do! expectUsage site "give one of START END" [ "kv"; "range" ]
-            do! expectUsage site "give one of START END" [ "kv"; "range"; "a" ]
-            do! expectUsage site "give one of START END" [ "kv"; "range"; "--all"; "--prefix"; "a" ]
-            do! expectUsage site "START is empty" [ "kv"; "range"; ""; "b" ]
+            do! expectUsage site "specify exactly one of" [ "kv"; "get"; "--all"; "--prefix"; "a" ]
+            do! expectUsage site "KEY is empty" [ "kv"; "get"; ""; "b" ]
             do! expectUsage site "not UTF-8" [ "kv"; "put"; "a\uFFFD"; "b" ]
             do! expectUsage site "is not an escape" [ "kv"; "put"; "a\\q"; "b"; "--escaped" ]
             do! expectUsage site "--output must be table, json, jsonl or simple, not xml" [ "kv"; "get"; "a"; "-o"; "xml" ]
             do! expectUsage site "--timeout: \"5\" is not a duration" [ "kv"; "get"; "a"; "--timeout"; "5" ]
             do! expectUsage site "--endpoints: \"nowhere\" is not an endpoint" [ "kv"; "get"; "a"; "--endpoints"; "nowhere" ]
             do! expectUsage site "--endpoints: there is no endpoint" [ "kv"; "get"; "a"; "--endpoints"; "," ]
-            do! expectUsage site "--concurrency must be from 1 to 1000" [ "kv"; "load"; "-"; "--concurrency"; "0" ]
-            do! expectUsage site "Cannot parse argument 'x' for option '--concurrency'" [ "kv"; "load"; "-"; "--concurrency"; "x" ]
-            do! expectUsage site "--from-line must be 1 or more" [ "kv"; "load"; "-"; "--from-line"; "0" ]
-            do! expectUsage site "Option '--to' is required" [ "table"; "move-leader" ]
-            do! expectUsage site "Cannot parse argument 'two'" [ "table"; "move-leader"; "--to"; "two" ]
+            do! expectUsage site "--concurrency must be from 1 to 1000" [ "import"; "-"; "--concurrency"; "0" ]
+            do! expectUsage site "--concurrency must be a whole number" [ "import"; "-"; "--concurrency"; "x" ]
+            do! expectUsage site "--from-line must be 1 or more" [ "import"; "-"; "--from-line"; "0" ]
+            do! expectUsage site "--to NODE is required" [ "table"; "move-leader"; "default" ]
+            do! expectUsage site "--to must be a whole number, 0 or more" [ "table"; "move-leader"; "default"; "--to"; "two" ]
             do! expectUsage site "--nodes must be 1, 3 or 5, not 2" [ "dev"; "--nodes"; "2" ]
             do! expectUsage site "--nodes must be 1, 3 or 5, not 0" [ "dev"; "--nodes"; "0" ]
             do! expectUsage site "--sites must be from 1 to 10, not 0" [ "dev"; "--sites"; "0" ]
@@ -105,40 +106,12 @@ let private dashes =
             Expect.equal (site.State.Keys[Bytes.ofText "--b"].Value.ToStringUtf8()) "-x" "behind --"
         })
 
-let rec private commands (path: string list) (command: System.CommandLine.Command) =
-    [ yield path
-      for sub in command.Subcommands do
-          if not sub.Hidden then yield! commands (path @ [ sub.Name ]) sub ]
-
-let private help =
-    testCaseTask "Every command has help, on standard output, with exit code 0" (fun () ->
-        task {
-            use output = new MemoryStream()
-            use errors = new StringWriter()
-            let tree = CommandLine.Tree(Run.context Run.plain output errors, true)
-            let paths = commands [] tree
-            Expect.isGreaterThan paths.Length 20 "commands"
-
-            for path in paths do
-                let! result = Run.regatta (path @ [ "--help" ])
-                Expect.equal (result.Code, result.Errors) (ExitCode.Ok, "") $"%A{path}"
-                Expect.stringContains result.Output "Description:" $"%A{path}"
-        })
-
-let private reference =
-    testCaseTask "docs/reference/cli.md is what `regatta docs` prints" (fun () ->
-        task {
-            let! result = Run.withSetup { Run.plain with Environment = [ "REGATTA_TABLE", "other" ] } [ "docs" ]
-            Expect.equal result.Code ExitCode.Ok result.Errors
-            Expect.equal (File.ReadAllText docs) result.Output "run: dotnet run --project src/Regatta.Cli -- docs > docs/reference/cli.md"
-        })
-
 let private version =
-    testCaseTask "version prints the name and the version, on one line" (fun () ->
+    testCaseTask "--version prints the version, on one line" (fun () ->
         task {
-            let! result = Run.regatta [ "version" ]
+            let! result = Run.regatta [ "--version" ]
             Expect.equal result.Code ExitCode.Ok result.Errors
-            Expect.isTrue (Text.RegularExpressions.Regex.IsMatch(result.Output, @"^regatta \d+\.\d+\.\d+\S*\n$")) result.Output
+            Expect.isTrue (Text.RegularExpressions.Regex.IsMatch(result.Output, @"^\d+\.\d+\.\d+\S*\n$")) result.Output
         })
 
 let private completion =
@@ -155,9 +128,8 @@ let private completion =
 
             let! commands = suggest ""
             Expect.containsAll commands [ "kv"; "table"; "leader"; "dev" ] "commands"
-            Expect.isFalse (List.contains "docs" commands) "the hidden one"
             let! verbs = suggest "kv d"
-            Expect.containsAll verbs [ "del"; "dump" ] "verbs"
+            Expect.containsAll verbs [ "del" ] "verbs"
             Expect.isFalse (List.contains "get" verbs) "those that do not fit"
             let! formats = suggest "kv get a -o "
             Expect.containsAll formats [ "table"; "json"; "jsonl"; "simple" ] "values of an option"
@@ -170,4 +142,4 @@ let private completion =
                 Expect.stringContains script.Output "[suggest:" shell
         })
 
-let all = testList "usage" [ wrong; dashes; help; reference; version; completion ]
+let all = testList "usage" [ wrong; dashes; version; completion ]

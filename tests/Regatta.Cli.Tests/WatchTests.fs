@@ -226,7 +226,7 @@ let private command =
 
                       let! simple = watched node.Site 3 [ "kv"; "watch"; "--prefix"; "a/"; "--from-revision"; "1" ]
                       Expect.equal simple (CommandOutput.lines [ "1\tPUT\ta/1\tone"; "3\tPUT\ta/1\tt\\two"; "4\tDELETE\ta/1" ]) "lines"
-                      let! jsonl = watched node.Site 4 [ "kv"; "watch"; "--prefix"; ""; "--from-revision"; "1"; "-o"; "jsonl" ]
+                      let! jsonl = watched node.Site 4 [ "kv"; "watch"; "--all"; "--from-revision"; "1"; "-o"; "jsonl" ]
 
                       Expect.equal
                           (jsonl.Split('\n') |> Array.truncate 1 |> List.ofArray)

@@ -78,7 +78,7 @@ type Shell(root: string, endpoint: string) =
                   | _ -> yield Path.GetRelativePath(top, file).Replace(Path.DirectorySeparatorChar, '/'), File.ReadAllText file ]
 
     /// The content of the default table, as KEY=VALUE separated by spaces.
-    member shell.Keys = shell.Run("kv range --all -o simple").Output.Replace('\t', '=').Replace('\n', ' ').Trim()
+    member shell.Keys = shell.Run("kv get --all -o simple").Output.Replace('\t', '=').Replace('\n', ' ').Trim()
 
 /// Starts nodes together. Returns a shell for each.
 let startShells (fleet: Fleet) (nodes: Node list) =

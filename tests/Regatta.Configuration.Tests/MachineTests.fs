@@ -71,7 +71,7 @@ let private threeMachines (scratch: Scratch) =
              "for n in 1 2 3; do on 10.0.0.$n dpkg-query -W regatta | grep newer; done"
              // The process that runs is the one of the new files.
              "for n in 1 2 3; do on 10.0.0.$n sh -c '! readlink /proc/$(systemctl show -p MainPID --value regatta-leader@node)/exe | grep deleted'; done"
-             "shows \"$(grep -c revision writes)\" regatta kv get --linearizable last" ])
+             "shows \"$(grep -c revision writes)\" regatta kv get --consistency site last" ])
 
 let private services =
     testCase

@@ -1,4 +1,4 @@
-/// `regatta import` against a real etcd, and keys as long as etcd's.
+/// `regatta migrate` against a real etcd, and keys as long as etcd's.
 module Regatta.Etcd.Tests.ImportTests
 
 open System
@@ -140,7 +140,7 @@ type private Scene(etcd: EtcdClient, sites: Sites) =
 
     member private scene.Line(command: string) =
         [ yield! command.Split ' '
-          if command.StartsWith "import" then yield! [ "--from"; scene.From ]
+          if command.StartsWith "migrate" then yield! [ "--from"; scene.From ]
           yield! [ "--timeout"; "2m"; "--endpoints"; scene.Endpoints ] ]
 
     member scene.Run command = Machine.run (TimeSpan.FromMinutes 10.) Build.regatta (scene.Line command)
@@ -221,7 +221,7 @@ let private move (keys: int) nodes =
                 use writer = new Writer(etcd, keys)
 
                 let took = Stopwatch.StartNew()
-                use import = scene.Start "import etcd"
+                use import = scene.Start "migrate start default"
                 do! says import "following etcd"
                 let copied = took.Elapsed
                 List.iter expectReadOnly [ scene.Ours; scene.Follower ]
@@ -236,7 +236,7 @@ let private move (keys: int) nodes =
                 writer.Stop()
                 let final = revisionOf etcd
                 took.Restart()
-                Expect.equal (scene.Must "import finish") $"revision {final}\n" "the switch"
+                Expect.equal (scene.Must "migrate finish default") $"revision {final}\n" "the switch"
 
                 printfn
                     $"{keys} keys, {final - first} revisions: following after {copied}, switched in {took.Elapsed} (seed {Seed.current})"
@@ -280,9 +280,14 @@ let private move (keys: int) nodes =
                     "the table continues etcd's revisions"
 
                 revoke etcd held
-                Expect.stringContains (scene.Must "import verify") "later_writes 0" "the end of a lease at etcd is no write"
+
+                Expect.stringContains
+                    (scene.Must "migrate finish default --dry-run")
+                    "later_writes 0"
+                    "the end of a lease at etcd is no write"
+
                 put etcd "late" "" |> ignore
-                scene.Refuses("import verify", $"put of key \"late\" at revision {final + 2L}")
+                scene.Refuses("migrate finish default --dry-run", $"put of key \"late\" at revision {final + 2L}")
             })
 
 let private interruptions =
@@ -301,10 +306,10 @@ let private interruptions =
             expectReadOnly scene.Ours
             do! sites.Nodes[0].Process.Kill()
             scene.Site <- sites.Leader.Tail
-            do! until "a leader" (fun () -> (scene.Run "kv get key --linearizable").ExitCode = 3)
+            do! until "a leader" (fun () -> (scene.Run "kv get key --consistency site").ExitCode = 3)
 
             use writer = new Writer(etcd, 500)
-            use killed = scene.Start "import etcd"
+            use killed = scene.Start "migrate start default"
             do! says killed "following etcd"
             killed.Kill()
             do! sites.Restart 0
@@ -312,7 +317,7 @@ let private interruptions =
             use firstWay = new Relay()
             firstWay.LeadTo(Some(Uri($"http://{etcd.Address}").Port))
             scene.From <- $"{firstWay.Address},{etcd.Address}"
-            use import = scene.Start "import etcd"
+            use import = scene.Start "migrate start default"
             do! says import "following etcd"
             do! reaches scene.Ours (put etcd "comes by the first way" "")
             firstWay.Close()
@@ -327,7 +332,7 @@ let private interruptions =
             do! reaches scene.Ours final
             Expect.all import.Lines (fun line -> not (line.Contains "copying")) "it has continued"
             // The other command still follows.
-            scene.Must "import finish" |> ignore
+            scene.Must "migrate finish default" |> ignore
             expectCopy scene.Ours etcd
             use ours = new Watcher(scene.Ours, first + 1L)
             use theirs = new Watcher(etcd, first + 1L)
@@ -352,11 +357,11 @@ let private compactions =
                 compact etcd
 
             outrun ()
-            scene.Must "import etcd --once" |> ignore
+            scene.Must "migrate start default --once" |> ignore
             outrun ()
-            scene.Refuses("import etcd", "the import cannot continue: etcd has compacted")
-            scene.Refuses("import finish", "regatta import etcd --restart")
-            use import = scene.Start "import etcd --restart"
+            scene.Refuses("migrate start default", "the import cannot continue: etcd has compacted")
+            scene.Refuses("migrate finish default", "regatta migrate start --restart")
+            use import = scene.Start "migrate start default --restart"
             do! says import "following etcd"
             do! scene.Sites.Nodes[0].Process.Kill()
             put etcd "unnoticed" "" |> ignore
@@ -395,79 +400,79 @@ let private mistakes =
                     at ports (fun scene ->
                         put scene.Etcd "a" "first" |> ignore
                         put scene.Ours "own" "" |> ignore
-                        scene.Refuses("import etcd --restart", "has keys, and nothing was changed")
-                        scene.Refuses("import finish", "there is no import into table default")
+                        scene.Refuses("migrate start default --restart", "has keys, and nothing was changed")
+                        scene.Refuses("migrate finish default", "there is no import into table default")
                         put scene.Ours "own" "still writable" |> ignore
                         scene.Must "table delete default --yes" |> ignore
-                        Expect.equal (scene.Must "import etcd --once") "revision 2\nkeys 1\n" "the revisions are etcd's"
+                        Expect.equal (scene.Must "migrate start default --once") "revision 2\nkeys 1\n" "the revisions are etcd's"
                         use whole = new Watcher(scene.Ours, 1L)
                         Expect.hasLength (whole.Until 2L) 1 "a history that was never compacted can be watched from its beginning"
                         scene.Refuses("table revert default --to 1 --yes", "is being imported")
                         put scene.Etcd longKey "" |> ignore
-                        scene.Refuses("import etcd --table plain", "give the table a port in etcd.listen")
+                        scene.Refuses("migrate start plain", "give the table a port in etcd.listen")
                         scene.Site <- [ sites.Follower ]
-                        scene.Refuses("import etcd", "imported at the leader site"))
+                        scene.Refuses("migrate start default", "imported at the leader site"))
 
-                do! at otherPorts (fun scene -> scene.Refuses("import etcd", "table default comes from etcd cluster"))
+                do! at otherPorts (fun scene -> scene.Refuses("migrate start default", "table default comes from etcd cluster"))
 
                 // With the same addresses it has the same cluster id.
                 do!
                     at ports (fun scene ->
-                        scene.Refuses("import etcd", "the table is at revision 2, but etcd only at 1")
+                        scene.Refuses("migrate start default", "the table is at revision 2, but etcd only at 1")
                         put scene.Etcd "a" "second" |> ignore
                         put scene.Etcd "b" "" |> ignore
 
-                        for command in [ "etcd"; "finish"; "verify" ] do
-                            scene.Refuses($"import {command}", "key \"a\" has a different value in etcd")
+                        for command in [ "start default"; "finish default"; "finish default --dry-run" ] do
+                            scene.Refuses($"migrate {command}", "key \"a\" has a different value in etcd")
 
                         Expect.equal (revisionOf scene.Ours) 2L "nothing was applied"
-                        scene.Must "import etcd --once --restart" |> ignore
+                        scene.Must "migrate start default --once --restart" |> ignore
 
                         for _ in 1..2 do
-                            Expect.equal (scene.Must "import finish") "revision 3\n" "it can be repeated"
+                            Expect.equal (scene.Must "migrate finish default") "revision 3\n" "it can be repeated"
 
-                        scene.Refuses("import etcd --restart", "was finished at revision 3")
+                        scene.Refuses("migrate start default --restart", "was finished at revision 3")
                         expectCopy scene.Ours scene.Etcd
                         scene.From <- $"127.0.0.1:{otherPorts.Clients}"
-                        Expect.equal (scene.Run "import etcd").ExitCode 4 "no etcd answers")
+                        Expect.equal (scene.Run "migrate start default").ExitCode 4 "no etcd answers")
             }))
 
 let private busy =
     test "the switch is refused while clients write to etcd, or else their writes are reported" 1 (fun scene ->
         task {
-            scene.Must "import etcd --once" |> ignore
+            scene.Must "migrate start default --once" |> ignore
             use writer = new Writer(scene.Etcd, 100)
-            let result = scene.Run "import finish"
+            let result = scene.Run "migrate finish default"
             writer.Stop()
 
             if result.ExitCode = 1 then
                 Expect.stringContains result.Error "clients are still writing to etcd" "the reason"
                 expectReadOnly scene.Ours
-                scene.Must "import finish" |> ignore
+                scene.Must "migrate finish default" |> ignore
                 expectCopy scene.Ours scene.Etcd
             else
                 printfn "the writer has paused while the command looked"
                 put scene.Etcd "late" "" |> ignore
-                scene.Refuses("import verify", "lacks later changes of etcd")
+                scene.Refuses("migrate finish default --dry-run", "lacks later changes of etcd")
         })
 
 let private promotion =
     test "a new leader site keeps an unfinished import read-only, and imports again with etcd's revisions" 1 (fun scene ->
         task {
             fill scene.Etcd "key/" 300
-            scene.Must "import etcd --once" |> ignore
+            scene.Must "migrate start default --once" |> ignore
             scene.Site <- [ scene.Sites.Follower ]
             scene.Must "site promote" |> ignore
             expectReadOnly scene.Follower
             put scene.Etcd "its revision is taken in the table" "" |> ignore
-            scene.Refuses("import finish", "a change of the leader site")
+            scene.Refuses("migrate finish default", "a change of the leader site")
 
             // With the whole history, and with a snapshot.
             for history in [ 100; 1 ] do
-                scene.Must $"import etcd --once --restart --history {history}" |> ignore
+                scene.Must $"migrate start default --once --restart --history {history}" |> ignore
                 expectCopy scene.Follower scene.Etcd
 
-            scene.Must "import finish" |> ignore
+            scene.Must "migrate finish default" |> ignore
             let next = revisionOf scene.Etcd + 1L
             Expect.equal (put scene.Follower "new" "") next "the next revision"
 
@@ -479,7 +484,7 @@ let private lostEtcd =
         task {
             use scratch = new Scratch()
             fill scene.Etcd "key/" 300
-            scene.Must "import etcd --once --history 1" |> ignore
+            scene.Must "migrate start default --once --history 1" |> ignore
             scene.Must $"backup create {scratch.Path} --tables default" |> ignore
             scene.Must $"backup restore {scratch.Path} --tables default --replace --yes" |> ignore
             Expect.isGreaterThan (put scene.Ours "key/000001" "") 1_000_000_000L "no revision of etcd gets a second meaning"
@@ -531,12 +536,12 @@ let private security =
                         let trusting = $"""--from-cacert {file "ca.crt"}"""
                         let certified = $"""{trusting} --from-cert {file "client.crt"} --from-key {file "client.key"}"""
                         let login = $"""{certified} --from-user reader --from-password-file {file "password"}"""
-                        Expect.equal (scene.Run $"import etcd {trusting}").ExitCode 4 "without a certificate"
-                        scene.Refuses($"import etcd {certified}", "--from-user")
+                        Expect.equal (scene.Run $"migrate start default {trusting}").ExitCode 4 "without a certificate"
+                        scene.Refuses($"migrate start default {certified}", "--from-user")
                         File.WriteAllText(file "password", "wrong\n")
-                        scene.Refuses($"import etcd {login}", "invalid user ID or password")
+                        scene.Refuses($"migrate start default {login}", "invalid user ID or password")
                         File.WriteAllText(file "password", "word\n")
-                        use import = scene.Start $"import etcd {login}"
+                        use import = scene.Start $"migrate start default {login}"
                         do! says import "following etcd"
 
                         // A new password ends the user's tokens. The command needs one to ask for the lease.
@@ -547,7 +552,7 @@ let private security =
                         let lease = scene.Ours.Kv.Range(RangeRequest(Key = text "a"), options ()).Kvs[0].Lease
                         etcdctl $"--user=root:secret put b 1 --lease=%x{lease}"
                         do! import.Until("the change", fun () -> revisionOf scene.Ours = 3L)
-                        Expect.equal (scene.Must $"import finish {login}") "revision 3\n" "the switch"
+                        Expect.equal (scene.Must $"migrate finish default {login}") "revision 3\n" "the switch"
                     })
         })
 

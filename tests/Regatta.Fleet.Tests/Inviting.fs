@@ -67,7 +67,7 @@ type Secured(fleet: Fleet) =
         task {
             do! regatta $"""certs create --dir {file ""} --nodes 127.0.0.1 --site home --clients root --join-ca""" |> succeeds
             File.WriteAllText(file "both.crt", File.ReadAllText(file "ca.crt") + File.ReadAllText(file "join-ca.crt"))
-            let nodes = fleet.Site("leader", size, [ "--memberlist.cluster-name"; "home" ] @ this.Options @ options)
+            let nodes = fleet.Site("leader", size, [ "--site-name"; "home" ] @ this.Options @ options)
             let! _ = Task.WhenAll [ for node in nodes -> node.Start() ]
             return nodes
         }

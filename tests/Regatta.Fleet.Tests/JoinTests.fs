@@ -55,7 +55,7 @@ let private twoCommands =
 let private refusals =
     drill "without TLS a token works once, and mistyped, expired and replaced tokens and taken names are refused" (fun fleet ->
         task {
-            let! home = fleet.Leader [ "--memberlist.cluster-name"; "home" ]
+            let! home = fleet.Leader [ "--site-name"; "home" ]
             let! expired = home.Run "site invite late --ttl 1ms" |> output
             let! replaced = home.Run "site invite edge" |> output
             let! token = home.Run "site invite edge" |> output
@@ -67,7 +67,7 @@ let private refusals =
             do! refuses fleet "mistyped" $"--join {token.Remove 40}"
             do! refuses fleet "revoked, replaced" $"--join {replaced}"
             do! refuses fleet "expired at" $"--join {expired}"
-            do! refuses fleet "is for the site 'edge'" $"--join {token} --memberlist.cluster-name other"
+            do! refuses fleet "is for the site 'edge'" $"--join {token} --site-name other"
             let edge = fleet.Site("follower", 1, []).Head
             do! edge.Start [ "--join"; token ]
             let! revision = home.Put("a", "1")

@@ -55,18 +55,18 @@ let private limited =
     drill "a limited site is ready without other tables, refuses them in all APIs, and cannot lead or make a full backup" (fun fleet ->
         task {
             let! home = fleet.Leader(named "home")
-            do! runAll home.Run [ "table create eu-a"; "kv put secret 1"; "site set eu-* --tables eu-*,global-* --yes" ]
-            do! home.Run "site set * --tables eu-* --yes" |> refusedWith "matches the leader site"
+            do! runAll home.Run [ "table create eu-a"; "kv put secret 1"; "limit set site-tables eu-* eu-*,global-* --yes" ]
+            do! home.Run "limit set site-tables * eu-* --yes" |> refusedWith "matches the leader site"
             let! edge = fleet.Follower(home, named "eu-1")
             do! edge.Run "kv put -t eu-a key value" |> succeeds
-            let! listed = edge.Run "site tables" |> output
-            Expect.stringContains listed "eu-*,global-*" "site tables"
+            let! listed = edge.Run "limit list site-tables" |> output
+            Expect.stringContains listed "eu-*,global-*" "limit list site-tables"
             let backup = fleet.Path "backup"
 
             for line in
                 [ "kv get secret"
                   "kv get secret --consistency global"
-                  "kv dump"
+                  "export --consistency site"
                   "kv put a 1"
                   "kv watch secret"
                   "lease list"
@@ -83,8 +83,8 @@ let private limited =
             for line in [ "site promote"; "site promote --force --yes --give-up-tables default" ] do
                 do! edge.Run line |> refusedWith "needs all tables"
 
-            do! untilPrints "eu-1 will stop serving" (fun () -> home.Run "site set eu-* --tables ue-* --dry-run")
-            do! home.Run "site set eu-* --tables ue-*" |> refusedWith "'ue-*' matches no table"
+            do! untilPrints "eu-1 will stop serving" (fun () -> home.Run "limit set site-tables eu-* ue-* --dry-run")
+            do! home.Run "limit set site-tables eu-* ue-*" |> refusedWith "'ue-*' matches no table"
             do! edge.Run $"backup create {backup} --tables eu-a" |> succeeds
             do! edge.Stop()
             do! regatta $"backup create {backup} --data-dir {edge.Data}" |> refusedWith "missing on this disk"
@@ -115,10 +115,10 @@ let private takenAndReturned =
                 use watch = Etcd.Watch.WatchClient(site[0].Etcd).Watch(patiently ())
                 do! watch.RequestStream.WriteAsync(Etcd.WatchRequest(CreateRequest = Etcd.WatchCreateRequest(Key = bytes "key")))
                 let! _ = watch.ResponseStream.MoveNext CancellationToken.None
-                do! home.Run "site set eu-1 --tables eu-* --yes" |> succeeds
+                do! home.Run "limit set site-tables eu-1 eu-* --yes" |> succeeds
                 do! watch.ResponseStream.MoveNext CancellationToken.None |> failsAsAbsent "an open watch"
                 do! until "the files are deleted" (fun () -> Set.intersect before (states ()) |> Set.isEmpty |> Task.FromResult)
-                do! runAll home.Run [ $"kv put key value-{round}"; "site unset eu-1 --yes" ]
+                do! runAll home.Run [ $"kv put key value-{round}"; "limit set site-tables eu-1 unlimited --yes" ]
 
                 for node in site do
                     if node = site[2] then do! node.Start()
@@ -126,12 +126,12 @@ let private takenAndReturned =
                     do!
                         until "the table is back" (fun () ->
                             task {
-                                let! read = node.Run "kv dump"
+                                let! read = node.Run "export --consistency site"
                                 if read.Code = 0 then Expect.stringContains read.Output "value-" "a read that succeeds"
                                 return read.Output.Contains $"value-{round}"
                             })
 
-            do! runAll site[2].Run [ "kv put key last"; "table hash" ]
+            do! runAll site[2].Run [ "kv put key last"; "table hash default" ]
             Expect.isEmpty (site |> List.filter (fun node -> Directory.Exists(Path.Combine(node.Data, "quarantine")))) "quarantines"
         })
 
@@ -142,7 +142,12 @@ let private releasesAndForget =
             let plan = fleet.Path "plan.yaml"
             let rings = "rings: [{ name: canary, sites: [eu-1, us-1, us-2], bake: 1s }, { name: world }]"
             File.WriteAllLines(plan, [ rings; "thresholds: { min-readers: 0 }" ])
-            do! runAll home.Run [ "table create flags"; "site set eu-* --tables flags --yes"; "site set us-* --tables default --yes" ]
+
+            do!
+                runAll
+                    home.Run
+                    [ "table create flags"; "limit set site-tables eu-* flags --yes"; "limit set site-tables us-* default --yes" ]
+
             let! gone = fleet.Follower(home, named "us-1")
             do! untilPrints "still reports" (fun () -> home.Run "site forget us-1 --dry-run")
             do! gone.Stop()
@@ -162,7 +167,7 @@ let private releasesAndForget =
             do! home.Run "site forget us-1 --yes" |> succeeds
 
             for site in [ home; edge ] do
-                do! untilPrints "(forgotten)" (fun () -> site.Run "site tables")
+                do! untilPrints "(forgotten)" (fun () -> site.Run "limit list site-tables")
                 let! known = V1Ext.Site.SiteClient(site.V1).SitesAsync(V1Ext.SitesRequest(), patiently ())
                 Expect.equal (set [ for one in known.Sites -> one.Name ]) (set [ "home"; "eu-1" ]) "sites"
         })

@@ -64,7 +64,7 @@ let private everywhere =
             expectClean all
             do! spreads home all
             do! runAll edge.Run [ "kv get password"; "kv put after 1" ]
-            do! home.Run "table hash" |> succeeds
+            do! home.Run "table hash default" |> succeeds
         })
 
 let private killed =
@@ -95,7 +95,7 @@ let private killed =
             do! site[2].Ready()
             do! purge home replaced |> succeeds
             expectClean site
-            do! runAll site[2].Run ("table hash" :: List.ofSeq written)
+            do! runAll site[2].Run ("table hash default" :: List.ofSeq written)
         })
 
 let private takenAndDeleted =
@@ -105,7 +105,7 @@ let private takenAndDeleted =
             let! edge = fleet.Follower(home, named "edge")
             do! leak home [ edge ]
             Expect.isNonEmpty (traces edge) "files with the secret"
-            do! runAll home.Run [ "table create other"; "site set edge --tables other --yes" ]
+            do! runAll home.Run [ "table create other"; "limit set site-tables edge other --yes" ]
             do! untilClean edge
             do! purge home 0L |> succeeds
             Expect.isNonEmpty (traces home) "files with the secret"
@@ -121,7 +121,7 @@ let private stolenDisk =
             let! home = fleet.Leader(named "home" @ [ "--audit.file"; audit ])
             let! token = home.Run "access token create owner-of-the-token" |> output
             let! _ = home.Put("password", secret)
-            do! runAll home.Run [ "table create other"; "site set edge --tables other --yes" ]
+            do! runAll home.Run [ "table create other"; "limit set site-tables edge other --yes" ]
             let! edge = fleet.Follower(home, named "edge")
             Expect.isNonEmpty (traces home) "files with the secret"
             expectClean [ edge ]

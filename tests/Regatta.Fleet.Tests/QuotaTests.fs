@@ -53,7 +53,7 @@ let private full =
     drill "a full table refuses only writes that grow it, and a delete makes room at once" (fun fleet ->
         task {
             let! node = fleet.Leader()
-            do! run node [ $"kv put k1 {value}"; "table create other"; "table set default --max-bytes 1000" ]
+            do! run node [ $"kv put k1 {value}"; "table create other"; "limit set table-size default 1000" ]
             let leases = Etcd.Lease.LeaseClient node.Etcd
             let! _ = leases.LeaseGrantAsync(Etcd.LeaseGrantRequest(ID = 7L, TTL = 600L), patiently ())
             let! _ = node.Put("k2", value, 7L)
@@ -62,8 +62,8 @@ let private full =
             for key in 0..9 do
                 do! etcdPut node $"a{key}" :> Task
 
-            do! shows node "table quotas" "default 1000 1000"
-            do! refused node "kv put k3 v" "regatta table set default --max-bytes"
+            do! shows node "limit list table-size" "table-size default 1000 1000"
+            do! refused node "kv put k3 v" "regatta limit set table-size default"
             do! refused node $"kv put k1 {value}v" "quota"
             do! refused node "status" "table 'default' uses at least 90% of its quota"
             let! metrics = node.Metrics()
@@ -72,10 +72,10 @@ let private full =
 
             let! filled = node.Put("k1", value)
             do! run node [ "kv put k3 v --table other"; "lease renew 7"; "lease revoke 7"; $"kv put k3 {value}" ]
-            do! run node [ "table set default --max-bytes 500"; "kv put k3 shorter"; "kv del 0 z --yes"; "status" ]
+            do! run node [ "limit set table-size default 500"; "kv put k3 shorter"; "kv del 0 z --yes"; "status" ]
             do! refused node $"table revert default --to {filled} --yes" "quota"
-            do! run node [ "table set default --max-bytes 0"; $"table revert default --to {filled} --yes" ]
-            do! refused node "table set typo --max-bytes 1" "not found"
+            do! run node [ "limit set table-size default unlimited"; $"table revert default --to {filled} --yes" ]
+            do! refused node "limit set table-size typo 1" "not found"
         })
 
 let private sites =
@@ -84,18 +84,18 @@ let private sites =
             let nodes = fleet.Site("leader", 3, [ "--tables.names"; "default" ])
             let! _ = Task.WhenAll [ for node in nodes -> node.Start() ]
             let! follower = fleet.Follower nodes[0]
-            do! refused follower "table set default --max-bytes 100" "leader site"
-            do! run nodes[0] [ "table set default --max-bytes 100"; $"kv put k0 {value}" ]
+            do! refused follower "limit set table-size default 100" "leader site"
+            do! run nodes[0] [ "limit set table-size default 100"; $"kv put k0 {value}" ]
 
             for turn in 1..6 do
                 let node, other = nodes[turn % 3], nodes[(turn + 1) % 3]
                 do! run other [ $"kv del k{turn - 1}" ]
                 do! run node [ $"kv put k{turn} {value}" ]
-                do! shows node "table quotas" "default 100 100"
+                do! shows node "limit list table-size" "table-size default 100 100"
                 do! otherApisRefuse node noSpace 507
 
             do! otherApisRefuse follower noSpace 507
-            do! run nodes[1] [ "table set default --max-bytes 200" ]
+            do! run nodes[1] [ "limit set table-size default 200" ]
             do! run follower [ $"kv put k7 {value}"; "site promote" ]
             do! refused follower "kv put zz v" "quota"
             do! follower.Stop()
@@ -112,7 +112,7 @@ let private rates =
             do! run leader (List.map asRoot [ "access grant root * admin"; "access grant * default admin" ])
             let! app = output (leader.Run(asRoot "access token create app"))
             let asApp line = $"{line} --token={app}"
-            do! run leader (List.map asRoot [ "access rate set * --bytes 1"; "access rate set root --writes 1000" ])
+            do! run leader (List.map asRoot [ "limit set write-rate * 1B/s"; "limit set write-rate root 1000/s" ])
             let! follower = fleet.Follower leader
             // It takes more than an hour at that rate.
             let large = "kv put large " + String('v', 4000)
@@ -123,23 +123,23 @@ let private rates =
             do! run follower [ asApp "kv del large"; asRoot large; asRoot large; large ]
             do! otherApisRefuse follower "etcdserver: too many requests" 429
 
-            do! refused leader (asApp "access rate set app --writes 10") "may not"
-            do! refused leader (asApp "table set default --max-bytes 0") "may not"
-            do! shows leader (asApp "access rate list") "* - 1"
-            do! run leader [ asRoot "access rate set app --writes 10"; asApp "kv put k v" ]
+            do! refused leader (asApp "limit set write-rate app 10/s") "may not"
+            do! refused leader (asApp "limit set table-size default unlimited") "may not"
+            do! shows leader (asApp "limit list write-rate") "write-rate * 1B/s -"
+            do! run leader [ asRoot "limit set write-rate app 10/s"; asApp "kv put k v" ]
         })
 
 let private staged =
     simulated "the quota of a staged table limits its draft, and neither a release, an abort nor a hotfix" (fun fleet ->
         task {
-            let! node = fleet.Leader [ "--memberlist.cluster-name"; "lab" ]
+            let! node = fleet.Leader [ "--site-name"; "lab" ]
             let plan = fleet.Path "plan.yaml"
             File.WriteAllText(plan, "rings: [{ name: canary, sites: [lab], bake: 1h }, { name: world, bake: 1h }]\nhotfix-keys: [h]")
-            do! run node [ "table create t"; "table set t --max-bytes 100"; $"release init t --plan {plan}" ]
+            do! run node [ "table create t"; "limit set table-size t 100"; $"release init t --plan {plan}" ]
             do! run node [ $"kv put k1 {value} --table t@draft" ]
-            do! refused node "kv put k2 v --table t@draft" "regatta table set t --max-bytes"
+            do! refused node "kv put k2 v --table t@draft" "regatta limit set table-size t"
             do! run node [ "release start t --yes"; "release abort t"; $"release hotfix t h1 {value}" ]
-            do! shows node "table quotas" "t 200 100"
+            do! shows node "limit list table-size" "table-size t 100 200"
         })
 
 let private restored =
@@ -148,12 +148,12 @@ let private restored =
             let! node = fleet.Leader()
             let backups = fleet.Path "backups"
             let restore = $"backup restore {backups} --replace --yes"
-            do! run node [ $"kv put k1 {value}"; "table set default --max-bytes 120"; "access rate set app --writes 5" ]
-            do! run node [ $"backup create {backups}"; "kv del k1"; "table set default --max-bytes 50"; restore ]
-            do! shows node "table quotas" "default 100 50"
+            do! run node [ $"kv put k1 {value}"; "limit set table-size default 120"; "limit set write-rate app 5/s" ]
+            do! run node [ $"backup create {backups}"; "kv del k1"; "limit set table-size default 50"; restore ]
+            do! shows node "limit list table-size" "table-size default 50 100"
             let! rebuilt = fleet.Leader()
             do! run rebuilt [ restore ]
-            do! shows rebuilt "access rate list" "app 5 -"
+            do! shows rebuilt "limit list write-rate" "write-rate app 5/s -"
             do! refused rebuilt "kv put k2 v" "(120 bytes)"
         })
 
@@ -164,8 +164,8 @@ let private guide =
             let page = File.ReadAllLines(Path.Combine(Build.repository, "docs/how-to/quotas.md"))
             let commands = page |> Seq.filter _.StartsWith("regatta ", StringComparison.Ordinal)
             do! run node [ for line in commands -> line.Replace("regatta ", "").Replace("'", "") ]
-            do! shows node "access rate list" "* 100 1048576"
-            do! shows node "table quotas" ""
+            do! shows node "limit list write-rate" "write-rate * 100/s,1048576B/s -"
+            do! shows node "limit list table-size" ""
         })
 
 let tests = testList "quotas" (full :: List.map Tier.medium [ sites; rates; staged; restored; guide ])

@@ -108,7 +108,7 @@ let private fenced =
     simulated "no node of a relay serves a fenced table, and the site below adopts through it" (fun fleet ->
         task {
             let! home = fleet.Leader()
-            let relay = fleet.Site("follower", 3, [ "--memberlist.cluster-name"; "relay" ] @ upstreams [ home ])
+            let relay = fleet.Site("follower", 3, [ "--site-name"; "relay" ] @ upstreams [ home ])
             let! _ = Task.WhenAll [| for node in relay -> node.Start() |]
             let! shop = below fleet "shop" relay (blindTo [ home ])
             // Registered before the copy, so that the catalogues stay equal.
@@ -196,7 +196,7 @@ let private forced (promoted: string) =
             let! value = shop.Run "kv get key" |> output
             Expect.equal value "kept" "the value below the relay"
             do! says "surplus" shop.Run "site surplus"
-            do! says "not found" shop.Run "kv dump -t three"
+            do! says "not found" shop.Run "export --consistency site -t three"
             do! spreads shop [ next ]
         })
 

@@ -80,7 +80,7 @@ let private rights =
                       "access grant mirror * follow"
                       "table create secret"
                       "kv put -t secret key hidden"
-                      "site set shop --tables default --yes" ] do
+                      "limit set site-tables shop default --yes" ] do
                     do! root home line |> succeeds
 
                 let! relay = below fleet "relay" [ home ] (tls "relay")

@@ -162,7 +162,8 @@ let private placed =
             let! hub = fleet.Leader(named "hub" @ [ "--tls.cert"; own.Certificate; "--tls.key"; own.Key; "--tls.ca"; own.Authorities ])
             let run (line: string) = hub.Run $"{line} --cacert {own.Authorities} --cert {own.Certificate} --key {own.Key}"
 
-            for line in [ "access grant hub * admin,follow,promote"; "access grant eu-1 * follow"; "site set eu-* --tables eu-* --yes" ] do
+            for line in
+                [ "access grant hub * admin,follow,promote"; "access grant eu-1 * follow"; "limit set site-tables eu-* eu-* --yes" ] do
                 do! run line |> succeeds
 
             let saying (name: string) (text: string) =

@@ -125,7 +125,7 @@ let private everyCall =
                       "table create eu-a"
                       $"kv put key {secret}"
                       $"kv put {secret} leased --ttl 1h"
-                      "site set eu-* --tables eu-* --yes" ]
+                      "limit set site-tables eu-* eu-* --yes" ]
 
             let! token = root "access token create root -o simple" |> output
             let! relay = fleet.Follower(home, secured.Site "relay")
@@ -207,7 +207,11 @@ let private restored =
             let request = Replication.ReplicateRequest(Table = bytes "default", LeaderIndex = 1UL, Follow = true)
             use stream = Replication.Log.LogClient(stolen.Current.Invoker).Replicate(request, patiently ())
             let! _ = stream.ResponseStream.MoveNext CancellationToken.None
-            do! runAll root [ "table create eu-a"; "site set eu-* --tables eu-* --yes"; $"kv put key {secret}"; $"backup create {backup}" ]
+
+            do!
+                runAll
+                    root
+                    [ "table create eu-a"; "limit set site-tables eu-* eu-* --yes"; $"kv put key {secret}"; $"backup create {backup}" ]
 
             try
                 while! stream.ResponseStream.MoveNext CancellationToken.None do
@@ -227,7 +231,7 @@ let private restored =
 
             let! next = fleet.Leader(secured.Site "home")
             do! secured.Root next $"backup restore {backup} --replace --yes" |> succeeds
-            let! placements = secured.Root next "site tables" |> output
+            let! placements = secured.Root next "limit list site-tables" |> output
             Expect.stringContains placements "eu-*" "placements after a restore"
         })
 
@@ -242,7 +246,7 @@ let private borrowed =
             let secured = Secured fleet
             let! home = fleet.Leader(secured.Site "home")
             let rules = [ "access grant root * admin"; "access grant * * follow" ]
-            do! runAll (secured.Root home) (rules @ [ "table create eu-a"; "kv put key 1"; "site set eu-* --tables eu-* --yes" ])
+            do! runAll (secured.Root home) (rules @ [ "table create eu-a"; "kv put key 1"; "limit set site-tables eu-* eu-* --yes" ])
             use stolen = secured.Connect("eu-1", home.Ports.Replication)
             use trusted = secured.Connect("relay", home.Ports.Replication)
             use client = secured.Connect("root", home.Ports.Clients)
@@ -283,7 +287,7 @@ let private promotion =
             let secured = Secured fleet
             let! home = fleet.Leader(secured.Site "home")
             let rules = [ "access grant root * admin"; "access grant * * follow"; "access grant relay * promote" ]
-            do! runAll (secured.Root home) (rules @ [ "table create eu-a"; "site set eu-* --tables eu-* --yes" ])
+            do! runAll (secured.Root home) (rules @ [ "table create eu-a"; "limit set site-tables eu-* eu-* --yes" ])
             let! edge = fleet.Follower(home, secured.Site "eu-2")
             let! standby = fleet.Follower(home, secured.Site "relay")
             do! untilPrints "eu-2" (fun () -> secured.Root standby "site promote --force --dry-run")
@@ -304,7 +308,7 @@ let private limiting (fleet: Fleet) (secured: Secured) =
     task {
         let! home = fleet.Leader(secured.Site "home")
         let rules = [ "access grant root * admin"; "access grant * * follow"; "access grant relay * promote" ]
-        do! runAll (secured.Root home) (rules @ [ "table create eu-a"; "site set eu-* --tables eu-* --yes" ])
+        do! runAll (secured.Root home) (rules @ [ "table create eu-a"; "limit set site-tables eu-* eu-* --yes" ])
         return home
     }
 
@@ -368,7 +372,7 @@ let private replaced =
         task {
             let secured = Secured fleet
             let! home = limiting fleet secured
-            let limit = [ "access grant home * promote"; "site set home --tables eu-* --yes"; "access grant home * follow" ]
+            let limit = [ "access grant home * promote"; "limit set site-tables home eu-* --yes"; "access grant home * follow" ]
             do! runAll (secured.Root home) limit
             let! standby = fleet.Follower(home, secured.Site "relay")
             do! untilPrints "home" (fun () -> secured.Root standby "site promote --force --dry-run")
@@ -381,7 +385,7 @@ let private replaced =
             do! secured.Root standby "access grant marker * read" |> succeeds
             do! untilPrints "marker" (fun () -> secured.Root home "access list")
             do! secured.Root home "kv get key" |> refusedWith "is not at this site"
-            do! secured.Root standby "site unset home --yes" |> succeeds
+            do! secured.Root standby "limit set site-tables home unlimited --yes" |> succeeds
             do! untilPrints "only-here" (fun () -> secured.Root home "site surplus --table default")
         })
 

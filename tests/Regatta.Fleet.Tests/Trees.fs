@@ -14,7 +14,7 @@ let upstreams (nodes: Node list) = [ "--replication.leader-address"; nodes |> Li
 /// A follower site of one node that is ready.
 let below (fleet: Fleet) (name: string) (above: Node list) (options: string list) =
     task {
-        let node = fleet.Site("follower", 1, [ "--memberlist.cluster-name"; name ] @ options).Head
+        let node = fleet.Site("follower", 1, [ "--site-name"; name ] @ options).Head
         do! node.Start(upstreams above)
         return node
     }

@@ -54,7 +54,7 @@ let private preamble (endpoint: string) =
           // Each job is a process group: `dotnet run` has children.
           "trap 'for job in $(jobs -p); do kill -KILL -- -$job 2> /dev/null || true; done' EXIT"
           // A read may be answered by a node that lags: it is repeated.
-          "shows() { for _ in {1..200}; do got=$(eval \"$3\") || true; [ \"$got\" != \"$2\" ] || return 0; [[ $3 = *' kv get '* || $3 = *' kv range '* || $3 = 'curl -s http'* ]] || break; sleep 0.1; done"
+          "shows() { for _ in {1..200}; do got=$(eval \"$3\") || true; [ \"$got\" != \"$2\" ] || return 0; [[ $3 = *' kv get '* || $3 = 'curl -s http'* ]] || break; sleep 0.1; done"
           "echo \"line $1 printed: $got\" >&2; exit 1; }" ]
 
 /// Runs all commands of a page in one shell; `adapt` replaces ports and paths.
@@ -205,11 +205,11 @@ let startDev (scratch: Scratch) (command: string) =
 
             do! Task.Delay(Readers.pause, TimeProvider.System)
 
-        let ports (label: string) (lastDigit: int) =
-            Regex.Matches(node.Output, $@"^{label}: .*:(\d+)/?$", RegexOptions.Multiline)
+        let ports (pattern: string) (lastDigit: int) =
+            Regex.Matches(node.Output, pattern, RegexOptions.Multiline)
             |> Seq.map2 (fun first found -> $"{first}{lastDigit}", int found.Groups[1].Value) [ 844; 845; 846; 854; 864 ]
 
-        return node, Map(Seq.append (ports "clients" 3) (ports "console" 6))
+        return node, Map(Seq.append (ports @":(\d+) +http://" 3) (ports @":\d+ +http://\S+:(\d+)" 6))
     }
 
 let dotnetRun = "dotnet run --project src/Regatta.Cli -c Release --"

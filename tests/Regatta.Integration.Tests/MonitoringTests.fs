@@ -40,7 +40,7 @@ let private stageTable (scratch: Scratch) (port: int) =
 
     for command in
         [ [ "table"; "create"; "flags" ]
-          [ "table"; "set"; "flags"; "--max-bytes"; "1GiB" ]
+          [ "limit"; "set"; "table-size"; "flags"; "1GiB" ]
           [ "release"; "init"; "flags"; "--plan"; scratch.Sub "plan.yaml" ] ] do
         Machine.must Build.regatta (command @ [ "--endpoints"; $"127.0.0.1:{port}" ]) |> ignore
 

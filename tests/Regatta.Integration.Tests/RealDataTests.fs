@@ -90,7 +90,7 @@ let private moveOn (client: Client) (stop: CancellationToken) =
         return count
     }
 
-/// `kv range --prefix lib` while both ends of that range are written to: the many pages must show one state.
+/// `kv get --prefix lib` while both ends of that range are written to: the many pages must show one state.
 let private oneView (ports: Ports) (client: Client) expected =
     task {
         use stop = new CancellationTokenSource()
@@ -98,7 +98,7 @@ let private oneView (ports: Ports) (client: Client) expected =
         let writing = Task.Run<int>(fun () -> moveOn client stop.Token)
 
         let lines =
-            (regatta ports [ "kv"; "range"; "-t"; packages; "--prefix"; "lib"; "-o"; "jsonl" ])
+            (regatta ports [ "kv"; "get"; "-t"; packages; "--prefix"; "lib"; "-o"; "jsonl" ])
                 .Split('\n', StringSplitOptions.RemoveEmptyEntries)
 
         stop.Cancel()
@@ -136,9 +136,9 @@ let private roundTrip =
 
                 use! node = Rounds.ready start
                 regatta ports [ "table"; "create"; packages ] |> ignore
-                regatta ports [ "kv"; "load"; archive.Lines; "-t"; packages ] |> ignore
+                regatta ports [ "import"; archive.Lines; "-t"; packages ] |> ignore
                 let dumped = scratch.Sub "dumped.jsonl"
-                regatta ports [ "kv"; "dump"; dumped; "-t"; packages ] |> ignore
+                regatta ports [ "export"; dumped; "-t"; packages ] |> ignore
                 sameBytes archive.Lines dumped "dump after load"
                 reassembles archive dumped
 
@@ -149,14 +149,14 @@ let private roundTrip =
                 do! node.Kill()
                 use! again = Rounds.ready start
                 let restored = scratch.Sub "restored.jsonl"
-                regatta ports [ "kv"; "dump"; restored; "-t"; packages ] |> ignore
+                regatta ports [ "export"; restored; "-t"; packages ] |> ignore
                 sameBytes archive.Lines restored "dump after kill -9"
                 let! code = again.Terminate(TimeSpan.FromSeconds 120.0)
                 Expect.equal code 0 "the exit code of a clean stop"
                 let bytes = FileInfo(archive.Lines).Length
 
                 Report.fact
-                    $"real data: {archive.Keys.Length} package records, {bytes} bytes as JSON lines, dumped byte for byte, also after kill -9; kv range --prefix lib: {libraries} keys of one view during {moves} transactions"
+                    $"real data: {archive.Keys.Length} package records, {bytes} bytes as JSON lines, dumped byte for byte, also after kill -9; kv get --prefix lib: {libraries} keys of one view during {moves} transactions"
             })
 
 let private wiped =
@@ -168,7 +168,7 @@ let private wiped =
             do! site.StartAll()
             let run index arguments = regattaAt (site.Port index) arguments
             run 0 [ "table"; "create"; packages ] |> ignore
-            run 0 [ "kv"; "load"; archive.Lines; "-t"; packages ] |> ignore
+            run 0 [ "import"; archive.Lines; "-t"; packages ] |> ignore
             do! site.Kill [ 1 ]
             Directory.Delete(site.Data 1, true)
             let since = Stopwatch.StartNew()
@@ -176,9 +176,9 @@ let private wiped =
             do! site.Ready()
             let back = since.Elapsed
             // Exit code 1 when the nodes differ.
-            let hashes = run 0 [ "table"; "hash"; "-t"; packages ]
+            let hashes = run 0 [ "table"; "hash"; packages ]
             let dumped = scratch.Sub "dumped.jsonl"
-            run 1 [ "kv"; "dump"; dumped; "-t"; packages ] |> ignore
+            run 1 [ "export"; dumped; "-t"; packages ] |> ignore
             sameBytes archive.Lines dumped "dump of the node that had lost its disk"
 
             Report.fact
@@ -194,7 +194,7 @@ let private following what (options: string list) =
         do! sites.Leader.StartAll()
         let at (site: Site) index arguments = regattaAt (site.Port index) arguments
         at sites.Leader 0 [ "table"; "create"; packages ] |> ignore
-        at sites.Leader 0 [ "kv"; "load"; archive.Lines; "-t"; packages ] |> ignore
+        at sites.Leader 0 [ "import"; archive.Lines; "-t"; packages ] |> ignore
         use leader = new Client(sites.Leader.Port 0, packages)
         let! revision, _ = leader.Get("nobody's", true)
         let! status = leader.Status()
@@ -208,9 +208,9 @@ let private following what (options: string list) =
 
         let there = since.Elapsed
         // Exit code 1 when the nodes of a site differ.
-        let hashes = [ for site in [ sites.Leader; sites.Follower ] -> at site 0 [ "table"; "hash"; "-t"; packages ] ]
+        let hashes = [ for site in [ sites.Leader; sites.Follower ] -> at site 0 [ "table"; "hash"; packages ] ]
         let dumped = scratch.Sub "dumped.jsonl"
-        at sites.Follower 1 [ "kv"; "dump"; dumped; "-t"; packages ] |> ignore
+        at sites.Follower 1 [ "export"; dumped; "-t"; packages ] |> ignore
         sameBytes archive.Lines dumped "dump of a follower"
         use follower = new Client(sites.Follower.Port 2, packages)
         let! theirs = leader.Hashes()

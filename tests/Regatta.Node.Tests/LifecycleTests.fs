@@ -275,7 +275,7 @@ let tests =
                       })))
 
           Nodes.test "Status fills every field, and shows the effective settings with secrets masked" (fun () ->
-              Nodes.using [ "tables.token", "secret"; "tables.names", "t"; "memberlist.cluster-name", "here" ] (fun node ->
+              Nodes.using [ "tables.token", "secret"; "tables.names", "t"; "site-name", "here" ] (fun node ->
                   task {
                       for i in 1..100 do
                           let! _ = node.Put("t", $"k{i}", String('v', 1000))

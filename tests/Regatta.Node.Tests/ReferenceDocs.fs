@@ -209,11 +209,12 @@ module ReferenceDocs =
             let value = if option.Default = "" then "" else $"`{option.Default}`"
             let unit = if option.Unit = "" then "" else " " + option.Unit
             let secret = if option.IsSecret then " This value is secret and is never displayed." else ""
+            let alias = if isNull option.Alias then "" else $" Go Regatta's name `{option.Alias}` also works."
 
             let row =
                 $"| `{option.Name}` | {option.Type} | {value} | {option.Range}{(if option.Range = String.Empty then String.Empty else unit)} | "
 
-            add (row + $"`{option.EnvironmentNames[0]}` | {cell option.Description}{secret} |")
+            add (row + $"`{option.EnvironmentNames[0]}` | {cell option.Description}{secret}{alias} |")
 
         lines.ToString()
 

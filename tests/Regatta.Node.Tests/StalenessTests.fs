@@ -54,9 +54,9 @@ let private named (body: RunningNode -> Relay -> RunningNode -> Task<unit>) =
         use home = new Scratch()
         use away = new Scratch()
         use relay = new Relay()
-        use! leader = Nodes.start home.Path [ "tables.names", "t"; "memberlist.cluster-name", "home" ]
+        use! leader = Nodes.start home.Path [ "tables.names", "t"; "site-name", "home" ]
         relay.LeadTo(portOf leader)
-        use! follower = start away.Path relay.Address [ "memberlist.cluster-name", "far away" ]
+        use! follower = start away.Path relay.Address [ "site-name", "far away" ]
         do! body leader relay follower
     }
 

@@ -99,7 +99,7 @@ let private firstFetch =
             txn.Success.Add range
             do! isUnavailable "a transaction" (Etcd.KV.KVClient(node.Etcd).TxnAsync(txn, patiently ()).ResponseAsync)
             do! isUnavailable "a watch" (etcdWatch node 0L)
-            do! isRefused node "kv dump"
+            do! isRefused node "export --consistency site"
             do! isRefused node $"""backup create {fleet.Path "backups"}"""
             let! shown = node.Metrics()
             Expect.isMatch shown """regatta_table_missing\{[^}]*table="default"[^}]*\} 1""" "the metric of the alert"
@@ -173,7 +173,7 @@ let private replacement =
                     let newest = Etcd.KV.KVClient(follower.Etcd).RangeAsync(Etcd.RangeRequest(Key = bytes "always"), soon).ResponseAsync
                     let! _ = Task.WhenAny newest
                     Expect.isTrue newest.IsFaulted "a linearizable read of etcd's API: the next serializable one would be older"
-                    do! isRefused follower "kv get always --linearizable"
+                    do! isRefused follower "kv get always --consistency site"
                     do! isRefused follower "kv get always --max-staleness 1ms"
                 }
 

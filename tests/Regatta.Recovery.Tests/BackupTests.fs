@@ -205,7 +205,7 @@ let private deposed =
             let changes = [ for line in history.Split '\n' -> int64 (line.Split('\t')[0]), line.Split('\t')[4] ]
             Expect.equal changes [ before, "shared"; after, "promoted" ] "the changes on both sides of the break"
             do! next.Run $"table revert default --to {lost} --yes" |> refused "a recovery has given up"
-            do! next.Run $"kv revert a --to {lost}" |> refused "a recovery has given up"
+            do! next.Run $"table revert default a --to {lost}" |> refused "a recovery has given up"
             do! next.Run $"table revert default --to {before} --yes" |> succeeds
             do! next.Run "kv get a" |> shows "shared"
         })

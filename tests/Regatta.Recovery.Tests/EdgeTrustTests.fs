@@ -25,7 +25,7 @@ type Authority(issued: IssuedCertificates) =
     member _.Dial(name: string, port: int) = dial port (Some(issued.Store(Some name, "ca")))
     member _.Root (node: Node) (line: string) = runAs (issued.Files(Some "root", "ca")) node line
 
-let private limit = [ "site set edge --tables default --yes" ]
+let private limit = [ "limit set site-tables edge default --yes" ]
 
 /// A leader site, a standby site and an edge site, which all have tea=3.
 let threeSites (fleet: Fleet) (edgeName: string) (setUp: string list) =

@@ -153,7 +153,7 @@ let private replaced =
             let! next = fleet.Follower leader
             thin leader
             do! leader.Run $"""backup restore {fleet.Path "backups"} --replace --yes""" |> succeeds
-            do! says next "kv get key --linearizable" "has not arrived"
+            do! says next "kv get key --consistency site" "has not arrived"
             do! leader.Stop()
             do! next.Run "site promote --force --yes --give-up-tables default" |> succeeds
             do! says next "site surplus --table default" "the-last-copy"
@@ -255,7 +255,7 @@ let private unfinished =
             let! token = other.Run "access token create root" |> output
             let backups = fleet.Path "backups"
 
-            for line in [ "access grant root * admin"; "site set former --tables other --yes"; $"backup create {backups}" ] do
+            for line in [ "access grant root * admin"; "limit set site-tables former other --yes"; $"backup create {backups}" ] do
                 do! other.Run $"{line} --token={token}" |> succeeds
 
             let! leader = fleet.Leader(named "former")
@@ -263,7 +263,7 @@ let private unfinished =
             leader.DelayCommits("default", System.TimeSpan.FromSeconds 4.)
             let promoting = next.Run "site promote"
             do! fleet.Logs "Leader after PullCatalogue"
-            let commands = [ "site set former --tables other --yes"; "site forget former --force --yes" ]
+            let commands = [ "limit set site-tables former other --yes"; "site forget former --force --yes" ]
 
             for command in $"backup restore {backups} --tables default --as copy --token={token}" :: commands do
                 let! refused = next.Run command

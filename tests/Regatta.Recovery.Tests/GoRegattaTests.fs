@@ -162,7 +162,7 @@ let private weFollow =
             for table in [ "default"; "empty"; "other" ] do
                 do! allEqual "after the link was down" table
 
-            do! site.Head.Run "table hash --table default" |> succeeds
+            do! site.Head.Run "table hash default" |> succeeds
             do! leader.Delete "other"
             do! untilGone site.Head.V1 "other"
         })
@@ -283,7 +283,7 @@ let private move =
                 // Follow, and compare.
                 do! writers.GoOn("edge" :: clients)
                 do! Task.WhenAll [| for node in site -> node.Start() :> Task |]
-                let! _ = documented site.Head "table status"
+                let! _ = documented site.Head "table list"
                 let! compared = documented site.Head "site promote --from-go-regatta --dry-run"
                 Expect.stringContains compared "keys and values are equal at both sites" "the plan"
 
@@ -310,7 +310,7 @@ let private move =
                 Expect.isEmpty (writers.Acknowledged |> Seq.except (List.map fst found)) "acknowledged writes that are lost"
 
             do! untilEqual "at the follower that runs Go Regatta" site.Head.V1 edge.V1 "default"
-            do! site.Head.Run "table hash --table default" |> succeeds
+            do! site.Head.Run "table hash default" |> succeeds
 
             let errors = writers.Errors |> Seq.countBy id |> List.ofSeq
             printfn $"the move: {writers.Acknowledged.Count} acknowledged writes, none lost; errors: %A{errors}"

@@ -23,7 +23,7 @@ let private history =
             let! token = output (leader.Run "access token create alice")
             do! succeeds (leader.Run $"access grant * * admin --token {token}")
             do! succeeds (leader.Run $"kv put a 2 -m 100%%41,größer --token {token}")
-            do! succeeds (follower.Run "kv revert a")
+            do! succeeds (follower.Run "table revert default a")
             let! refused = follower.Run $"kv put a 3 -m {String('ü', 513)}"
             Expect.stringContains refused.Errors "at most 1024 bytes" "a message that is too long"
 
@@ -86,11 +86,11 @@ let private reverting =
             for rule in [ "alice default read"; "alice default write --prefix a" ] do
                 do! succeeds (leader.Run $"access grant {rule} --token {root}")
 
-            let reverts () = task { let! result = follower.Run $"kv revert a --token {alice}" in return result.Code = 0 }
+            let reverts () = task { let! result = follower.Run $"table revert default a --token {alice}" in return result.Code = 0 }
             do! until "the right to the key has arrived, and is enough" reverts
             let! anonymous = revert (past "default" "a")
             Expect.equal anonymous "IDENTITY_MISSING" "without a token"
-            let! denied = follower.Run $"kv revert c --to 6 --token {alice}"
+            let! denied = follower.Run $"table revert default c --to 6 --token {alice}"
             Expect.stringContains denied.Errors "alice" "no right to write, although nothing would change"
         })
 
@@ -101,11 +101,11 @@ let private load =
             do! Fleet.Start site
             let endpoints = String.concat "," [ for node in site -> node.Endpoint ]
             let run line = regatta $"{line} --endpoints {endpoints}"
-            let count () = output (run "kv range --all --count-only --linearizable")
+            let count () = output (run "kv get --all --count-only --consistency site")
             let file = fleet.Path "records"
             File.WriteAllLines(file, [ for i in 1..10_000 -> $"{{\"key\": \"k{i}\", \"value\": \"v\"}}" ])
-            do! succeeds (run "table move-leader --to 1")
-            let loading = run $"kv load {file}"
+            do! succeeds (run "table move-leader default --to 1")
+            let loading = run $"import {file}"
 
             do!
                 until "the load has begun" (fun () ->

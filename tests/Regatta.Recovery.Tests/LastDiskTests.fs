@@ -231,14 +231,14 @@ let private addresses =
             do! startAll site
             let! _ = site[0].Put("a", "1")
             do! site[0].Run "node add 2=127.0.0.1:1" |> fails "node 2 is already a member of this site"
-            do! site[0].Run "node replace 2 2=127.0.0.1:1" |> fails "node 2 is running"
-            do! site[0].Run "node replace 3 2=127.0.0.1:1" |> fails "node 2 is already a member of this site"
-            do! site[0].Run $"node replace 3 2={raft site[1].Ports}" |> fails "regatta node remove 3"
+            do! site[0].Run "node add 2=127.0.0.1:1 --replace 2" |> fails "node 2 is running"
+            do! site[0].Run "node add 2=127.0.0.1:1 --replace 3" |> fails "node 2 is already a member of this site"
+            do! site[0].Run $"node add 2={raft site[1].Ports} --replace 3" |> fails "regatta node remove 3"
 
             let ports = Ports.Take()
             let fourth = fleet.Node("leader", ports, "--raft.join=true" :: identity 4 [ 1, site[0].Ports; 2, site[1].Ports; 4, ports ])
             fourth.Launch()
-            do! site[0].Run $"node replace 3 4={raft ports}" |> succeeds
+            do! site[0].Run $"node add 4={raft ports} --replace 3" |> succeeds
             do! fourth.Ready()
             do! stopAll (fourth :: site)
 

@@ -20,7 +20,7 @@ let private plans =
             for command, planned in
                 [ "table delete default", $"3 keys at revision {revision}"
                   "kv del a c", "2 keys"
-                  "kv del a --prefix", "1 key "
+                  "kv del --prefix a", "1 key "
                   $"table revert default --to {revision - 2L}", "delete 2 keys"
                   $"backup restore {place} --replace", $"3 keys at revision {revision}"
                   "table adopt default", "3 keys"
@@ -60,7 +60,7 @@ let private leases =
             let! _ = node.Put("lock/b", "b", living.ID)
             do! node.Run "kv del session" |> succeeds
             let! _ = node.Put("plain", "new")
-            let content () = node.Run "kv range --all -o simple" |> output
+            let content () = node.Run "kv get --all -o simple" |> output
 
             let! reverted = node.Run $"table revert default --to {before} --yes" |> output
             let! found = content ()

@@ -339,7 +339,7 @@ let private twoBreaks =
                 restore ()
                 do! leader.Start()
 
-            for command in [ "kv get key --min-revision"; "kv revert key --to" ] do
+            for command in [ "kv get key --min-revision"; "table revert default key --to" ] do
                 let! refused = leader.Run $"{command} {kept + 1L}"
                 Expect.stringContains refused.Errors "given up" command
                 do! leader.Run $"{command} {kept}" |> succeeds

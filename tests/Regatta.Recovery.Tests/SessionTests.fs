@@ -35,7 +35,7 @@ let private reverts =
     partitioned "a revert advances its session, and is refused if that has seen a lost write" (fun fleet leader follower ->
         task {
             let session = fleet.Path "session"
-            do! leader.Run $"kv revert key --session {session}" |> succeeds
+            do! leader.Run $"table revert default key --session {session}" |> succeeds
             let headers = Metadata()
             headers.Add("regatta-session", "")
             let past = V1Ext.PastState(Table = bytes "default", Revision = 2UL)
@@ -45,7 +45,7 @@ let private reverts =
             do! follower.Run promote |> succeeds
 
             for file in [ session; fleet.Path "table" ] do
-                do! follower.Run $"kv revert key --session {file}" |> fails "given up"
+                do! follower.Run $"table revert default key --session {file}" |> fails "given up"
         })
 
 let private merged =
@@ -185,7 +185,7 @@ let private fenced =
             do! leader.Start()
             do! runAll leader.Run [ "kv put key other"; "kv put key last" ]
             do! follower.Start()
-            do! follower.Run "kv revert key --timeout 5s" |> fails "restored from an older backup"
+            do! follower.Run "table revert default key --timeout 5s" |> fails "restored from an older backup"
         })
 
 /// Expects the value as the first change that `kv watch` prints, from the revision that `kv put` has printed.

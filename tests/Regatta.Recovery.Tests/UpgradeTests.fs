@@ -30,7 +30,7 @@ let private refuseUntouched (age: string) (directory: string) (commands: string 
         for command in commands do
             let! outcome = (regatta command).WaitAsync patience
             Expect.equal outcome.Code ExitCode.Failed $"{command}: {outcome.Errors}"
-            Expect.isMatch outcome.Errors $"has the {age} format version .*regatta kv dump" command
+            Expect.isMatch outcome.Errors $"has the {age} format version .*regatta export" command
             Expect.equal (contents directory) before $"the files after {command}"
     }
 
@@ -143,7 +143,7 @@ let private olderData =
             let restored = runOlder $"backup restore {place} --replace --yes --endpoints 127.0.0.1:{node.Ports.Clients}"
             Expect.stringContains restored.Error "format version" "a restore at this node by the older build"
 
-            do! node.Run $"kv load {dump}" |> succeeds
+            do! node.Run $"import {dump}" |> succeeds
             let! value = node.Run "kv get a" |> output
             Expect.equal value "1" "the moved value"
         })

@@ -66,6 +66,8 @@ let private reviewed =
         user.Does "release start default --dry-run"
         user.Finds("default@canary", "a=1")
         user.Sees("release start default -y -m why\u001b", "why\\x1b")
+        user.Sees("release log default --release 2", "~ a\n    - 1\n    + 2\n")
+        user.Exits(ExitCode.Failed, "release start default --dry-run", "~ a\n    - 1\n    + 2\n")
         user.Sees("release promote default --from canary", "ring world")
         user.Exits(ExitCode.Failed, "release promote default --from canary", "has moved on")
         user.Exits(ExitCode.Failed, "release abort default --release 1", "has moved on")
@@ -108,7 +110,7 @@ let private applied =
 
         user.Write("keys.yaml", "a: 3")
         user.Exits(ExitCode.Failed, apply, "other unreleased changes: theirs")
-        user.Exits(ExitCode.Failed, apply + " --prune --prefix app", "other unreleased changes: a, theirs")
+        user.Exits(ExitCode.Failed, apply + " --prune --prefix app/", "other unreleased changes: a, theirs")
         user.Sees(apply + " --prune --dry-run", "overwrites unreleased changes to a, theirs")
         user.Races(apply + " --prune", "plan:", [ "release start default -y" ], ExitCode.Failed, "still in progress")
         user.Finds("default@draft", "a=2 theirs=1")
@@ -139,7 +141,7 @@ let private guarded =
         user.Does "release init default --plan ~/plan.yaml"
         user.Write("keys.yaml", "b: 1")
         user.Exits(ExitCode.Applied, "apply ~/keys.yaml --release --prune -y", "no release was started: a guard refused")
-        user.Sees("release diff default", "guard violated: ")
+        user.Exits(ExitCode.Failed, "release start default --dry-run", "guard violated: ")
         user.Exits(ExitCode.Failed, "release start default --dry-run", "guard violated: ")
         user.Exits(ExitCode.Failed, "release start default -y", "add --override-guards")
         user.Finds("default", "a=1")
@@ -168,13 +170,13 @@ let private cutOff =
         })
 
 let private listed =
-    scenario "diff lists every page of changes, and completion offers neither drafts nor rings" (fun user node ->
+    scenario "a dry run lists every page of changes, and completion offers neither drafts nor rings" (fun user node ->
         user.Write("large", String('x', 600_000))
 
         for key in [ "b"; "c"; "d" ] do
             user.Does $"kv put -t default@draft {key} @~/large"
 
-        user.Sees("release diff default -o simple", "create\tb\ncreate\tc\ncreate\td\n3 to create")
+        user.Sees("release start default --dry-run -o simple", "create\tb\ncreate\tc\ncreate\td\n")
 
         for typed, expected in [ "status de", "default\n"; "hotfix default ", "a\n" ] do
             let line = $"regatta release --endpoints 127.0.0.1:{node.Ports.Clients} {typed}"

@@ -162,7 +162,7 @@ let private awaitsApproval (node: Node) = untilStatus node "the canary has passe
 let private busySync (fleet: Fleet) (node: Node) =
     task {
         let stop, started = new CancellationTokenSource(), fleet.Path "started"
-        let options = $"--prefix other --endpoints 127.0.0.1:{node.Ports.Clients} --exec-timeout 1h --exec"
+        let options = $"--prefix other/ --endpoints 127.0.0.1:{node.Ports.Clients} --exec-timeout 1h --exec"
         let arguments = [ "sync"; fleet.Path "files"; yield! options.Split ' '; $"touch {started}; sleep 3600" ]
         let! _ = node.Put("other/b", "1")
         let running = start arguments Stream.Null TextWriter.Null stop.Token

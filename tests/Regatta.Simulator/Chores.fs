@@ -9,17 +9,19 @@ open Regatta.Testing.Simulation
 
 /// Each list runs in its order.
 let private procedures (files: string) (other: string) =
-    [ [ "table hash --table kept"
-        "table hash --table kept --revision 5"
-        "table hash --table kept --revision 999999 --timeout 1s" ]
-      [ "node list"; "node config"; "table status"; "table move-leader --table kept --to 1"; "status" ]
-      [ "access list"; "site tables"; "site list --all"; "site list nowhere"; "site unset nowhere --yes" ]
+    [ [ "table hash kept"; "table hash kept --revision 5"; "table hash kept --revision 999999 --timeout 1s" ]
+      [ "node list"; "node config"; "table list"; "table move-leader kept --to 1"; "status" ]
+      [ "access list"
+        "limit list site-tables"
+        "site list --all"
+        "site list nowhere"
+        "limit set site-tables nowhere unlimited --yes" ]
       [ "kv put chore 1 --table kept --wait-for * --wait-timeout 3s"
         $"kv put chore 2 --table kept --wait-for {other} --wait-timeout 3s" ]
       [ "kv history agreed --table kept"; "table revert kept --to 2026-07-01T00:00:03Z --dry-run"; "table adopt kept --yes" ]
-      [ $"site set {other} --tables none --dry-run"
-        "site set * --tables kept --dry-run"
-        "site set nowhere --tables kept --dry-run" ]
+      [ $"limit set site-tables {other} none --dry-run"
+        "limit set site-tables * kept --dry-run"
+        "limit set site-tables nowhere kept --dry-run" ]
       [ $"site forget {other} --dry-run"
         "site forget nowhere --dry-run"
         $"site invite {other}"

@@ -278,7 +278,7 @@ type Operator(fleet: Fleet, oracle: Oracle, witnesses: Witnesses, team: Releases
         | Limit target ->
             at target (fun site ->
                 limited.Add site |> ignore
-                run (leader ()) $"site set {site.Name} --tables {Layout.kept} --yes")
+                run (leader ()) $"limit set site-tables {site.Name} {Layout.kept} --yes")
         | RollBack seconds -> at Leader (fun site -> rollBack site seconds)
         | Backup target -> at target (fun site -> run site $"backup create {backups}")
         | Restore -> at Leader (fun _ -> restore ())
@@ -353,7 +353,7 @@ type Operator(fleet: Fleet, oracle: Oracle, witnesses: Witnesses, team: Releases
             for site in List.ofSeq (Seq.distinct (Seq.append fleet.Refused limited)) do
                 // A former leader site gives way only to a site that it trusts.
                 for at in (if oracle.IsContested then oracle.Leaders else [ leader () ]) do
-                    do! run at $"site unset {site.Name} --yes"
+                    do! run at $"limit set site-tables {site.Name} unlimited --yes"
                     do! run at (fleet.Grant site)
 
             if history.Entries |> List.exists _.Event.IsSplit then do! renewIfAsked ()

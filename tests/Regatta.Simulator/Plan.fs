@@ -138,8 +138,7 @@ module Plan =
         let seconds () = oneOf draw [ 1; 3; 12 ]
         let isolation target node seconds = if node < 6 then Isolate(target, node, seconds) else StallTable(target, seconds)
 
-        let inspections =
-            [ "status --all"; "site list"; "site surplus"; "table hash --table kept"; "site promote --force --dry-run" ]
+        let inspections = [ "status --all"; "site list"; "site surplus"; "table hash kept"; "site promote --force --dry-run" ]
 
         [ [ (fun () -> Lose(site (), loss ())); (fun () -> Cut(site (), site (), state ())); (fun () -> Return(site ())) ]
           [ (fun () -> Slow(site (), draw.Next(100, 1000))); (fun () -> Skew(site (), any (), draw.Next(-20, 20))) ]

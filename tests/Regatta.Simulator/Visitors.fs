@@ -26,7 +26,7 @@ let join (fleet: Fleet) (oracle: Oracle) (leader: Site) : Task =
                 fleet.World.Scheduler.After(fleet.World.Scheduler.Milliseconds(0.0, 40.0), fun () -> link Networking.LinkState.Up)
                 site.HasAddress <- false
                 site.Options["tls.client-auth"] <- "false"
-                site.Options["memberlist.cluster-name"] <- name
+                site.Options["site-name"] <- name
                 site.Options["join"] <- invited.Output.Trim()
                 site.StartAsync() |> ignore
 

@@ -179,7 +179,7 @@ public sealed class Node
         {
             ["data-dir"] = Data,
             ["insecure"] = "true",
-            ["memberlist.cluster-name"] = Site.Name,
+            ["site-name"] = Site.Name,
             ["api.address"] = $"http://{Endpoint}",
             ["raft.node-id"] = $"{Id}",
             ["raft.address"] = $"{Machine.Address}:8445",

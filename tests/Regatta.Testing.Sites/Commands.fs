@@ -131,7 +131,7 @@ let runAll (run: string -> Task<Outcome>) (lines: string list) =
     }
 
 /// The option for a site's name.
-let named (site: string) = [ "--memberlist.cluster-name"; site ]
+let named (site: string) = [ "--site-name"; site ]
 
 /// The option for a node without a port for etcd's API.
 let withoutEtcd = [ "--etcd.listen"; "," ]

@@ -83,7 +83,7 @@ type Fleet
                   String.concat "," [ for other in shape.Upstreams place.Site -> "http://" + to' (Follower place) other ] ]
 
         let common =
-            [ "--memberlist.cluster-name"
+            [ "--site-name"
               Place.siteName place.Site
               "--raft.engine"
               options.Engine

@@ -28,7 +28,7 @@ type RingSites private (regatta: string, ports: Map<Place, Ports>, proxies: Port
         let routes = [ for remote in List.except (nodesOf place.Site) places -> $"{replication remote}={proxy remote}" ]
 
         let options =
-            [ $"--memberlist.cluster-name={Place.siteName place.Site}"
+            [ $"--site-name={Place.siteName place.Site}"
               "--replication.connect-to=" + String.concat "," routes
               $"--etcd.listen={ports[place].Etcd}={Flags.table}"
               "--raft.election-timeout=500ms"

@@ -5,7 +5,7 @@ using Regatta.Client;
 
 namespace Regatta.Cli.Bulk;
 
-/// <summary>The final report of <c>kv load</c>: how many records were written, and which input lines were not.</summary>
+/// <summary>The final report of <c>import</c>: how many records were written, and which input lines were not.</summary>
 internal sealed class LoadReport
 {
     private readonly List<LineError> _errors;
@@ -45,7 +45,7 @@ internal sealed class LoadReport
         if (_errors.Count > 0 && !skipping)
             error.WriteLine(string.Create(CultureInfo.InvariantCulture, $"  every line before {_errors[0].Line} is written; {Advice()}"));
         if (_interrupted)
-            error.WriteLine("regatta: interrupted; the records counted as written are written");
+            error.WriteLine("regatta: interrupted; the file was imported only in part, and it is safe to import it again");
     }
 
     private string Advice()

@@ -1,12 +1,13 @@
 using System.Text.Json;
 using Google.Protobuf;
+using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 
 namespace Regatta.Cli.Bulk;
 
 /// <summary>
-/// Parses one input line of <c>kv load</c>: a JSON object with "key" or "key_b64" and "value" or "value_b64". The revisions that
-/// <c>kv range -o jsonl</c> prints are ignored; any other field is an error, since it may be mistyped.
+/// Parses one input line of <c>import</c>: a JSON object with "key" or "key_b64" and "value" or "value_b64". The revisions that
+/// <c>kv get -o jsonl</c> prints are ignored; any other field is an error, since it may be mistyped.
 /// </summary>
 internal static class RecordLine
 {
@@ -24,7 +25,7 @@ internal static class RecordLine
         }
         catch (JsonException e)
         {
-            error = $"this is not JSON: {WithoutPosition(e.Message)}";
+            error = $"this is not JSON: {JsonErrors.Describe(e)}";
         }
         (key, value) = (foundKey ?? ByteString.Empty, foundValue ?? ByteString.Empty);
         return error ?? (foundKey is null || foundValue is null ? $"{(foundKey is null ? "key" : "value")} is missing; {Form}" : null);
@@ -54,7 +55,7 @@ internal static class RecordLine
         if (reader.ValueTextEquals("value_b64"u8))
             return ReadBase64(ref reader, "value", ref value);
         if (reader.ValueTextEquals("create_revision"u8) || reader.ValueTextEquals("mod_revision"u8) || reader.ValueTextEquals("version"u8))
-            return reader.Read() && reader.TokenType == JsonTokenType.Number ? null : "revisions and versions are numbers";
+            return reader.Read() && reader.TokenType == JsonTokenType.Number ? null : "revisions and versions must be numbers";
         return $"{EscapedText.Shortened(reader.ValueSpan, 40)} is not a field of a record; {Form}";
     }
 
@@ -85,12 +86,5 @@ internal static class RecordLine
             return $"{field} is given twice";
         target = UnsafeByteOperations.UnsafeWrap(bytes);
         return null;
-    }
-
-    // Omit JsonException's line number, which counts within the line; we report the line number in the file.
-    private static string WithoutPosition(string message)
-    {
-        int position = message.IndexOf(" LineNumber:", StringComparison.Ordinal);
-        return position < 0 ? message : message[..position];
     }
 }

@@ -8,7 +8,7 @@ using Regatta.Client;
 namespace Regatta.Cli.Bulk;
 
 /// <summary>
-/// Reads the input of <c>kv load</c>, one key-value record per line. One run per instance. <see cref="BytesRead"/> may be read by any
+/// Reads the input of <c>import</c>, one key-value record per line. One run per instance. <see cref="BytesRead"/> may be read by any
 /// thread.
 /// </summary>
 /// <param name="input">JSON lines.</param>
@@ -104,5 +104,5 @@ internal sealed class RecordReader(Stream input, long fromLine, bool skipMalform
     }
 }
 
-/// <summary>An input line that <c>kv load</c> did not write, with the reason and the resulting exit code.</summary>
+/// <summary>An input line that <c>import</c> did not write, with the reason and the resulting exit code.</summary>
 internal sealed record LineError(long Line, string Message, int ExitCode);

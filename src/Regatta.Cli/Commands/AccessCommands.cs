@@ -30,7 +30,6 @@ internal static class AccessCommands
         Change("revoke", "Remove a rule and cancel any watches that depend on it.", needsRights: false, common),
         List(common),
         Token(common),
-        QuotaCommands.Rate(common),
     });
 
     private static Command Change(string name, string description, bool needsRights, CommonOptions common)
@@ -82,7 +81,7 @@ internal static class AccessCommands
                 Forward => rule.Forward = true,
                 Promote => rule.Promote = true,
                 _ => throw CommandException.Usage(
-                    $"\"{right}\" is no right",
+                    $"\"{right}\" is not a known right",
                     $"use {Read}, {Write}, {Admin}, {Release}, {Hotfix}, {Reject}, {Follow}, {Forward} or {Promote}, "
                         + "or a comma-separated list of them"),
             };

@@ -24,7 +24,7 @@ internal static class BackupCommands
     {
         BackupPlace place = new();
         ValueOption<string> tables = new(
-            "--tables", "NAMES", "Comma-separated list of tables to back up. Defaults to all tables and the access rules.",
+            "--tables", "TABLE,...", "Comma-separated list of tables to back up. Defaults to all tables and the access rules.",
             defaultValue: "");
         ValueOption<string?> directory = new(
             "--data-dir", "DIR",

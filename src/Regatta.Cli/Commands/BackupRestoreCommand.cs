@@ -17,7 +17,7 @@ internal static class BackupRestoreCommand
         BackupPlace place = new();
         Option<string> id = BackupPlace.MakeId();
         ValueOption<string> tables = new(
-            "--tables", "NAMES", "Comma-separated list of tables to restore. Defaults to all tables in the backup.", defaultValue: "");
+            "--tables", "TABLE,...", "Comma-separated list of tables to restore. Defaults to all tables in the backup.", defaultValue: "");
         ValueOption<string?> name = new("--as", "NAME", "Restore a single table under a different name.");
         ValueOption<ulong> bump = BumpRevision.Create();
         Flag replace = new("--replace",

@@ -35,7 +35,7 @@ internal sealed class CommonOptions(CommandContext context)
     public Option<string> Table { get; } = new("--table", "-t")
     {
         Description = "Name of the table.",
-        HelpName = "NAME",
+        HelpName = "TABLE",
         Recursive = true,
         DefaultValueFactory = result => Default(context, result, "REGATTA_TABLE", static saved => saved.Table, "default"),
     };
@@ -79,14 +79,20 @@ internal sealed class CommonOptions(CommandContext context)
         "Session file, created if it does not exist. Reads at any node or site see everything that earlier commands read or wrote using "
             + "this file. Do not share the file between concurrent commands.");
 
+    /// <summary>One of the <see cref="ReadOptions"/>.</summary>
+    public Flag Forward { get; } = new(
+        "--forward", "Let the leader site answer if a follower site is too far behind for --session, --min-revision or --max-staleness.");
+
     /// <summary>For the commands that write keys.</summary>
     public ValueOption<string?> Message { get; } = new(
         "--message", "TEXT", "Describe the change, like a commit message. `regatta kv history` or `regatta release log` shows it.")
     { Aliases = { "-m" } };
 
+    public IReadOnlyList<Option> ConnectionOptions => [Context, Endpoints, Timeout, Token, Certificate, Key, Authorities, TokenFile];
+
     public void AddConnection(Command command)
     {
-        foreach (Option option in (Option[])[Context, Endpoints, Timeout, Token, Certificate, Key, Authorities, TokenFile])
+        foreach (Option option in ConnectionOptions)
             command.Add(option);
     }
 
@@ -107,6 +113,11 @@ internal sealed class CommonOptions(CommandContext context)
             try
             {
                 return await action(run, token);
+            }
+            // The probe needs a real network.
+            catch (RegattaException e) when (WrongPort.IsPossible(e) && context.OpenChannel is null)
+            {
+                throw await WrongPort.ExplainAsync(e, run.Connection, token);
             }
             catch (RegattaException e) when (ErrorReport.NoNodeAnswers(e) && run.Hints.OtherContexts() is [_, ..] others)
             {
@@ -156,6 +167,7 @@ internal sealed class CommonOptions(CommandContext context)
             Token = bearer,
             WriteMessage = parsed.GetValue(Message) ?? "",
             Session = parsed.GetValue(Session) is { } file ? SessionFile.Open(file, context.Error) : null,
+            ForwardReads = parsed.GetValue(Forward),
             Clock = context.Clock,
             OpenChannel = context.OpenChannel,
         };

@@ -2,6 +2,7 @@ using System.CommandLine;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
+using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
@@ -48,6 +49,14 @@ internal sealed class Confirmation
         return (await reader.ReadLineAsync(token))?.Trim() == answer
             ? true
             : throw new CommandException(ExitCode.Failed, "not confirmed; nothing was changed");
+    }
+
+    /// <summary>Gets the plan from a dry run at the server, asks, and then makes the change.</summary>
+    /// <param name="change">Its argument is true for the dry run.</param>
+    public async Task ChangeSitesAsync(Invocation run, string sites, Func<bool, Task<SiteChange>> change, CancellationToken token)
+    {
+        if (await ConfirmAsync(run, (await change(true)).Plan, sites, token))
+            await run.PrintFieldsAsync(("revision", (await change(false)).Revision));
     }
 
     /// <summary>Prints a plan on standard error.</summary>

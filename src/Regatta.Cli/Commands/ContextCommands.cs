@@ -12,7 +12,8 @@ internal static class ContextCommands
     {
         Positional<string> name = new("NAME", "Name of the context.");
         Command set = new("set",
-            "Save the given connection options as a context and switch to it. Replaces any context with the same name.")
+            "Switch to a context, or to none with \"\". With connection options or --table, first saves them under that name, "
+                + "replacing what the context had.")
             {
                 name,
             };
@@ -21,7 +22,8 @@ internal static class ContextCommands
         set.SetAction(parsed =>
         {
             SavedContexts saved = SavedContexts.Load(context.Environment);
-            saved.All[parsed.GetValue(name)!] = new SavedContext
+            string wanted = parsed.GetValue(name)!;
+            SavedContext given = new()
             {
                 Endpoints = Given(parsed, common.Endpoints),
                 Table = Given(parsed, common.Table),
@@ -30,16 +32,9 @@ internal static class ContextCommands
                 Cacert = File(parsed, common.Authorities),
                 TokenFile = File(parsed, common.TokenFile),
             };
-            (saved with { Current = parsed.GetValue(name)! }).Save(context.Environment);
-            return ExitCode.Ok;
-        });
-
-        Command use = new("use", "Switch to a context. Pass \"\" to stop using one.") { name };
-        use.SetAction(parsed =>
-        {
-            SavedContexts saved = SavedContexts.Load(context.Environment);
-            string wanted = parsed.GetValue(name)!;
-            if (wanted.Length > 0)
+            if (given != new SavedContext())
+                saved.All[wanted] = wanted.Length > 0 ? given : throw CommandException.Usage("NAME is empty", "name the context to save");
+            else if (wanted.Length > 0)
                 saved.Find(wanted, context.Environment);
             (saved with { Current = wanted }).Save(context.Environment);
             return ExitCode.Ok;
@@ -52,7 +47,7 @@ internal static class ContextCommands
             string wanted = parsed.GetValue(name)!;
             saved.Find(wanted, context.Environment);
             if (!saved.All.Remove(wanted))
-                throw CommandException.Usage($"{wanted} is not a saved context", "`regatta context use ''` stops using it");
+                throw CommandException.Usage($"{wanted} is not a saved context", "`regatta context set ''` stops using it");
             (saved with { Current = saved.Current == wanted ? "" : saved.Current }).Save(context.Environment);
             return ExitCode.Ok;
         });
@@ -69,7 +64,7 @@ internal static class ContextCommands
         });
         return new Command(
             "context",
-            "Manage contexts. A context saves endpoints, certificates, a token and a table under one name.") { set, use, list, delete };
+            "Manage contexts. A context saves endpoints, certificates, a token and a table under one name.") { set, list, delete };
     }
 
     private static string? Given(ParseResult parsed, Option<string> option) =>

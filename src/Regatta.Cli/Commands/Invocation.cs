@@ -11,8 +11,6 @@ internal sealed class Invocation(ParseResult parsed, CommonOptions common, Comma
 {
     private RegattaClient? _client;
 
-    public ParseResult Parsed => parsed;
-
     public CommandContext Context => context;
 
     /// <exception cref="CommandException">The value of a connection option is wrong.</exception>

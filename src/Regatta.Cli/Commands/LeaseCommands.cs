@@ -19,9 +19,6 @@ internal static class LeaseCommands
         Command renew = new("renew", "Reset a lease to its full TTL.") { id };
         common.Runs(renew, (run, token) => PrintAsync(run, run.Client.Leases.RenewAsync(run.Table, LeaseId.Parse(run.Get(id)), token)));
 
-        Command get = new("get", "Show a lease's remaining TTL and attached keys.") { id };
-        common.Runs(get, (run, token) => PrintAsync(run, run.Client.Leases.GetAsync(run.Table, LeaseId.Parse(run.Get(id)), token)));
-
         Command revoke = new("revoke", "Revoke a lease and delete its keys.") { id };
         common.Runs(revoke, async (run, token) =>
         {
@@ -29,16 +26,23 @@ internal static class LeaseCommands
             await run.PrintFieldsAsync(("revision", reply.Header.Revision));
         });
 
-        Command list = new("list", "List the IDs of all leases.");
+        Positional<string?> only = new("LEASE", "ID of the lease to show.") { Arity = ArgumentArity.ZeroOrOne };
+        Command list = new("list", "List the IDs of all leases, or the remaining TTL and the keys of one lease.") { only };
         common.Runs(list, async (run, token) =>
         {
+            if (run.Get(only) is { } lease)
+            {
+                await PrintAsync(run, run.Client.Leases.GetAsync(run.Table, LeaseId.Parse(lease), token));
+                return;
+            }
+
             IReadOnlyList<long> ids = await run.Client.Leases.ListAsync(run.Table, token);
             await run.PrintRowsAsync(["lease"], ids.Select(static id => (object[])[LeaseId.Text(id)]), OutputFormat.Simple);
         });
 
         return common.Connected(new Command("lease", "Manage leases. If a lease is not renewed, it expires and its keys are deleted.")
         {
-            grant, renew, get, revoke, list, common.Table,
+            grant, renew, revoke, list, common.Table,
         });
     }
 

@@ -21,13 +21,13 @@ internal static class RestoredQuotas
                 await run.Client.Quotas.SetSizeAsync(quota, token);
             foreach (WriteRate rate in saved.Rates)
                 await run.Client.Quotas.SetRateAsync(rate, token);
-            run.Warn($"the quotas of backup {backup.Id} are installed", "see `regatta table quotas` and `regatta access rate list`");
+            run.Warn($"the quotas of backup {backup.Id} are installed", "see `regatta limit list`");
         }
         catch (RegattaException e)
         {
             run.Warn(
                 $"not all quotas of backup {backup.Id} are installed: {e.Message}",
-                $"set them with `regatta table set` and `regatta access rate set`: {json}");
+                $"set them with `regatta limit set`: {json}");
         }
     }
 }

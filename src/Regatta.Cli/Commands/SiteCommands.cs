@@ -14,9 +14,6 @@ internal static class SiteCommands
             SiteRecoverCommand.Create(common),
             SiteSurplusCommand.Create(common),
             SiteWitnessesCommand.Create(common),
-            PlacementCommands.Set(common),
-            PlacementCommands.Unset(common),
-            PlacementCommands.Tables(common),
-            PlacementCommands.Forget(common),
+            SiteForgetCommand.Create(common),
         });
 }

@@ -16,7 +16,7 @@ internal static class SiteInviteCommand
                 + "another name to a node's certificate.",
             defaultValue: "localhost");
         ValueOption<string> tables = new(
-            "--tables", "PATTERN,...", "The tables that the site may have, as for `regatta site set`.", defaultValue: "");
+            "--tables", "TABLE,...", "The tables that the site may have, as for `regatta limit set site-tables`.", defaultValue: "");
         ValueOption<string> upstream = new("--upstream", "URL,...",
             "Replication addresses that the site follows, as for replication.leader-address. Defaults to the leader site's nodes.",
             defaultValue: "");

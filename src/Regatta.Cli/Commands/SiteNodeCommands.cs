@@ -19,7 +19,7 @@ internal static class SiteNodeCommands
     public static Command Create(CommonOptions common) =>
         common.Connected(new Command("node", "Add, remove and replace nodes in a running site.")
         {
-            MakeList(common), NodeConfigCommand.Create(common), MakeAdd(common), MakeRemove(common), MakeReplace(common),
+            MakeList(common), NodeConfigCommand.Create(common), MakeAdd(common), MakeRemove(common),
         });
 
     private static Command MakeList(CommonOptions common)
@@ -40,13 +40,24 @@ internal static class SiteNodeCommands
 
     private static Command MakeAdd(CommonOptions common)
     {
-        Argument<NodeAddress> added = Address("NODE", "ID of the new node, and the HOST:PORT where its peers can reach it.");
+        Argument<NodeAddress> added = MakeAddress();
+        ValueOption<ulong?> replaced = new("--replace", "ID",
+            "Wait until the new node has every table, then remove this node, even if it is lost. Safe to run again. Use the same ID for "
+                + "both to move a node and its data directory to a new address.");
         Command command = new(
-            "add",
-            "Add a node to the site and print the settings it needs. The node joins when you start it. Add one node at a time.") { added };
+            "add", "Add a node to the site and print the settings it needs. The node joins when you start it. Add one node at a time.")
+        {
+            added, replaced,
+        };
         return common.Runs(command, async (run, token) =>
         {
             NodeAddress node = run.Get(added);
+            if (run.Get(replaced) is { } old)
+            {
+                await ReplaceAsync(run, old, node, token);
+                return;
+            }
+
             ThrowIfTaken(node, await NodesAsync(run, token));
             ChangeNodeResponse reply = await run.Client.Site.ChangeNodeAsync(node.Id, node.Address, token);
             await PrintAsync(run, reply.Nodes);
@@ -81,57 +92,44 @@ internal static class SiteNodeCommands
                 + (node.IsConnected ? "" : ", and is not connected");
     }
 
-    private static Command MakeReplace(CommonOptions common)
+    private static async Task ReplaceAsync(Invocation run, ulong old, NodeAddress node, CancellationToken token)
     {
-        Positional<ulong> removed = new("NODE", "ID of the node to replace, which can be a lost node.");
-        Argument<NodeAddress> added = Address("NEW",
-            "ID of the new node, and the HOST:PORT where its peers can reach it. Use the same ID to move a node and its data directory to "
-                + "a new address.");
-        Command command = new(
-            "replace",
-            "Replace a node: add the new node, wait until it has every table, and remove the old one. If the command is interrupted, you "
-                + "can run it again.") { removed, added };
-        return common.Runs(command, async (run, token) =>
+        // A second run finds the new node there.
+        SiteNode[] before = await NodesAsync(run, token);
+        if (before.FirstOrDefault(known => known.NodeId == old) is not { } replaced)
+            throw new CommandException(ExitCode.Failed, $"node {old} is not a member of this site",
+                "run `regatta node list` to see the nodes");
+        if (node.Id != old)
         {
-            ulong old = run.Get(removed);
-            NodeAddress node = run.Get(added);
-            // A second run finds the new node there.
-            SiteNode[] before = await NodesAsync(run, token);
-            if (before.FirstOrDefault(known => known.NodeId == old) is not { } replaced)
-                throw new CommandException(ExitCode.Failed, $"node {old} is not a member of this site",
-                    "run `regatta node list` to see the nodes");
-            if (node.Id != old)
-            {
-                ThrowIfTaken(node, before);
-                // Otherwise a mistyped id would remove a node without a plan, and add none.
-                if (replaced.State != SiteNode.Types.State.Leaving
-                    && before.Any(known => known.NodeId == node.Id && known.State == SiteNode.Types.State.Member))
-                    throw new CommandException(ExitCode.Failed, $"node {node.Id} has already joined",
-                        $"if it is the new node, finish with `regatta node remove {old}`");
-            }
+            ThrowIfTaken(node, before);
+            // Otherwise a mistyped id would remove a node without a plan, and add none.
+            if (replaced.State != SiteNode.Types.State.Leaving
+                && before.Any(known => known.NodeId == node.Id && known.State == SiteNode.Types.State.Member))
+                throw new CommandException(ExitCode.Failed, $"node {node.Id} has already joined",
+                    $"if it is the new node, finish with `regatta node remove {old}`");
+        }
 
-            if (!before.Any(known => known.NodeId == node.Id && known.Address == node.Address))
-                Explain(node, (await run.Client.Site.ChangeNodeAsync(node.Id, node.Address, token)).Nodes, run.Context);
-            if (node.Id != old)
-            {
-                await WaitAsync(
-                    run, nodes => nodes.Any(known => known.NodeId == node.Id && known.State == SiteNode.Types.State.Member), token);
-            }
+        if (!before.Any(known => known.NodeId == node.Id && known.Address == node.Address))
+            Explain(node, (await run.Client.Site.ChangeNodeAsync(node.Id, node.Address, token)).Nodes, run.Context);
+        if (node.Id != old)
+        {
+            await WaitAsync(
+                run, nodes => nodes.Any(known => known.NodeId == node.Id && known.State == SiteNode.Types.State.Member), token);
+        }
 
-            await PrintAsync(run, node.Id != old ? await RemoveAsync(run, old, token) : await NodesAsync(run, token));
-        });
+        await PrintAsync(run, node.Id != old ? await RemoveAsync(run, old, token) : await NodesAsync(run, token));
     }
 
     private static void ThrowIfTaken(NodeAddress node, SiteNode[] nodes)
     {
         if (nodes.FirstOrDefault(known => known.NodeId == node.Id) is { Votes: > 0 } member && member.Address != node.Address)
             throw new CommandException(ExitCode.Failed, $"node {node.Id} is already a member of this site, at {member.Address}",
-                $"choose an unused ID; to move the node, stop it and run `regatta node replace {node.Id} {node.Id}={node.Address}`");
+                $"choose an unused ID; to move the node, stop it and run `regatta node add {node.Id}={node.Address} --replace {node.Id}`");
     }
 
-    private static Argument<NodeAddress> Address(string name, string description) => new(name)
+    private static Argument<NodeAddress> MakeAddress() => new("NODE")
     {
-        Description = description,
+        Description = "ID of the new node, and the HOST:PORT where its peers can reach it.",
         HelpName = "ID=HOST:PORT",
         CustomParser = result =>
         {
@@ -140,7 +138,7 @@ internal static class SiteNodeCommands
             if (equals > 0 && equals + 1 < text.Length
                 && ulong.TryParse(text.AsSpan(0, equals), NumberStyles.None, CultureInfo.InvariantCulture, out ulong id))
                 return new NodeAddress(id, text[(equals + 1)..]);
-            result.AddError($"{name} must be ID=HOST:PORT, not {text}");
+            result.AddError($"NODE must be ID=HOST:PORT, not {text}");
             return null;
         },
     };

@@ -15,7 +15,7 @@ internal static class SiteSurplusCommand
 
     public static Command Create(CommonOptions common)
     {
-        ValueOption<string> table = new("--table", "NAME", "Name of the table. Defaults to all tables.", defaultValue: "");
+        ValueOption<string> table = new("--table", "TABLE", "Name of the table. Defaults to all tables.", defaultValue: "");
         table.Aliases.Add("-t");
         Command command = new(
             "surplus",

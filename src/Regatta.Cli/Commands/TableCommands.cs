@@ -13,14 +13,14 @@ internal static class TableCommands
     public static Command Create(CommonOptions common) =>
         common.Connected(new Command("table", "Create, delete, list and revert tables, and compare them across nodes.")
         {
-            MakeCreate(common), MakeDelete(common), MakeList(common), TableStatusCommand.Create(common),
+            MakeCreate(common), MakeDelete(common), TableListCommand.Create(common),
             TableHashCommand.Create(common), TableRevertCommand.Create(common), MakeAdopt(common), MakeMoveLeader(common),
-            TablePurgeCommand.Create(common), QuotaCommands.SetSize(common), QuotaCommands.ListSizes(common),
+            TablePurgeCommand.Create(common),
         });
 
     private static Command MakeCreate(CommonOptions common)
     {
-        Positional<string> name = new("NAME",
+        Positional<string> name = new("TABLE",
             "Name of the table: 1 to 128 characters from A-Z, a-z, 0-9, '.', '_' and '-', starting with a letter or digit.");
         Command command = new("create", "Create an empty table and wait until it accepts writes.") { name };
         return common.Runs(command, async (run, token) =>
@@ -32,7 +32,7 @@ internal static class TableCommands
 
     private static Command MakeDelete(CommonOptions common)
     {
-        Positional<string> name = new("NAME", "Name of the table.");
+        Positional<string> name = new("TABLE", "Name of the table.");
         Command command = new(
             "delete", "Delete a table and all of its data from every site. Prints a plan and asks for confirmation.") { name };
         Confirmation confirmation = new(command);
@@ -55,36 +55,27 @@ internal static class TableCommands
         });
     }
 
-    private static Command MakeList(CommonOptions common)
-    {
-        Command command = new("list", "List tables, sorted by name.");
-        return common.Runs(command, async (run, token) =>
-        {
-            ListTablesResponse reply = await run.Client.Tables.ListAsync(token);
-            await run.PrintRowsAsync(["name", "id"], reply.Tables.Select(table => (object[])[table.Name, table.Id]));
-        });
-    }
-
     private static Command MakeMoveLeader(CommonOptions common)
     {
-        ValueOption<ulong> to = new("--to", "NODE", "Id of the new leader; `regatta node list` shows the ids.") { Required = true };
+        Positional<string> name = new("TABLE", "Name of the table.");
+        ValueOption<ulong> to = new("--to", "NODE", "ID of the new leader; `regatta node list` shows the IDs.") { Required = true };
         Command command = new(
-            "move-leader", "Move the leadership of a table to another node, and wait until it leads.") { common.Table, to };
+            "move-leader", "Move the leadership of a table to another node, and wait until it leads.") { name, to };
         return common.Runs(command, async (run, token) =>
         {
-            MoveLeaderResponse reply = await run.Client.Site.MoveLeaderAsync(run.Table, run.Get(to), token);
-            await run.PrintFieldsAsync(("table", run.Table), ("leader", reply.Leader));
+            MoveLeaderResponse reply = await run.Client.Site.MoveLeaderAsync(run.Get(name), run.Get(to), token);
+            await run.PrintFieldsAsync(("table", run.Get(name)), ("leader", reply.Leader));
         });
     }
 
     private static Command MakeAdopt(CommonOptions common)
     {
-        Positional<string> name = new("NAME", "Name of the table.");
+        Positional<string> name = new("TABLE", "Name of the table.");
         Command command = new(
             "adopt",
             "Replace a fenced table at a follower site with the leader site's copy. A table is fenced when the leader site is restored "
                 + "from an older backup and then accepts new writes. Changes that exist only at this site are lost, so save them first "
-                + "with `regatta kv dump`. Prints a plan, asks for confirmation, and waits until the table is replaced.")
+                + "with `regatta export`. Prints a plan, asks for confirmation, and waits until the table is replaced.")
         {
             name,
         };
@@ -108,7 +99,7 @@ internal static class TableCommands
         return
         [
             $"replace table {table} of this site, which has {here}, with the leader site's{there}",
-            $"changes that exist only at this site will be lost; to save them, run `regatta kv dump --table {table}` first",
+            $"changes that exist only at this site will be lost; save them first with `regatta export -t {table} --consistency local`",
         ];
     }
 }

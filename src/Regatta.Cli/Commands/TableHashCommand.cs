@@ -13,6 +13,7 @@ internal static class TableHashCommand
 
     public static Command Create(CommonOptions common)
     {
+        Positional<string> name = new("TABLE", "Name of the table.");
         ValueOption<ulong> revision = new("--revision", "REVISION",
             "Revision to compare. Defaults to the latest. For a future revision, the command waits up to the timeout and may use a "
                 + "slightly later one, because nodes can only pause between log entries. For a past revision, only chain hashes are "
@@ -23,14 +24,14 @@ internal static class TableHashCommand
                 + "same revision, even under load. Exits with code 1 if the hashes differ or a node does not respond. Each node reads the "
                 + "entire table, so increase --timeout for large tables.")
         {
-            common.Table, revision,
+            name, revision,
         };
         return common.Runs(command, async (run, token) =>
         {
-            TableHashResponse reply = await run.Client.Site.TableHashAsync(run.Table, run.Get(revision), token);
+            TableHashResponse reply = await run.Client.Site.TableHashAsync(run.Get(name), run.Get(revision), token);
             NodeHash[] answers = [.. reply.Nodes.Where(node => node.Error.Length == 0)];
             await run.PrintRowsAsync(Columns, answers.Select(Row));
-            return Report(run, reply, answers) ? ExitCode.Ok : ExitCode.Failed;
+            return Report(run, run.Get(name), reply, answers) ? ExitCode.Ok : ExitCode.Failed;
         });
     }
 
@@ -39,7 +40,7 @@ internal static class TableHashCommand
     private static string Hex(ByteString hash) => Convert.ToHexStringLower(hash.Span);
 
     // True: all nodes have answered, and no two of them differ.
-    private static bool Report(Invocation run, TableHashResponse reply, NodeHash[] answers)
+    private static bool Report(Invocation run, string table, TableHashResponse reply, NodeHash[] answers)
     {
         foreach (NodeHash node in reply.Nodes.Where(node => node.Error.Length > 0))
             run.Warn($"node {node.NodeId}: {node.Error}");
@@ -49,7 +50,7 @@ internal static class TableHashCommand
         if (!same)
         {
             run.Warn(
-                $"the nodes differ in table {run.Table} at revision {reply.Header.Revision}",
+                $"the nodes differ in table {table} at revision {reply.Header.Revision}",
                 "keep the data directories of all nodes and report this");
         }
         return same && answers.Length == reply.Nodes.Count;

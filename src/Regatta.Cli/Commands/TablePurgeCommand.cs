@@ -9,13 +9,13 @@ namespace Regatta.Cli.Commands;
 /// <summary><c>regatta table purge</c>: removes a table's history from the disks of all sites, and lists what is left.</summary>
 internal static class TablePurgeCommand
 {
-    private const string RunAgain = "nodes continue by themselves, and it is safe to run the command again";
+    private const string RunAgain = "the nodes keep purging in the background, and it is safe to run the command again";
 
     private static readonly TimeSpan PollInterval = TimeSpan.FromSeconds(1);
 
     public static Command Create(CommonOptions common)
     {
-        Positional<string> name = new("NAME", "Name of the table, which may have been deleted.");
+        Positional<string> name = new("TABLE", "Name of the table, which may have been deleted.");
         ValueOption<ulong?> through = new("--through", "REVISION",
             "Last revision to purge, such as the one that deleted a secret. Not needed for a deleted table. "
                 + "0 keeps the history, and checks the sites that may no longer have the table.");
@@ -54,11 +54,11 @@ internal static class TablePurgeCommand
     private static IEnumerable<string> Plan(string table, PurgeResponse plan)
     {
         if (!plan.HasRevision)
-            yield return $"check that deleted table {table} has left the disks of every site";
+            yield return $"check that deleted table {table} is erased from the disks of every site";
         else if (plan.Through == 0)
-            yield return $"check that table {table} has left the sites that may not have it; its history stays at the others";
+            yield return $"check that table {table} is erased at the sites that may not have it; its history stays at the others";
         else if (plan.WasOrdered)
-            yield return $"check the purge of table {table} through revision {plan.Through}, which was ordered before";
+            yield return $"check the purge of table {table} through revision {plan.Through}, which was started earlier";
         else
         {
             yield return $"remove revisions 1 to {plan.Through} from the history of table {table}, which is at revision {plan.Revision}";

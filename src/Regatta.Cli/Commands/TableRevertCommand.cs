@@ -12,54 +12,72 @@ internal static class TableRevertCommand
 {
     public static Command Create(CommonOptions common)
     {
-        Positional<string> name = new("NAME", "Name of the table.");
+        Positional<string> name = new("TABLE", "Name of the table.");
         ValueOption<string?> to = new("--to", "REVISION|TIME",
             "Revision or time to revert to, such as 2026-12-24T18:00:00Z, or 90m for 90 minutes ago.");
         ValueOption<string?> like = new(
             "--like", "TABLE", "Instead of --to, match the current contents of another table, such as one restored from a backup.");
+        Positional<string?> key = new("KEY", "Revert only this key, without confirmation. Without --to, its last change is undone.")
+        {
+            Arity = ArgumentArity.ZeroOrOne,
+        };
+        Flag escaped = BytesArgument.MakeEscapedOption();
         Command command = new(
             "revert",
-            "Revert a table to an earlier state in a single new revision. Follower sites and watches see an ordinary change. Keys written "
-                + "while the command runs keep their new values, and keys that have or had a lease are skipped. Prints a plan and asks for "
-                + "confirmation. With --dry-run, also lists the keys that would change.")
+            "Restore an earlier state of one key or a whole table. This is one new revision, so you can revert it too. For a whole table, "
+                + "prints a plan and asks for confirmation; --dry-run lists the keys. Keys written while the command runs keep their new "
+                + "values, and keys that have or had a lease are skipped.")
         {
-            name, to, like, common.Message,
+            name, key, to, like, escaped, common.Message, common.Session,
         };
         Confirmation confirmation = new(command);
-        command.Validators.Add(result =>
+        return common.Runs(command, (run, token) =>
         {
-            if (result.GetResult(to) is null == result.GetResult(like) is null)
-                result.AddError("specify either --to or --like; to undo an apply that printed revision 8, use --to 7");
-        });
-        return common.Runs(command, async (run, token) =>
-        {
-            PastState state = run.Get(to) is { } past ? PastArgument.Parse(past, run.Context.Clock) : new() { OtherTable = run.Get(like) };
+            PastState state = (run.Get(key), run.Get(to), run.Get(like)) switch
+            {
+                ("", _, _) => throw CommandException.Usage("KEY is empty", "omit it to revert the whole table"),
+                (not null, _, var other) when other is not null || confirmation.IsDryRun(run) => throw CommandException.Usage(
+                    "--like and --dry-run cannot be used with KEY", "`regatta kv history KEY` shows the key's earlier values"),
+                (_, { } past, null) => PastArgument.Parse(past, run.Context.Clock),
+                (null, null, { } other) => new() { OtherTable = other },
+                (not null, null, null) => new(),
+                _ => throw CommandException.Usage("specify either --to or --like", "to undo an apply that printed revision 8, use --to 7"),
+            };
             state.Table = ByteString.CopyFromUtf8(run.Get(name));
-            await CheckSiteAsync(run, confirmation.IsDryRun(run), token);
-            List<CompareResponse> pages = await run.Client.History.CompareAsync(state, token).ToListAsync(token);
-            Difference[] differences = [.. pages.SelectMany(static page => page.Differences)];
-            string[] plan = Plan(run.Get(name), run.Get(like), pages[0], differences);
-            if (confirmation.IsDryRun(run))
-            {
-                Confirmation.Show(run, plan);
-                await ShowAsync(run, differences);
-                return;
-            }
-
-            await confirmation.ConfirmAsync(run, [.. plan, "--dry-run lists the keys"], run.Get(name), token);
-            // A time could mean another revision by now.
-            if (state.StateCase == PastState.StateOneofCase.TimeMs)
-                state.Revision = pages[0].Revision;
-            state.PlannedAt = pages[0].Header.Revision;
-            RevertResponse reply = await run.Client.History.RevertAsync(state, token);
-            await run.PrintFieldsAsync(("revision", reply.Header.Revision), ("changed", reply.Changed), ("skipped", reply.Skipped),
-                ("as_of_revision", reply.Revision > 0 || state.StateCase != PastState.StateOneofCase.OtherTable ? reply.Revision : null));
-            if (reply.Header.Revision > state.PlannedAt + (reply.Changed > 0 ? 1UL : 0))
-            {
-                await run.Context.Error.WriteLineAsync("warning: others wrote to the table after the plan was made, and their changes "
-                    + "were kept; run the command with --dry-run to see what still differs");
-            }
+            if (run.Get(key) is not { } only)
+                return RevertTableAsync(run, state, confirmation, token);
+            state.Key = BytesArgument.Parse(only, "KEY", run.Get(escaped));
+            return KeyRevert.RunAsync(run, state, token);
         });
+    }
+
+    private static async Task RevertTableAsync(Invocation run, PastState state, Confirmation confirmation, CancellationToken token)
+    {
+        string table = state.Table.ToStringUtf8();
+        await CheckSiteAsync(run, confirmation.IsDryRun(run), token);
+        List<CompareResponse> pages = await run.Client.History.CompareAsync(state, token).ToListAsync(token);
+        Difference[] differences = [.. pages.SelectMany(static page => page.Differences)];
+        string[] plan = Plan(table, state.OtherTable, pages[0], differences);
+        if (confirmation.IsDryRun(run))
+        {
+            Confirmation.Show(run, plan);
+            await ShowAsync(run, differences);
+            return;
+        }
+
+        await confirmation.ConfirmAsync(run, [.. plan, "--dry-run lists the keys"], table, token);
+        // A time could mean another revision by now.
+        if (state.StateCase == PastState.StateOneofCase.TimeMs)
+            state.Revision = pages[0].Revision;
+        state.PlannedAt = pages[0].Header.Revision;
+        RevertResponse reply = await run.Client.History.RevertAsync(state, token);
+        await run.PrintFieldsAsync(("revision", reply.Header.Revision), ("changed", reply.Changed), ("skipped", reply.Skipped),
+            ("as_of_revision", reply.Revision > 0 || state.StateCase != PastState.StateOneofCase.OtherTable ? reply.Revision : null));
+        if (reply.Header.Revision > state.PlannedAt + (reply.Changed > 0 ? 1UL : 0))
+        {
+            await run.Context.Error.WriteLineAsync("warning: others wrote to the table after the plan was made, and their changes "
+                + "were kept; run the command with --dry-run to see what still differs");
+        }
     }
 
     /// <summary>A follower site can make the plan, but would refuse to carry it out.</summary>
@@ -76,14 +94,14 @@ internal static class TableRevertCommand
         run.Warn(message, hint);
     }
 
-    private static string[] Plan(string table, string? like, CompareResponse first, Difference[] differences)
+    private static string[] Plan(string table, string like, CompareResponse first, Difference[] differences)
     {
         int deleted = differences.Count(static one => one.Then is null);
         int created = differences.Count(static one => one.Now is null);
         return
         [
             $"give table {table}, which is at revision {first.Header.Revision}, the content of "
-                + (like is null ? $"revision {first.Revision}" : $"table {like}"),
+                + (like.Length == 0 ? $"revision {first.Revision}" : $"table {like}"),
             $"delete {KeyCount.Of(deleted)}, overwrite {differences.Length - deleted - created}, bring back {created}",
             $"skip {KeyCount.Of((long)first.Skipped)} with a current or former lease",
         ];

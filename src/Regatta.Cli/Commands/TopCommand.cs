@@ -13,7 +13,7 @@ internal static class TopCommand
     public static Command Create(CommonOptions common)
     {
         Flag once = new("--once", "Print once and exit, instead of refreshing every second.");
-        ValueOption<int> count = new("--count", "N", "Number of keys to show.", defaultValue: 20) { Aliases = { "-n" } };
+        ValueOption<int> count = new("--limit", "N", "Number of keys to show.", defaultValue: 20) { Aliases = { "-n" } };
         Command command = new(
             "top",
             "Show a site's busiest tables and keys, estimated from a sample of the last few seconds. Rows without a key are table totals. "

@@ -1,4 +1,5 @@
 using System.CommandLine;
+using Regatta.Cli.Input;
 using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Completion;
@@ -42,17 +43,13 @@ internal static class CompletionCommand
 
     public static Command Create(CommandContext context)
     {
-        Command completion = new("completion", "Print a shell script that completes commands, options, tables and keys.");
-        foreach ((string shell, string script, string load) in (ReadOnlySpan<(string, string, string)>)
-            [
-                ("bash", Bash, "source <(regatta completion bash)"), ("zsh", Zsh, "source <(regatta completion zsh)"),
-                ("fish", Fish, "regatta completion fish | source"),
-            ])
-        {
-            Command command = new(shell, $"For {shell}: {load}");
-            command.SetAction((_, _) => context.PrintLineAsync(script));
-            completion.Add(command);
-        }
-        return completion;
+        Dictionary<string, string> scripts = new() { ["bash"] = Bash, ["zsh"] = Zsh, ["fish"] = Fish };
+        Positional<string> shell = new("SHELL", "bash, zsh or fish.");
+        shell.AcceptOnlyFromAmong([.. scripts.Keys]);
+        Command command = new("completion",
+            "Print a shell script that completes commands, options, tables and keys. Load it with `source <(regatta completion bash)`, "
+                + "likewise for zsh, or with `regatta completion fish | source`.") { shell };
+        command.SetAction((parsed, _) => context.PrintLineAsync(scripts[parsed.GetValue(shell)!]));
+        return command;
     }
 }

@@ -32,13 +32,14 @@ internal sealed class NameCompletion(RootCommand root, ParserConfiguration parse
 
         using Invocation run = new(parsed, common, context);
         RegattaClient client = run.Client;
-        // The `release` commands take the table as an argument, and accept neither drafts nor rings.
-        string? staged = parsed.CommandResult.Children.OfType<ArgumentResult>()
-            .FirstOrDefault(static one => one.Argument.Name == "TABLE")?.Tokens is [var first] ? first.Value : null;
+        // The `release` commands accept neither drafts nor rings.
+        bool isRelease = parsed.CommandResult.Parent is CommandResult { Command.Name: "release" };
+        string named = parsed.CommandResult.Children.OfType<ArgumentResult>()
+            .FirstOrDefault(static one => one.Argument.Name == "TABLE")?.Tokens is [var first] ? first.Value : run.Table;
         IEnumerable<string> names = IsTable(symbol)
             ? (await client.Tables.ListAsync(token)).Tables.Select(static table => table.Name)
-                .Where(name => staged is null || !name.Contains('@', StringComparison.Ordinal))
-            : await KvListCommand.ListAsync(client, ByteString.CopyFromUtf8(staged ?? run.Table), ByteString.CopyFromUtf8(typed), token)
+                .Where(name => !isRelease || !name.Contains('@', StringComparison.Ordinal))
+            : await KvListCommand.ListAsync(client, new() { Table = ByteString.CopyFromUtf8(named) }, ByteString.CopyFromUtf8(typed), token)
                 .Take(MostNames).Select(static key => key.ToStringUtf8()).ToListAsync(token);
         foreach (string name in names.Where(name => name.StartsWith(typed, StringComparison.Ordinal) && IsSafe(name)))
             await context.PrintLineAsync(name);
@@ -55,10 +56,10 @@ internal sealed class NameCompletion(RootCommand root, ParserConfiguration parse
             : null;
 
     private static bool IsKey(SymbolResult symbol) => symbol
-        is ArgumentResult { Argument.Name: "KEY" or "FOLDER" or "START" or "END" or "RANGE_END" }
+        is ArgumentResult { Argument.Name: "KEY" or "FOLDER" or "RANGE_END" }
         or OptionResult { Option.HelpName: "KEY" or "PREFIX" };
 
     private static bool IsTable(SymbolResult symbol) => symbol
-        is OptionResult { Option.Name: "--table" } or OptionResult { Option.HelpName: "TABLE" } or ArgumentResult { Argument.Name: "TABLE" }
-        or ArgumentResult { Parent: CommandResult { Command.Name: not "create", Parent: CommandResult { Command.Name: "table" } } };
+        is OptionResult { Option.HelpName: "TABLE" }
+        or ArgumentResult { Argument.Name: "TABLE", Parent: CommandResult { Command.Name: not "create" } };
 }

@@ -33,12 +33,11 @@ internal static class DevCommand
         ValueOption<string> level = new("--log-level", "LEVEL", "DEBUG, INFO, WARN or ERROR.", defaultValue: "WARN");
         Command command = new("dev",
             "Run one or more sites for development, in one process on 127.0.0.1, until Ctrl-C. Creates the table `default` and prints "
-                + "`ready` once every node is ready. Use the subcommands in another terminal to delay, cut off, kill and heal sites.")
+                + "`ready` once every node is ready. Use `regatta dev set` in another terminal to stop, cut off and delay sites.")
         {
             nodes, sites, port, directory, level,
         };
-        foreach (Command fault in DevFaultCommands.Create(context, Root))
-            command.Add(fault);
+        command.Add(DevSetCommand.Create(context, Root));
         command.SetAction((parsed, token) =>
         {
             string root = Root(parsed);
@@ -118,7 +117,7 @@ internal static class DevCommand
         {
             Directory.CreateDirectory(root);
             return LockFile.TryAcquire(path) ?? throw new CommandException(ExitCode.Failed, $"`regatta dev` is already running in {root}",
-                "`regatta dev heal` restarts its killed sites; to run a second one, pass another --data-dir and --base-port");
+                "`regatta dev set '*' up` restarts its stopped sites; to run a second one, pass another --data-dir and --base-port");
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
@@ -136,10 +135,10 @@ internal static class DevCommand
         OptionsOutcome outcome = OptionCatalog.Apply(
             new NodeOptions { Role = site == 0 ? NodeRole.Leader : NodeRole.Follower },
             [
-                new("memberlist.cluster-name", size.Names[site]),
+                new("site-name", size.Names[site]),
                 new("data-dir", Path.Combine(root, $"site-{site}", $"node-{node}")),
                 new("log-level", level),
-                new("memberlist.node-name", name),
+                new("node-name", name),
                 new("api.address", ports.ClientUrl(site, node)),
                 new("replication.address", ports.ReplicationUrl(site, node)),
                 new("rest.address", ports.RestUrl(site, node)),

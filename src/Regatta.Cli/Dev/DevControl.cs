@@ -8,7 +8,7 @@ using Regatta.Cli.Settings;
 namespace Regatta.Cli.Dev;
 
 /// <summary>
-/// Both ends of the channel from <c>regatta dev kill</c> and its siblings to the running <c>regatta dev</c>: one JSON document in each
+/// Both ends of the channel from <c>regatta dev set</c> to the running <c>regatta dev</c>: one JSON document in each
 /// direction of a loopback connection.
 /// </summary>
 internal sealed class DevControl : IDisposable

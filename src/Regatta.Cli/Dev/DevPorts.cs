@@ -97,7 +97,7 @@ internal sealed class DevPorts
                 return first;
         }
         throw new CommandException(
-            ExitCode.Failed, $"no {count} free ports in a row from {FirstProbed} to {LastProbed}", "give --base-port");
+            ExitCode.Failed, $"no {count} free ports in a row from {FirstProbed} to {LastProbed}", "choose the ports with --base-port");
     }
 
     private static bool IsFree(int port)

@@ -20,9 +20,9 @@ internal sealed class DevSites(StartedNodes nodes, DevNetwork network)
         static site => ContextOf(site.Key),
         static site => new SavedContext { Endpoints = string.Join(',', site.Select(static node => node.Node.ApiAddress.EndPoint)) });
 
-    /// <summary>A table with the state of each site and the addresses of its first node.</summary>
+    /// <summary>A table with the state of each site and the addresses of its nodes.</summary>
     public string Describe() =>
-        TableText.Render(["SITE", "STATE", "CONTEXT", "GRPC", "HTTP AND CONSOLE"], Sites.Select(site => Row(site.First()))).TrimEnd('\n');
+        TableText.Render(["SITE", "STATE", "CONTEXT", "GRPC", "HTTP AND CONSOLE", "ETCD"], Sites.SelectMany(Rows)).TrimEnd('\n');
 
     /// <exception cref="CommandException">There is no such site, or it cannot be restarted.</exception>
     public async Task ApplyAsync(DevRequest request, CancellationToken stop)
@@ -60,20 +60,23 @@ internal sealed class DevSites(StartedNodes nodes, DevNetwork network)
         }
         catch (NodeStartException e)
         {
-            throw new CommandException(ExitCode.Failed, e.Message, "fix the cause and run `regatta dev heal` again");
+            throw new CommandException(ExitCode.Failed, e.Message, "fix the cause and run the command again");
         }
     }
 
-    private string[] Row(StartedNode first)
+    private IEnumerable<string[]> Rows(IGrouping<string, StartedNode> site)
     {
-        string site = first.Options.ClusterName;
-        string state = network.UplinkOf(site) switch
+        string state = network.UplinkOf(site.Key) switch
         {
-            _ when first.IsKilled => "killed",
+            _ when site.First().IsKilled => "down",
             { Cut.IsCancellationRequested: true } => "cut off",
             { Delay.TotalMilliseconds: > 0 and var delay } => $"delayed {delay:0}ms",
             _ => "up",
         };
-        return [site, state, ContextOf(site), $"{first.Node.ApiAddress.EndPoint}", $"{first.Node.RestAddress}"];
+        return site.Select(string[] (one, index) =>
+        [
+            .. index == 0 ? (string[])[site.Key, state, ContextOf(site.Key)] : ["", "", ""],
+            $"{one.Node.ApiAddress.EndPoint}", $"{one.Node.RestAddress}", $"{one.Node.EtcdAddresses.Single().Value.EndPoint}",
+        ]);
     }
 }

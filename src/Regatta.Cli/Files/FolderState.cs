@@ -10,16 +10,13 @@ namespace Regatta.Cli.Files;
 /// <param name="Pairs">By relative key.</param>
 internal sealed record FolderState(KeyFolder Folder, ulong Revision, Dictionary<ByteString, KeyValue> Pairs)
 {
-    public static async Task<FolderState> ReadAsync(
-        RegattaClient client, KeyFolder folder, Consistency consistency, CancellationToken token)
+    public static Task<FolderState> ReadAsync(RegattaClient client, KeyFolder folder, Consistency consistency, CancellationToken token) =>
+        ReadAsync(client, folder, new RangeRequest { Consistency = consistency }, token);
+
+    /// <param name="read">Says how fresh the state must be.</param>
+    public static async Task<FolderState> ReadAsync(RegattaClient client, KeyFolder folder, RangeRequest read, CancellationToken token)
     {
-        RangeRequest request = new()
-        {
-            Table = folder.Table,
-            Key = folder.Keys.Key,
-            RangeEnd = folder.Keys.RangeEnd,
-            Consistency = consistency,
-        };
+        RangeRequest request = new(read) { Table = folder.Table, Key = folder.Keys.Key, RangeEnd = folder.Keys.RangeEnd };
         List<RangeResponse> pages = await client.Kv.IterateAsync(request, token).ToListAsync(token);
         return new FolderState(
             folder, pages[0].Header.Revision, pages.SelectMany(static page => page.Kvs).ToDictionary(pair => folder.RelativeKey(pair.Key)));

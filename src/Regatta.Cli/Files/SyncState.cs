@@ -1,5 +1,6 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
+using Regatta.Cli.Input;
 using Regatta.Cli.Running;
 using Regatta.Storage.Files;
 
@@ -22,7 +23,8 @@ internal sealed record SyncState(string Table, string Prefix, ulong Revision, st
         }
         catch (Exception e) when (e is JsonException or FormatException or FileNotFoundException or DirectoryNotFoundException)
         {
-            throw new CommandException(ExitCode.Failed, $"cannot read {path}: {e.Message}", "delete the synced directory to start over");
+            throw new CommandException(
+                ExitCode.Failed, $"cannot read {path}: {JsonErrors.Describe(e)}", "delete the synced directory to start over");
         }
     }
 

@@ -30,9 +30,9 @@ internal sealed class NextSteps(ConnectionHints connection)
             // A site whose report has arrived here is no reason to replace the leader site.
             Kind.LeaderSiteUnreachable when isHere => ("If the leader site is lost for good", "site promote --force --dry-run"),
             Kind.NodeUnreachable => ("Start, reconnect or replace the node", "node list"),
-            Kind.NotReady or Kind.Lagging or Kind.LeaderSiteUnreachable => ("See the affected tables", "table status"),
-            Kind.DiskLow => ("Add space, or find large tables and delete keys", "table status"),
-            Kind.Quota => ("Delete keys, or raise the quota", "table quotas"),
+            Kind.NotReady or Kind.Lagging or Kind.LeaderSiteUnreachable => ("See the affected tables", "table list"),
+            Kind.DiskLow => ("Add space, or find large tables and delete keys", "table list"),
+            Kind.Quota => ("Delete keys, or raise the quota", "limit list table-size"),
             Kind.Diverged => ("To take the leader site's data", $"table adopt {ConnectionHints.Quoted(finding.Table)} --dry-run"),
             Kind.Witnesses => ("See which witnesses answer", "site witnesses"),
             Kind.Access => ("Review the rules", "access list"),

@@ -19,7 +19,7 @@ internal static class SiteListCommand
         };
         Flag problems = new("--problems", "List only sites whose state is not ok.");
         Flag all = new("--all", "List every site, even if they do not fit on one screen.");
-        Command command = new("list", "List the sites below their relays, the worst first.") { names, problems, all };
+        Command command = new("list", "List the sites, each below its relay. Sites with problems come first.") { names, problems, all };
         return common.Runs(command, async (run, token) =>
         {
             StatusView view = new(await run.Client.Site.HealthAsync(token), new NextSteps(run.Hints));

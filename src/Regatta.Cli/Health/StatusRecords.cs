@@ -29,7 +29,7 @@ internal static class StatusRecords
         ("unchecked", view.Findings.Where(static one => !one.IsProblem).Select(static one => FindingColumns.Zip(Row(one)))),
         ("sites", view.Sites.Select(site => SiteColumns.Zip(Row(site, view.Tree)))),
         ("nodes", view.Health.Nodes.Select(node => Fields(node, view))),
-        ("tables", view.Health.Tables.Select(static table => TableStatusCommand.Columns.Zip(TableStatusCommand.Row(table)))),
+        ("tables", view.Health.Tables.Select(static table => TableListCommand.Columns.Zip(TableListCommand.Row(table)))),
     ];
 
     public static object?[] Row(SiteView site, SiteTree tree) =>

@@ -8,7 +8,7 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Cli.Imports;
 
 /// <summary>
-/// The steps of <c>regatta import</c>. It keeps no state of its own: each step asks the table how far the import is, so it can be repeated
+/// The steps of <c>regatta migrate</c>. It keeps no state of its own: each step asks the table how far the import is, so it can be repeated
 /// after any failure. For one caller at a time.
 /// </summary>
 /// <remarks>See docs/design/decisions/0040.</remarks>
@@ -266,11 +266,11 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
     private void ThrowIfOtherSource(ImportStatus status)
     {
         if (status.Source.Length == 0)
-            throw Failed($"there is no import into table {table}", "check --table, or run `regatta import etcd`");
+            throw Failed($"there is no import into table {table}", "check the name, or run `regatta migrate start`");
         if (status.Source != etcd.Source)
             throw Failed($"table {table} comes from {status.Source}, but this is {etcd.Source}", "check --from");
         if (status.Obstacle.Length > 0)
-            throw Failed(status.Obstacle, "run `regatta import etcd --restart`");
+            throw Failed(status.Obstacle, "run `regatta migrate start --restart`");
     }
 
     private void Report(string progress) => context.Error.WriteLine("import: " + progress);

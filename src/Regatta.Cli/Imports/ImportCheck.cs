@@ -112,5 +112,5 @@ internal sealed class ImportCheck(EtcdReader etcd, RegattaClient client, string 
 
     private CommandException Differs(string how) => new(
         ExitCode.Failed, $"table {table} is not a copy of this etcd: {how}",
-        "check --from; if etcd was restored from a snapshot, run `regatta import etcd --restart`");
+        "check --from; if etcd was restored from a snapshot, run `regatta migrate start --restart`");
 }

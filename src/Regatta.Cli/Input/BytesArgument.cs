@@ -9,7 +9,7 @@ namespace Regatta.Cli.Input;
 internal static class BytesArgument
 {
     public static Flag MakeEscapedOption() =>
-        new("--escaped", "Interpret the escape sequences \\n \\t \\r \\\\ and \\xNN in KEY, RANGE_END and VALUE, as used in the output.");
+        new("--escaped", "Interpret the escape sequences \\n \\t \\r \\\\ and \\xNN in keys, prefixes and values, as used in the output.");
 
     /// <param name="text">The argument.</param>
     /// <param name="what">The argument's name, for error messages.</param>

@@ -18,6 +18,12 @@ internal sealed class ValueOption<T> : Option<T>
         : this(name, valueName, description) => DefaultValueFactory = _ => defaultValue;
 }
 
+/// <summary>A node option. Only <c>--help-all</c> lists the advanced ones.</summary>
+internal sealed class NodeFlag(string name, string[] aliases) : Option<string?>(name, aliases)
+{
+    public required bool IsAdvanced { get; init; }
+}
+
 /// <summary>A positional argument, such as <c>KEY</c>.</summary>
 internal sealed class Positional<T> : Argument<T>
 {

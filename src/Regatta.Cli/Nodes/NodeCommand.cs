@@ -64,7 +64,7 @@ internal static class NodeCommand
         foreach (string error in settings.Errors)
             ErrorReport.Write(context.Error, error, "");
         if (settings.Errors.Count > 0)
-            context.Error.WriteLine($"  see `regatta {name} --help`; --print-config shows the values in effect and their sources");
+            context.Error.WriteLine($"  see `regatta {name} --help-all`; --print-config shows the values in effect and their sources");
         return settings.Errors.Count > 0;
     }
 }

@@ -1,5 +1,6 @@
 using System.CommandLine;
 using System.CommandLine.Parsing;
+using Regatta.Cli.Input;
 using Regatta.Cli.Settings;
 using Regatta.Node.Options;
 
@@ -8,12 +9,21 @@ namespace Regatta.Cli.Nodes;
 /// <summary>Adds a command-line flag for each node option to a command, and reads the flags that the user has set.</summary>
 internal sealed class NodeFlags
 {
-    private readonly (OptionDefinition Definition, Option<string?> Flag)[] _flags;
+    /// <summary>What it takes to run secure sites with backups. At most 20.</summary>
+    private static readonly string[] Basic =
+    [
+        "data-dir", "site-name", "log-level", "tables.names", "backup.storage",
+        "api.address", "rest.address", "etcd.listen", "replication.address", "replication.leader-address", "join",
+        "raft.node-id", "raft.address", "raft.initial-members",
+        "tls.cert", "tls.key", "tls.ca", "insecure", "access.oidc-issuer", "access.oidc-client-id",
+    ];
+
+    private readonly (OptionDefinition Definition, NodeFlag Flag)[] _flags;
 
     public NodeFlags(Command command)
     {
         _flags = [.. OptionCatalog.All.Select(definition => (definition, Make(definition)))];
-        foreach ((_, Option<string?> flag) in _flags)
+        foreach ((_, NodeFlag flag) in _flags)
             command.Add(flag);
     }
 
@@ -25,10 +35,12 @@ internal sealed class NodeFlags
         ],
         []);
 
-    private static Option<string?> Make(OptionDefinition definition) => new("--" + definition.Name)
+    private static NodeFlag Make(OptionDefinition definition) => new(
+        "--" + definition.Name, definition.Alias is { } alias ? ["--" + alias] : [])
     {
+        IsAdvanced = !Basic.Contains(definition.Name),
         Description = Describe(definition),
-        HelpName = definition.Type.ToUpperInvariant(),
+        HelpName = definition.Type == "flag" ? "[true|false]" : definition.Type.ToUpperInvariant(),
         // A flag without a value means true.
         Arity = definition.Type == "flag" ? ArgumentArity.ZeroOrOne : ArgumentArity.ExactlyOne,
     };

@@ -1,6 +1,5 @@
 using Microsoft.Extensions.Hosting.Systemd;
 using Microsoft.Extensions.Logging;
-using Regatta.Cli.Output;
 using Regatta.Cli.Running;
 using Regatta.Node;
 using Regatta.Node.Options;
@@ -46,7 +45,7 @@ internal static class NodeRunner
         {
             await using StartedNodes nodes = await StartedNodes.StartAsync(options, loggers, clock, stop);
             Volatile.Write(ref areStarted, true);
-            await AnnounceAsync(nodes, context, supervisor?.Introduce(nodes) ?? []);
+            await context.PrintLineAsync(string.Join('\n', supervisor?.Introduce(nodes) ?? nodes.All.SelectMany(Addresses)));
             using CancellationTokenSource running = CancellationTokenSource.CreateLinkedTokenSource(stop);
             Task ready = SayWhenReadyAsync(nodes, context, running.Token);
             Task supervising = supervisor?.RunAsync(nodes, running.Token) ?? Task.CompletedTask;
@@ -81,27 +80,17 @@ internal static class NodeRunner
         return code;
     }
 
-    private static async Task AnnounceAsync(StartedNodes nodes, CommandContext context, IEnumerable<string> hints)
+    private static IEnumerable<string> Addresses(StartedNode started)
     {
-        OutputSink output = new(context.Output);
-        // On a terminal, the details of every node would bury the hints.
-        foreach (StartedNode started in nodes.All.Take(context.OutputIsTerminal ? 1 : nodes.All.Length))
-        {
-            if (nodes.All.Length > 1)
-                output.WriteLine($"node:    {(started.Options.NodeName is { Length: > 0 } name ? name : started.Options.RaftNodeId)}");
-            output.WriteLine($"clients: {started.Node.ApiAddress.EndPoint}");
-            foreach ((string table, ListenAddress etcd) in started.Node.EtcdAddresses)
-                output.WriteLine($"etcd:    {etcd.EndPoint} (table '{table}')");
-            if (started.Node.ReplicationAddress is { } replication)
-                output.WriteLine($"sites:   {replication.EndPoint}");
-            output.WriteLine($"health:  {started.Node.RestAddress}/readyz");
-            output.WriteLine($"metrics: {started.Node.RestAddress}/metrics");
-            output.WriteLine($"console: {started.Node.RestAddress}/");
-            output.WriteLine($"data:    {started.Options.DataDirectory}");
-        }
-        foreach (string hint in hints)
-            output.WriteLine(hint);
-        await output.FlushAsync(CancellationToken.None);
+        yield return $"clients: {started.Node.ApiAddress.EndPoint}";
+        foreach ((string table, ListenAddress etcd) in started.Node.EtcdAddresses)
+            yield return $"etcd:    {etcd.EndPoint} (table '{table}')";
+        if (started.Node.ReplicationAddress is { } replication)
+            yield return $"sites:   {replication.EndPoint}";
+        yield return $"health:  {started.Node.RestAddress}/readyz";
+        yield return $"metrics: {started.Node.RestAddress}/metrics";
+        yield return $"console: {started.Node.RestAddress}/";
+        yield return $"data:    {started.Options.DataDirectory}";
     }
 
     /// <summary>
@@ -132,7 +121,7 @@ internal static class NodeRunner
 }
 
 /// <summary>What a command does alongside the nodes that it runs.</summary>
-/// <param name="Introduce">Called once they have started; returns lines to print after their addresses.</param>
+/// <param name="Introduce">Called once they have started; returns lines to print instead of their addresses.</param>
 /// <param name="RunAsync">Runs until it is cancelled, which happens before the nodes are stopped.</param>
 internal sealed record NodeSupervisor(
     Func<StartedNodes, IEnumerable<string>> Introduce, Func<StartedNodes, CancellationToken, Task> RunAsync);

@@ -5,7 +5,7 @@ using Regatta.Protocol.Mvcc;
 namespace Regatta.Cli.Output;
 
 /// <summary>
-/// Writes a key and its value as a JSON object, for <c>-o json</c>, <c>-o jsonl</c> and <c>kv dump</c>. <c>kv load</c> reads this format.
+/// Writes a key and its value as a JSON object, for <c>-o json</c>, <c>-o jsonl</c> and <c>export</c>. <c>import</c> reads this format.
 /// </summary>
 internal static class KeyValueJson
 {

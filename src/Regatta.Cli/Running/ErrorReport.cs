@@ -11,6 +11,8 @@ namespace Regatta.Cli.Running;
 /// <summary>Converts an exception to an exit code, and prints the reason and what to do on standard error.</summary>
 internal static class ErrorReport
 {
+    public const string ClientPort = "a node's client port (api.address, 8443 by default)";
+
     public static int Write(Exception exception, CommandContext context, CancellationToken interrupted)
     {
         (int code, string message, string hint) = Describe(exception, interrupted);
@@ -30,6 +32,9 @@ internal static class ErrorReport
     {
         ClosedPipeException => (ExitCode.ClosedPipe, "", ""),
         CommandException e => (e.ExitCode, e.Message, e.Hint),
+        RegattaException { Status: StatusCode.Unimplemented, Reason: ErrorReasons.UnknownMethod or "" } => (
+            ExitCode.Failed, "the port in --endpoints does not serve this command",
+            $"if it is an etcd or replication port, use {ClientPort}; otherwise check the node's version"),
         RegattaException e => (CodeOf(e.Kind), e.Message, HintOf(e)),
         OperationCanceledException when interrupted.IsCancellationRequested =>
             (ExitCode.Interrupted, "interrupted", (exception.InnerException as RegattaException)?.Hint ?? ""),
@@ -63,9 +68,6 @@ internal static class ErrorReport
         { Kind: FailureKind.TimedOut } => "allow more time with --timeout, or try again",
         { Reason: ErrorReasons.TablesTokenRefused } => "pass the node's tables.token with --token or REGATTA_TOKEN",
         { Status: StatusCode.Unauthenticated } => "use --cert and --key, or --token",
-        // The node's messages say what to do; gRPC's do not.
-        { Status: StatusCode.Unimplemented, Reason: ErrorReasons.UnknownMethod or "" } =>
-            "the node does not offer this call; is it a Regatta node of this version?",
         _ => e.Hint,
     };
 }

@@ -52,11 +52,11 @@ internal sealed class ConfigFile
     {
         if (OptionCatalog.Find(name) is { } option)
             Set(option, node);
-        else if (node is ConfigMap map && OptionCatalog.All.Any(known => known.Name.StartsWith(name + ".", StringComparison.Ordinal)))
+        else if (node is ConfigMap map && OptionCatalog.Names.Any(known => known.StartsWith(name + ".", StringComparison.Ordinal)))
             AddAll(name + ".", map);
         else
             _errors.Add(
-                $"{node.Place}: {name} is not an option{Suggestions.Question(name, OptionCatalog.All.Select(known => known.Name))}");
+                $"{node.Place}: {name} is not an option{Suggestions.Question(name, OptionCatalog.Names)}");
     }
 
     private void Set(OptionDefinition option, ConfigNode node)
@@ -87,7 +87,7 @@ internal sealed class ConfigFile
     private static string Wanted(OptionDefinition option) => option.Type switch
     {
         "list" => "a value, or a list of values without commas",
-        "members" => "a map from ids to HOST:PORT",
+        "members" => "a map from node IDs to HOST:PORT",
         _ => "one value (\"\" for an empty one)",
     };
 }

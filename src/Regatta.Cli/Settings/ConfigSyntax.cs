@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using System.Text.Json;
 using System.Text.RegularExpressions;
+using Regatta.Cli.Input;
 using YamlDotNet.Core;
 using YamlDotNet.Core.Events;
 using YamlDotNet.RepresentationModel;
@@ -38,9 +39,8 @@ internal static partial class ConfigSyntax
         }
         catch (JsonException e)
         {
-            // The parser's message ends with a position that counts lines from 0.
             string place = e.LineNumber is { } line ? $"{path}, line {line + 1}" : path;
-            throw new FormatException($"{place}: this is not JSON: {e.Message.Split(" LineNumber:")[0]}", e);
+            throw new FormatException($"{place}: this is not JSON: {JsonErrors.Describe(e)}", e);
         }
     }
 

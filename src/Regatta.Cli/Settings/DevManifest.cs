@@ -1,5 +1,6 @@
 using System.Text.Json;
 using Regatta.Cli.Bulk;
+using Regatta.Cli.Input;
 using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Settings;
@@ -8,7 +9,7 @@ namespace Regatta.Cli.Settings;
 /// The file in the data directory of <c>regatta dev</c> that tells other commands how to reach it. It outlives the process, so that a
 /// context that is in use keeps its meaning between runs.
 /// </summary>
-/// <param name="ControlPort">Where the process listens for <c>regatta dev kill</c> and its siblings.</param>
+/// <param name="ControlPort">Where the process listens for <c>regatta dev set</c>.</param>
 /// <param name="RunId">Identifies the process, since another one may get the port later.</param>
 /// <param name="Contexts">One for each site.</param>
 /// <param name="Nodes">The default of --nodes for the next run.</param>
@@ -44,7 +45,8 @@ internal sealed record DevManifest(int ControlPort, Guid RunId, Dictionary<strin
         }
         catch (JsonException e)
         {
-            throw CommandException.Usage($"cannot read {path}: {e.Message}", "delete it, and restart `regatta dev` with its --sites");
+            throw CommandException.Usage(
+                $"cannot read {path}: {JsonErrors.Describe(e)}", "delete it, and restart `regatta dev` with its --sites");
         }
     }
 

@@ -28,7 +28,7 @@ internal static partial class EnvironmentSettings
         string[] known =
         [
             .. OptionCatalog.All.SelectMany(option => option.EnvironmentNames),
-            .. ClientVariables.All.Select(variable => variable.Variable),
+            .. ClientVariables.All,
         ];
         return environment.Keys
             .Where(name => name.StartsWith(Prefix, StringComparison.Ordinal) && !known.Contains(name) && !IsFromKubernetes(name)

@@ -47,7 +47,7 @@ internal sealed record SavedContexts(string Current, SortedDictionary<string, Sa
         }
         catch (Exception e) when (e is JsonException or IOException or UnauthorizedAccessException)
         {
-            throw CommandException.Usage($"the contexts in {path} cannot be read: {e.Message}", "fix or remove the file");
+            throw CommandException.Usage($"the contexts in {path} cannot be read: {JsonErrors.Describe(e)}", "fix or remove the file");
         }
     }
 

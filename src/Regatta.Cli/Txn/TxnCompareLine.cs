@@ -35,7 +35,7 @@ internal static class TxnCompareLine
         if (target is "exists" or "missing")
         {
             if (rest.Count > 0)
-                throw new FormatException($"nothing may follow {target}(KEY), but {rest[0]} does");
+                throw new FormatException($"unexpected {rest[0]} after {target}(KEY)");
             if (target == "missing")
                 SetTarget(compare, "version", new TxnWord([], "0", false));
             return compare;

@@ -46,7 +46,7 @@ internal static class TxnText
                 (section == 1 ? request.Success : request.Failure).Add(TxnOperationLine.Parse(line));
             else
                 throw new FormatException(section < 0
-                    ? "a section must begin first: compares:, success: or failure:"
+                    ? "start with a section heading: compares:, success: or failure:"
                     : "this would be a fourth section; empty lines separate compares, success and failure, "
                         + "or write compares:, success: and failure: above them");
         }

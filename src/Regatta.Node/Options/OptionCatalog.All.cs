@@ -27,17 +27,16 @@ public static partial class OptionCatalog
             0, 100,
             "Percentage of requests to trace when the client makes no sampling decision. Traces started by a client are always continued.",
             "percent"),
-        Option("memberlist.cluster-name", OptionKinds.Text, o => o.ClusterName, (o, v) => o with { ClusterName = v },
-            "Name of the site. Use the same name on all of its nodes. Returned by MemberList and in the regatta-site trailer of every "
-                + "read."),
-        Option("memberlist.node-name", OptionKinds.Text, o => o.NodeName, (o, v) => o with { NodeName = v },
-            "Name of the node in MemberList. Defaults to \"node-\" followed by the node ID."),
+        new OptionDefinition<string>("site-name", OptionKinds.Text, o => o.ClusterName, (o, v) => o with { ClusterName = v },
+            "Name of the site. Use the same name on all of its nodes.") { Alias = "memberlist.cluster-name" },
+        new OptionDefinition<string>("node-name", OptionKinds.Text, o => o.NodeName, (o, v) => o with { NodeName = v },
+            "Name of the node in `regatta node list`. Defaults to \"node-\" followed by the node ID.") { Alias = "memberlist.node-name" },
         .. Tls(), .. Join(), .. Network(), .. Raft(), .. Tables(), .. Etcd(), .. Backups(), .. Limits(), .. Log(), .. Storage(),
     ];
 
     // Must follow All: initializers run in textual order.
-    private static readonly FrozenDictionary<string, OptionDefinition> ByName = All.ToFrozenDictionary(
-        option => option.Name, StringComparer.Ordinal);
+    private static readonly FrozenDictionary<string, OptionDefinition> ByName = All
+        .SelectMany(option => option.Names, (option, name) => KeyValuePair.Create(name, option)).ToFrozenDictionary(StringComparer.Ordinal);
 
     private static OptionDefinition[] Tls() =>
     [

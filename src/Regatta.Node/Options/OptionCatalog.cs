@@ -4,10 +4,13 @@ namespace Regatta.Node.Options;
 
 /// <summary>
 /// The definitions of all configuration options of a node. Command-line flags, environment variables, configuration file keys, the options
-/// in the Cluster.Status reply and the documentation are derived from them. Options that Go Regatta also has use the same names.
+/// in the Cluster.Status reply and the documentation are derived from them. Go Regatta's names work, if only as aliases.
 /// </summary>
 public static partial class OptionCatalog
 {
+    /// <summary>The names and aliases of all options.</summary>
+    public static IEnumerable<string> Names => All.SelectMany(option => option.Names);
+
     public static OptionDefinition? Find(string name) => ByName.GetValueOrDefault(name);
 
     /// <summary>Applies settings to <paramref name="start"/> in order (the last one of a name wins) and checks the result.</summary>

@@ -23,6 +23,12 @@ public abstract class OptionDefinition
     /// <summary>Flag without dashes and key in files, such as <c>api.address</c>.</summary>
     public string Name { get; }
 
+    /// <summary>Go Regatta's name for the option, if it differs. It works wherever <see cref="Name"/> does.</summary>
+    public string? Alias { get; internal init; }
+
+    /// <summary>The name, then the alias if there is one.</summary>
+    public IReadOnlyList<string> Names => Alias is null ? [Name] : [Name, Alias];
+
     /// <summary>The type of the value: text, flag, number, bytes, duration, address, ports, url, urls, level, list or members.</summary>
     public string Type { get; }
 
@@ -43,7 +49,10 @@ public abstract class OptionDefinition
 
     /// <summary>Environment variables that set the option: ours, then Go Regatta's. The first one that is set wins.</summary>
     public IReadOnlyList<string> EnvironmentNames =>
-        ["REGATTA_" + Name.ToUpperInvariant().Replace('.', '_').Replace('-', '_'), Name.ToUpperInvariant()];
+    [
+        .. Names.Select(static name => "REGATTA_" + name.ToUpperInvariant().Replace('.', '_').Replace('-', '_')),
+        .. Names.Select(static name => name.ToUpperInvariant()),
+    ];
 
     /// <summary>The option's value in <paramref name="options"/> as text; secrets are not masked.</summary>
     public abstract string Text(NodeOptions options);

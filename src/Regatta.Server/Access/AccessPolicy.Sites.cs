@@ -50,7 +50,7 @@ internal sealed partial record AccessPolicy
         if (limit is null || (isOfNoTable ? !limit.IsForgotten : limit.Covers(access.Table)))
             return null;
         string what = limit.IsForgotten ? "connect" : access.Right == AccessRights.Promote ? "lead" : access.ToString();
-        string command = limit.IsForgotten ? "regatta site unset" : "regatta site set";
+        string command = limit.IsForgotten ? "regatta limit set site-tables SITE unlimited" : "regatta limit set site-tables";
         return new(ErrorKind.PermissionDenied, $"the site may not {what}: {limit}; an administrator can change that with `{command}`");
     }
 

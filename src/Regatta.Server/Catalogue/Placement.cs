@@ -26,7 +26,7 @@ internal sealed record Placement(string Sites, ImmutableArray<string> Tables)
     public ServerError? Exclusion(string table) => Covers(table) ? null : new ServerError(
         ErrorKind.PermissionDenied,
         $"table '{table[..Math.Min(table.Length, TableName.MaxLength)]}' is not at this site: {this}; use another site, "
-        + "or change that with `regatta site set` at the leader site");
+        + "or change that with `regatta limit set site-tables` at the leader site");
 
     /// <summary>Why an operator cannot set this; null: it is valid.</summary>
     public string? Problem()

@@ -57,7 +57,7 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
         if (table.IsReadOnly)
         {
             throw ServerError.Precondition(
-                $"table '{table.Name}' is being imported, and accepts no writes and no calls for leases until `regatta import finish`")
+                $"table '{table.Name}' is being imported, and accepts no writes and no calls for leases until `regatta migrate finish`")
                 .ToException();
         }
     }

@@ -116,7 +116,7 @@ internal sealed class PurgeAdmin(
         foreach (SiteNodeRecord former in catalogue.AllSiteNodes()
             .ExceptBy(listed.Select(static site => CommandMessages.Id(site.Id)), static node => node.Site))
         {
-            string remedy = $"`regatta site forget {former.Site:N} --force` and `regatta site unset {former.Site:N}`";
+            string remedy = $"`regatta site forget {former.Site:N} --force` and `regatta limit set site-tables {former.Site:N} unlimited`";
             yield return new() { Site = former.SiteName, What = $"former disks: erase them, then run {remedy}", NeedsOperator = true };
         }
 

@@ -121,7 +121,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
 
     /// <summary>
     /// Tells the site if the operator has changed this node's address in its configuration. An address that has not changed there says
-    /// nothing: <c>regatta node replace</c> may have moved the node since.
+    /// nothing: <c>regatta node add --replace</c> may have moved the node since.
     /// </summary>
     /// <param name="announce">Writes the address to the site's list of nodes; false: it has to be called again.</param>
     /// <returns>False: call again.</returns>

@@ -41,7 +41,7 @@ export function changeList(table) {
         ...violations.map(text => element('p', { class: 'notice late' }, `Guard violated: ${text}`)),
         changes.length ? element('ol', { class: 'history' }, ...changes.map(entry)) : element('p', { class: 'empty' }, 'No changes.'),
         element('p', { class: 'empty', hidden: !more }, 'To see the rest, run ',
-          element('code', {}, `regatta release diff ${table}${release ? ` --release ${release}` : ''}`)))
+          element('code', {}, release ? `regatta release log ${table} --release ${release}` : `regatta release start ${table} --dry-run`)))
     } catch (error) {
       if (!signal.aborted) node.replaceChildren(element('p', { class: 'notice bad', role: 'alert' }, error.message))
     }

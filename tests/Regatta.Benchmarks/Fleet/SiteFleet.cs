@@ -44,7 +44,7 @@ internal sealed class SiteFleet : IAsyncDisposable
             {
                 // In a real fleet, followers do not compete for the processors of the sites above them.
                 SiteShape shape = new(Nodes: 1, Follows: upstreams[i % upstreams.Length]) { Niceness = upstreams[0] == Leader ? 15 : 19 };
-                _sites.Add(new RegattaSite(Leader.Program, shape with { Options = [$"--memberlist.cluster-name=site-{_sites.Count}"] }));
+                _sites.Add(new RegattaSite(Leader.Program, shape with { Options = [$"--site-name=site-{_sites.Count}"] }));
             }
 
             await CreateTablesAsync(_tables);

@@ -137,7 +137,7 @@ type Episodes(draw: Random, sites: string list) =
         | 3 -> Scale(oneOf services, oneOf [ 0; 1; 3 ])
         | 4 -> Monitor(oneOf [ Failing; Failing; Inconclusive; Unreachable; Hanging ], oneOf [ 1; 6 ])
         | 5 -> Command("rollback --yes" + oneOf [ ""; " --now"; " --to $oldest"; " --to $latest" ])
-        | 6 -> Command(oneOf [ "diff"; "diff --release $latest"; "log"; "status --watch"; "remove --yes --dry-run" ])
+        | 6 -> Command(oneOf [ "start --dry-run"; "log --release $latest"; "log"; "status --watch"; "remove --yes --dry-run" ])
         | _ -> oneOf [ Command; Colleague ] (oneOf [ "approve"; "promote"; "pause"; "pause"; "resume"; "resume"; "abort" ])
 
     let briskly steps = [ for step in steps -> AtLeader step, 300 ]

@@ -50,7 +50,8 @@ internal static class ApplyCommand
             ReleaseStatus? status = run.Get(release) ? await staged.RequireIdleAsync(token) : null;
             KeyFolder folder = options.Folder(run) with { Table = ByteString.CopyFromUtf8(status is null ? run.Table : staged.Draft) };
             // A lagging site could report "no changes" by mistake, and no write would follow to detect that.
-            FilePlan plan = await FilePlan.CreateAsync(client, run.Get(path), folder, run.Get(prune), Consistency.Global, token);
+            RangeRequest read = new() { Consistency = Consistency.Global };
+            FilePlan plan = await FilePlan.CreateAsync(client, run.Get(path), folder, run.Get(prune), read, token);
             ThrowIfUnsafe(plan, run.Get(path));
             if (!run.Get(noValidate) && Directory.Exists(run.Get(path)))
                 ThrowIfMalformed(plan, run.Get(path));

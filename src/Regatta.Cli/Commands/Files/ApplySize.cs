@@ -54,7 +54,7 @@ internal sealed class ApplySize(FilePlan plan, ApplyTransaction transaction)
         {
             ErrorReasons.RequestTooLarge => $"{Split}, or raise {bytes}{(HasManyKeys ? $" and {operations}" : "")} {Where}",
             ErrorReasons.TooManyOperations => $"{Split}, or raise {operations} {Where}",
-            ErrorReasons.TooLarge when part == "reads" => $"there is too much under the prefix to check for conflicts; {Split}",
+            ErrorReasons.TooLarge when part == "reads" => $"the prefix has too many keys to check for conflicts; {Split}",
             _ => null,
         };
         string size = $"{KeyCount.Of(plan.Changes.Length)}, {_bytes} bytes";

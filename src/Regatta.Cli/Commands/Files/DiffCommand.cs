@@ -15,10 +15,9 @@ internal sealed class DiffCommand
         new("PATH", "A directory, or a YAML or JSON file, as for `regatta apply`.") { Arity = ArgumentArity.ZeroOrOne };
 
     private readonly Flag _prune = new("--prune", "Also report the keys under the prefix that PATH does not define.");
-    private readonly Flag _local = new("--local", "Use the node's own data, which may be stale. Works without the leader site.");
     private readonly ValueOption<ulong?> _fromRevision = new("--from-revision", "REVISION", "Compare from this revision. Default: latest.");
     private readonly ValueOption<ulong?> _toRevision = new("--to-revision", "REVISION", "Compare to this revision. Default: latest.");
-    private readonly ValueOption<string?> _toTable = new("--to-table", "NAME", "Compare to this table.");
+    private readonly ValueOption<string?> _toTable = new("--to-table", "TABLE", "Compare to this table.");
 
     private readonly ValueOption<string?> _toEndpoints = new(
         "--to-endpoints", "HOST:PORT,...", "Compare to the site with these nodes, using the same credentials.");
@@ -31,20 +30,24 @@ internal sealed class DiffCommand
             "Show what `regatta apply PATH` would change, or compare two revisions, tables or sites. Ignores keys with a lease. "
                 + "Exits with 0 if nothing differs, 1 if something does, and a higher code on errors. With --output, lists only the keys.")
         {
-            _path, _prune, _fromRevision, _toRevision, _toTable, _toEndpoints, _local,
+            _path, _prune, _fromRevision, _toRevision, _toTable, _toEndpoints,
         };
+        ReadOptions reading = new(command, common, "global with PATH, otherwise site");
         FolderOptions options = new(command, common);
         Option[] states = [_fromRevision, _toRevision, _toTable, _toEndpoints];
         command.Validators.Add(result =>
         {
             if (result.GetResult(_path) is { Tokens.Count: > 0 } == states.Any(option => result.GetResult(option) is not null))
                 result.AddError("specify either PATH, or any of " + string.Join(", ", states.Select(static option => option.Name)));
+            // An earlier state is computed from the keys and the changelog, which must come from the same site.
+            if (result.GetValue(common.Forward) && (result.GetResult(_fromRevision) ?? result.GetResult(_toRevision)) is not null)
+                result.AddError("--forward cannot be combined with --from-revision or --to-revision");
         });
         return common.Runs(command, async (run, token) =>
         {
             try
             {
-                return await RunAsync(run, options.Folder(run), token);
+                return await RunAsync(run, options.Folder(run), reading, token);
             }
             // As with diff(1), a script must not mistake an error for a difference.
             catch (Exception e) when (ErrorReport.Describe(e, token) is (ExitCode.Failed, string message, string hint))
@@ -54,11 +57,11 @@ internal sealed class DiffCommand
         });
     }
 
-    private async Task<int> RunAsync(Invocation run, KeyFolder folder, CancellationToken token)
+    private async Task<int> RunAsync(Invocation run, KeyFolder folder, ReadOptions reading, CancellationToken token)
     {
         (Change[] changes, string compared) = run.Get(_path) is { } path
-            ? await CompareFilesAsync(run, folder, path, token)
-            : await CompareStatesAsync(run, folder, token);
+            ? await CompareFilesAsync(run, folder, path, reading.Request(run, Consistency.Global), token)
+            : await CompareStatesAsync(run, folder, reading.Request(run, Consistency.Site), token);
         ChangeReport report = new(run, folder, changes);
         await report.PrintAsync();
         if (changes.Length == 0)
@@ -67,45 +70,45 @@ internal sealed class DiffCommand
         return ExitCode.Failed;
     }
 
-    private async Task<(Change[], string)> CompareFilesAsync(Invocation run, KeyFolder folder, string path, CancellationToken token)
+    private async Task<(Change[], string)> CompareFilesAsync(
+        Invocation run, KeyFolder folder, string path, RangeRequest read, CancellationToken token)
     {
-        Consistency consistency = run.Get(_local) ? Consistency.Local : Consistency.Global;
-        FilePlan plan = await FilePlan.CreateAsync(run.Client, path, folder, run.Get(_prune), consistency, token);
+        FilePlan plan = await FilePlan.CreateAsync(run.Client, path, folder, run.Get(_prune), read, token);
         foreach (string note in plan.Notes)
             run.Warn(note);
         return (plan.Changes, $"from {plan.Seen} to {path}");
     }
 
-    private async Task<(Change[], string)> CompareStatesAsync(Invocation run, KeyFolder folder, CancellationToken token)
+    private async Task<(Change[], string)> CompareStatesAsync(Invocation run, KeyFolder folder, RangeRequest read, CancellationToken token)
     {
         // A second client has its own session, so a lagging site answers with what it has instead of waiting.
-        using RegattaClient other = new(OtherConnection(run));
+        using RegattaClient? other = run.Get(_toEndpoints) is { } endpoints ? new(OtherConnection(run, endpoints)) : null;
         KeyFolder otherFolder = folder with { Table = ByteString.CopyFromUtf8(run.Get(_toTable) ?? run.Table) };
-        FolderState from = await ReadAsync(run, run.Client, folder, run.Get(_fromRevision), token);
-        FolderState to = await ReadAsync(run, other, otherFolder, run.Get(_toRevision), token);
+        FolderState from = await ReadAsync(run, run.Client, folder, read, run.Get(_fromRevision), token);
+        // Each table counts its own revisions.
+        RangeRequest otherRead = otherFolder == folder ? read : new(read) { MinRevision = 0 };
+        FolderState to = await ReadAsync(run, other ?? run.Client, otherFolder, otherRead, run.Get(_toRevision), token);
         if (!folder.Prefix.IsEmpty && from.Pairs.Count == 0 && to.Pairs.Count == 0)
             throw folder.HasNoKeys("compare");
         return (Change.Between(from.UnleasedValues(), to.UnleasedValues(), prune: true), $"from {from} to {to}");
     }
 
-    private async Task<FolderState> ReadAsync(
-        Invocation run, RegattaClient client, KeyFolder folder, ulong? revision, CancellationToken token)
+    private static async Task<FolderState> ReadAsync(
+        Invocation run, RegattaClient client, KeyFolder folder, RangeRequest read, ulong? revision, CancellationToken token)
     {
         if (revision is null)
-            return await FolderState.ReadAsync(client, folder, run.Get(_local) ? Consistency.Local : Consistency.Site, token);
+            return await FolderState.ReadAsync(client, folder, read, token);
         (FolderState state, ulong skipped) = await FolderState.ReadPastAsync(client, folder, revision.Value, token);
         if (skipped > 0)
             run.Warn($"ignoring the history of {KeyCount.Of((long)skipped)} with a lease, now or at revision {revision}");
         return state;
     }
 
-    private ClientOptions OtherConnection(Invocation run)
+    private static ClientOptions OtherConnection(Invocation run, string endpoints)
     {
         try
         {
-            return run.Get(_toEndpoints) is { } text
-                ? run.Connection with { Endpoints = ClientOptions.Of(text).Endpoints }
-                : run.Connection;
+            return run.Connection with { Endpoints = ClientOptions.Of(endpoints).Endpoints, Session = null };
         }
         catch (FormatException e)
         {

@@ -8,45 +8,71 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands.Files;
 
-/// <summary><c>regatta export</c>: makes files match keys, the inverse of <c>apply</c>.</summary>
+/// <summary><c>regatta export</c>: writes keys to one file for <c>import</c>, or to a directory for <c>apply</c>.</summary>
 internal static class ExportCommand
 {
     public static Command Create(CommonOptions common)
     {
-        Positional<string> directory = new("DIR", "Directory to write to. Created if missing.");
-        Flag prune = new("--prune", "Also delete the files that have no key. Ignored files, such as .git, are kept.");
-        Flag local = new("--local", "Export the node's own data, which may be stale. Works without the leader site.");
+        Positional<string?> file = new("FILE", "File to write, created only when it is complete. Default: standard output.")
+        {
+            Arity = ArgumentArity.ZeroOrOne,
+        };
+        ValueOption<string?> directory = new("--dir", "DIR",
+            "Write one file per key instead, for `regatta apply`. Ignores keys with a lease. Asks for confirmation before it overwrites "
+                + "or deletes a file.");
+        Flag prune = new("--prune", "With --dir: also delete the files that have no key. Ignored files, such as .git, are kept.");
+        Flag escaped = BytesArgument.MakeEscapedOption();
         Command command = new("export",
-            "Write the keys of one revision to files that `regatta apply` can read. Ignores keys with a lease. "
-                + "Asks for confirmation before it overwrites or deletes a file.") { directory, prune, local };
+            "Write the keys and values of one revision as JSON lines, which `regatta import` reads. Identical tables give identical files.")
+        {
+            file, directory, prune, escaped,
+        };
         Confirmation confirmation = new(command);
+        ReadOptions reading = new(command, common, "global");
         FolderOptions options = new(command, common);
         return common.Runs(command, async (run, token) =>
         {
-            string root = run.Get(directory);
-            if (File.Exists(root))
-                throw CommandException.Usage($"{root} is not a directory", "to export to a single file, use `regatta kv dump`");
-            FileTree tree = FileTree.Read(root, token);
-            KeyFolder folder = options.Folder(run);
-            Consistency consistency = run.Get(local) ? Consistency.Local : Consistency.Global;
-            FolderState state = await FolderState.ReadAsync(run.Client, folder, consistency, token);
-            List<string> notes = [];
-            Dictionary<ByteString, ByteString> values = FilePlan.ManagedValues(state, tree.Ignores, notes);
-            Dictionary<ByteString, string> layout = Layout(folder, [.. values.Keys]);
-
-            // The file of a leased key stays, as the key does in `apply`.
-            Change[] changes = Array.FindAll(
-                Change.Between(tree.Values, values, run.Get(prune)),
-                change => change.New is not null || !state.Pairs.ContainsKey(change.Key));
-            ChangeReport report = new(run, folder, changes);
-            List<string> plan = [$"files in {root}, from {state}: {report.Summary}", .. notes];
-            if (!run.Get(prune) && tree.Values.Keys.Any(key => !state.Pairs.ContainsKey(key)))
-                plan.Add("keeping the files that have no key; --prune deletes them");
-            if (!await report.ConfirmAsync(confirmation, plan, ask: changes.Any(static change => change.Old is not null), token))
+            RangeRequest read = reading.Request(run, Consistency.Global);
+            if (run.Get(directory) is { } root)
+            {
+                if (run.Get(file) is not null)
+                    throw CommandException.Usage("specify either FILE or --dir");
+                if (root.Length == 0 || File.Exists(root))
+                    throw CommandException.Usage($"{UserFile.Name(root)} is not a directory", "to export to a single file, omit --dir");
+                FolderState state = await FolderState.ReadAsync(run.Client, options.Folder(run, run.Get(escaped)), read, token);
+                await ToDirectoryAsync(run, state, root, run.Get(prune), confirmation, token);
                 return;
-            tree.Write(changes, layout);
-            await report.PrintResultAsync(state.Revision);
+            }
+
+            if (run.Get(prune) || confirmation.IsDryRun(run))
+                throw CommandException.Usage("--prune and --dry-run need --dir");
+            if (Directory.Exists(run.Get(file)))
+                throw CommandException.Usage($"{run.Get(file)} is a directory", "to write one file per key, put --dir before it");
+            (read.Key, read.RangeEnd) = KeySelection.Prefix(options.Prefix(run, run.Get(escaped)));
+            await RecordExport.RunAsync(run, read, run.Get(file) ?? "-", token);
         });
+    }
+
+    private static async Task ToDirectoryAsync(
+        Invocation run, FolderState state, string root, bool prune, Confirmation confirmation, CancellationToken token)
+    {
+        FileTree tree = FileTree.Read(root, token);
+        List<string> notes = [];
+        Dictionary<ByteString, ByteString> values = FilePlan.ManagedValues(state, tree.Ignores, notes);
+        Dictionary<ByteString, string> layout = Layout(state.Folder, [.. values.Keys]);
+
+        // The file of a leased key stays, as the key does in `apply`.
+        Change[] changes = Array.FindAll(
+            Change.Between(tree.Values, values, prune),
+            change => change.New is not null || !state.Pairs.ContainsKey(change.Key));
+        ChangeReport report = new(run, state.Folder, changes);
+        List<string> plan = [$"files in {root}, from {state}: {report.Summary}", .. notes];
+        if (!prune && tree.Values.Keys.Any(key => !state.Pairs.ContainsKey(key)))
+            plan.Add("keeping the files that have no key; --prune deletes them");
+        if (!await report.ConfirmAsync(confirmation, plan, ask: changes.Any(static change => change.Old is not null), token))
+            return;
+        tree.Write(changes, layout);
+        await report.PrintResultAsync(state.Revision);
     }
 
     private static Dictionary<ByteString, string> Layout(KeyFolder folder, ByteString[] keys)
@@ -66,6 +92,6 @@ internal static class ExportCommand
 
         CommandException Refused(ByteString key, string problem) => new(
             ExitCode.Failed, $"key {folder.Describe(key)} {problem}; nothing was exported",
-            "export another prefix, or use `regatta kv dump`");
+            "export another prefix, or export to one file without --dir");
     }
 }

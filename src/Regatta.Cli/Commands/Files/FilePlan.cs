@@ -18,7 +18,7 @@ internal sealed record FilePlan(FolderState Seen, IReadOnlyCollection<ByteString
     public required Func<ByteString, bool> Ignores { get; init; }
 
     public static async Task<FilePlan> CreateAsync(
-        RegattaClient client, string path, KeyFolder folder, bool prune, Consistency consistency, CancellationToken token)
+        RegattaClient client, string path, KeyFolder folder, bool prune, RangeRequest read, CancellationToken token)
     {
         List<string> notes = [];
         (Dictionary<ByteString, ByteString> source, Func<ByteString, bool> ignores) = ReadSource(path, notes, token);
@@ -32,7 +32,7 @@ internal sealed record FilePlan(FolderState Seen, IReadOnlyCollection<ByteString
         if (folder.Prefix.IsEmpty && source.ContainsKey(ByteString.Empty))
             throw CommandException.Usage($"{path} defines an empty key", "remove it, or add --prefix");
 
-        FolderState seen = await FolderState.ReadAsync(client, folder, consistency, token);
+        FolderState seen = await FolderState.ReadAsync(client, folder, read, token);
         Dictionary<ByteString, ByteString> stored = ManagedValues(seen, ignores, notes);
         if (!prune && stored.Keys.Count(key => !source.ContainsKey(key)) is > 0 and int extra)
             notes.Add($"ignoring {KeyCount.Of(extra)} not in {path}; --prune includes such keys as deletions");

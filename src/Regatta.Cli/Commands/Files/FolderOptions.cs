@@ -1,6 +1,8 @@
 using System.CommandLine;
+using Google.Protobuf;
 using Regatta.Cli.Files;
 using Regatta.Cli.Input;
+using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Commands.Files;
 
@@ -8,7 +10,7 @@ namespace Regatta.Cli.Commands.Files;
 internal sealed class FolderOptions
 {
     private readonly ValueOption<string?> _prefix = new(
-        "--prefix", "PREFIX", "Folder of keys to use, such as app/. A missing final slash is added. Default: the whole table.");
+        "--prefix", "PREFIX", "Select the keys that begin with this prefix. If keys stand for files, it must end with a slash.");
 
     /// <summary>Adds --prefix, --table and the connection options to a command.</summary>
     public FolderOptions(Command command, CommonOptions common)
@@ -26,10 +28,10 @@ internal sealed class FolderOptions
         });
     }
 
-    public KeyFolder Folder(Invocation run)
-    {
-        // Without the slash, `--prefix app --prune` would delete the keys of `apple/`.
-        string prefix = run.Get(_prefix) switch { null => "", [.., '/'] folder => folder, var name => name + "/" };
-        return new KeyFolder(run.TableBytes, BytesArgument.Parse(prefix, "--prefix", escaped: false));
-    }
+    public ByteString Prefix(Invocation run, bool escaped) => BytesArgument.Parse(run.Get(_prefix) ?? "", "--prefix", escaped);
+
+    /// <summary>Requires the final slash. Without it, <c>--prefix app --prune</c> would delete the keys of <c>apple/</c>.</summary>
+    public KeyFolder Folder(Invocation run, bool escaped = false) => run.Get(_prefix) is [.., not '/'] text
+        ? throw CommandException.Usage("--prefix must end with a slash, because it stands for a directory", $"write --prefix {text}/")
+        : new KeyFolder(run.TableBytes, Prefix(run, escaped));
 }

@@ -28,7 +28,7 @@ internal static class SyncCommand
         return common.Runs(command, async (run, token) =>
         {
             if (!FileSystem.CanSwitchLinks)
-                throw CommandException.Usage("sync switches a symbolic link atomically, which Windows cannot do", "use `regatta export`");
+                throw CommandException.Usage("sync needs atomic symbolic links, which Windows lacks", "use `regatta export --dir`");
             if (!run.Get(once) && run.Format() is OutputFormat.Json or OutputFormat.Table)
                 throw CommandException.Usage("sync keeps running, so its output cannot be one document or table", "use -o jsonl");
             SyncHook? hook = run.Get(exec) is { } line

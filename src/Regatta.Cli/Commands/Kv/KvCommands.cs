@@ -9,16 +9,11 @@ internal static class KvCommands
     {
         KvGetCommand.Create(common),
         KvListCommand.Create(common),
-        KvRangeCommand.Create(common),
         KvPutCommand.Create(common),
-        KvEditCommand.Create(common),
         KvDelCommand.Create(common),
         KvTxnCommand.Create(common),
         KvWatchCommand.Create(common),
         KvHistoryCommand.Create(common),
-        KvRevertCommand.Create(common),
-        KvLoadCommand.Create(common),
-        KvDumpCommand.Create(common),
         common.Table,
     });
 }

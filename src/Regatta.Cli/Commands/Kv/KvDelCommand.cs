@@ -10,25 +10,20 @@ internal static class KvDelCommand
 {
     public static Command Create(CommonOptions common)
     {
-        Positional<string> key = new("KEY", "The key.");
-        Positional<string?> end = new(
-            "RANGE_END", "Delete the keys from KEY up to, but not including, this one.")
-        { Arity = ArgumentArity.ZeroOrOne };
-        Flag prefix = new("--prefix", "Delete all keys that begin with KEY.");
         Flag previous = new("--prev-kv", "Print the deleted keys and values, and how many there were.");
         Flag count = new("--count", "Print how many keys were deleted, even for a single key.");
-        Flag escaped = BytesArgument.MakeEscapedOption();
         Command command = new("del",
             "Delete a key or a range of keys. Succeeds even if there is nothing to delete. For a range, shows a plan and asks for "
                 + "confirmation first.")
         {
-            key, end, prefix, previous, count, escaped, common.Message, common.Session,
+            previous, count, common.Message, common.Session,
         };
+        KeyOptions selection = new(command, isReading: false);
         SiteWait sites = new(command);
         Confirmation confirmation = new(command);
         return common.Runs(command, async (run, token) =>
         {
-            KeySelection keys = KeySelection.Of(run.Parsed, key, end, prefix, escaped);
+            KeySelection keys = selection.Select(run);
             await sites.CheckAsync(run, token);
             KeyCount? planned = !keys.RangeEnd.IsEmpty || confirmation.IsDryRun(run)
                 ? await KeyCount.ReadAsync(run, run.Table, keys, token)

@@ -1,5 +1,4 @@
 using System.CommandLine;
-using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
 using Regatta.Client;
@@ -12,26 +11,17 @@ internal static class KvGetCommand
 {
     public static Command Create(CommonOptions common)
     {
-        Positional<string> key = new("KEY", "The key.");
-        Positional<string?> end = new(
-            "RANGE_END", "Read the keys from KEY up to, but not including, this one.")
-        { Arity = ArgumentArity.ZeroOrOne };
-        Flag prefix = new("--prefix", "Read all keys that begin with KEY.");
-        Flag escaped = BytesArgument.MakeEscapedOption();
-        ReadOptions reading = new();
         Command command = new("get",
-            "Print the value of a key, or the keys and values of a range. Exits with code 3 if nothing is found.")
-            {
-                key, end, prefix, escaped,
-            };
-        reading.AddTo(command);
-        command.Add(common.Session);
+            "Print the value of a key, or the keys and values of a range of any size at one revision. Exits with 3 if nothing is found.");
+        KeyOptions keys = new(command, isReading: true);
+        RangeOptions range = new(command);
+        ReadOptions reading = new(command, common, "local");
         return common.Runs(command, async (run, token) =>
         {
-            RangeRequest request = reading.Request(run, KeySelection.Of(run.Parsed, key, end, prefix, escaped));
-            KeyValueParts view = reading.View(run);
+            RangeRequest request = range.Request(run, keys.Select(run), reading.Request(run, Consistency.Local));
+            KeyValueParts view = range.View(run);
             KeyValuePrinter printer = new(new OutputSink(run.Context.Output), run.Format(), view);
-            using RegattaClient client = reading.Connect(run, printer);
+            using RegattaClient client = new(run.Connection with { Answered = printer.SetProvenance });
             if (run.Format() == OutputFormat.Simple && request.RangeEnd.IsEmpty && !view.KeysOnly && !view.CountOnly)
             {
                 RangeResponse reply = await client.Kv.RangeAsync(request, token);
@@ -57,7 +47,7 @@ internal static class KvGetCommand
         string hint = request.Key.Span switch
         {
             [(byte)'/', ..] => "a leading slash is part of the key: try without it, or list the keys with `regatta kv ls`",
-            [.., (byte)'/'] when request.RangeEnd.IsEmpty => "to list a folder, use `regatta kv ls`; to read all its keys, add --prefix",
+            [.., (byte)'/'] when request.RangeEnd.IsEmpty => "to list a folder, use `regatta kv ls`; to read all its keys, use --prefix",
             _ => "",
         };
         run.Warn(request.RangeEnd.IsEmpty

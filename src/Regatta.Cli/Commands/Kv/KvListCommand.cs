@@ -22,14 +22,15 @@ internal static class KvListCommand
         Flag escaped = BytesArgument.MakeEscapedOption();
         Command command = new("list", "List the keys and subfolders of a folder. A slash in a key separates folders.")
         {
-            folder, escaped, common.Session,
+            folder, escaped,
         };
+        ReadOptions reading = new(command, common, "local");
         return common.Runs(command, async (run, token) =>
         {
             ByteString prefix = BytesArgument.Parse(run.Get(folder) ?? "", "FOLDER", run.Get(escaped));
             if (prefix.Span is [.., not Separator])
                 prefix = Append(prefix.Span, Separator);
-            List<ByteString> names = await ListAsync(run.Client, run.TableBytes, prefix, token).ToListAsync(token);
+            List<ByteString> names = await ListAsync(run.Client, reading.Request(run, Consistency.Local), prefix, token).ToListAsync(token);
             if (names.Count == 0 && !prefix.IsEmpty)
                 throw new CommandException(ExitCode.NotFound, $"table {run.Table} has no folder {EscapedText.Of(prefix.Span)}");
             await run.PrintRowsAsync(["key"], names.Select(static name => (object[])[name]), OutputFormat.Simple);
@@ -40,10 +41,10 @@ internal static class KvListCommand
     /// The keys with a prefix, in order, each cut after the next slash. Skips over large folders, so it is not a snapshot of one revision.
     /// </summary>
     public static async IAsyncEnumerable<ByteString> ListAsync(
-        RegattaClient client, ByteString table, ByteString prefix, [EnumeratorCancellation] CancellationToken token)
+        RegattaClient client, RangeRequest read, ByteString prefix, [EnumeratorCancellation] CancellationToken token)
     {
         KeySelection keys = KeySelection.Prefix(prefix);
-        RangeRequest request = new() { Table = table, Key = keys.Key, RangeEnd = keys.RangeEnd, KeysOnly = true, Limit = PageKeys };
+        RangeRequest request = new(read) { Key = keys.Key, RangeEnd = keys.RangeEnd, KeysOnly = true, Limit = PageKeys };
         ByteString last = ByteString.Empty;
         for (bool more = true; more;)
         {

@@ -13,8 +13,12 @@ internal static class KvPutCommand
     public static Command Create(CommonOptions common)
     {
         Positional<string> key = new("KEY", "The key.");
-        Positional<string> value = new("VALUE",
-            "The value. Use - to read it from standard input, or @FILE to read it from a file. A final newline is kept.");
+        Positional<string?> value = new("VALUE",
+            "The value. Use - to read it from standard input, or @FILE to read it from a file. A final newline is kept.")
+        { Arity = ArgumentArity.ZeroOrOne };
+        Flag edit = new("--edit",
+            "Instead of VALUE, edit the current value in $VISUAL or $EDITOR. If someone else changes the key while you edit, nothing is "
+                + "written and your text is kept in a file.");
         Flag previous = new("--prev-kv", "Print the previous value.");
         Flag literal = new("--literal", "Use VALUE as it is, even if it is - or starts with @.");
         Flag escaped = BytesArgument.MakeEscapedOption();
@@ -25,18 +29,21 @@ internal static class KvPutCommand
         Flag ifAbsent = new("--if-absent", "Write only if the key does not exist.");
         Command command = new("put", "Write a key. Exits with code 1 if the condition of --if-revision or --if-absent is false.")
         {
-            key, value, ifRevision, ifAbsent, ttl, lease, previous, literal, escaped, common.Message, common.Session,
+            key, value, edit, ifRevision, ifAbsent, ttl, lease, previous, literal, escaped, common.Message, common.Session,
         };
         SiteWait sites = new(command);
         command.Validators.Add(result =>
         {
-            Option[] given = [.. ((Option[])[ifRevision, ifAbsent, ttl, lease]).Where(one => result.GetResult(one) is { Implicit: false })];
+            Option[] exclusive = [edit, ifRevision, ifAbsent, ttl, lease];
+            Option[] given = [.. exclusive.Where(one => result.GetResult(one) is { Implicit: false })];
             if (given is [var first, var second, ..] && first != ttl)
                 result.AddError($"{first.Name} cannot be combined with {second.Name}");
         });
         return common.Runs(command, async (run, token) =>
         {
-            ByteString bytes = await ValueAsync(run.Get(value), run.Get(literal), run.Get(escaped), run.Context, token);
+            if (run.Get(edit) == run.Get(value) is not null)
+                throw CommandException.Usage("specify either VALUE or --edit");
+            ByteString bytes = await ValueAsync(run.Get(value) ?? "", run.Get(literal), run.Get(escaped), run.Context, token);
             PutRequest request = new()
             {
                 Table = run.TableBytes,
@@ -47,7 +54,11 @@ internal static class KvPutCommand
                 TtlSeconds = run.Get(ttl) is { } duration ? LeaseId.Seconds(duration, "--ttl") : 0,
             };
             await sites.CheckAsync(run, token);
-            WriteReply reply = await PutAsync(run, request, run.Get(ifAbsent) ? 0 : run.Get(ifRevision), token);
+            WriteReply? reply = run.Get(edit)
+                ? await ValueEditor.EditAsync(run, request.Key, request.PrevKv, token)
+                : await PutAsync(run, request, run.Get(ifAbsent) ? 0 : run.Get(ifRevision), token);
+            if (reply is null)
+                return;
             await run.Context.PrintAsync(output => reply.Write(output, run.Format()));
             await sites.WaitAsync(run, reply.Header, token);
         });

@@ -19,7 +19,7 @@ internal static class KvTxnCommand
 
         success:
         put lock "node 7"
-        get limits/ --prefix
+        get --prefix limits/
 
         failure:
         get lock
@@ -29,7 +29,8 @@ internal static class KvTxnCommand
     {
         Positional<string> file = new("FILE", "File with the transaction; - is standard input.") { DefaultValueFactory = _ => "-" };
         Command command = new("txn",
-            "Run a transaction: the success operations if all compares are true, otherwise the failure operations.")
+            "Run a transaction: the success operations if all compares are true, otherwise the failure operations. "
+                + "For example:\n\n" + Example)
             {
                 file, common.Message, common.Session,
             };

@@ -12,28 +12,22 @@ internal static class KvWatchCommand
 {
     public static Command Create(CommonOptions common)
     {
-        Positional<string> key = new("KEY", "The key.");
-        Positional<string?> end = new(
-            "RANGE_END", "Watch the keys from KEY up to, but not including, this one.")
-        { Arity = ArgumentArity.ZeroOrOne };
-        Flag prefix = new("--prefix", "Watch all keys that begin with KEY; an empty KEY means all.");
         ValueOption<ulong> from = new("--from-revision", "REVISION",
             "Start at this revision, which must still be in the changelog. By default, only new changes are printed.");
         Flag previous = new("--prev-kv",
             "Also print the replaced value, as a fifth column. A value that has left the changelog is printed as (not kept), "
                 + "in JSON as a prev_kv with version 0.");
-        Flag escaped = BytesArgument.MakeEscapedOption();
         Command command = new("watch",
             "Print every change of a key or range in order, until Ctrl-C. If a node fails, the watch continues at the next endpoint, "
                 + "at the same site or another. Each line shows the revision, PUT or DELETE, key and value, separated by tabs; "
-                + "use -o jsonl in scripts.") { key, end, prefix, from, previous, escaped };
+                + "use -o jsonl in scripts.") { from, previous };
+        KeyOptions selection = new(command, isReading: true);
         return common.Runs(command, async (run, token) =>
         {
             OutputFormat format = run.Format();
             if (format is OutputFormat.Json or OutputFormat.Table)
-                throw CommandException.Usage("a watch has no end, so it cannot be one document or table", "use -o jsonl or -o simple");
-            KeySelection keys =
-                run.Get(prefix) && run.Get(key).Length == 0 ? KeySelection.All : KeySelection.Of(run.Parsed, key, end, prefix, escaped);
+                throw CommandException.Usage("a watch never ends, so it cannot print -o json or -o table", "use -o jsonl or -o simple");
+            KeySelection keys = selection.Select(run);
             CreateWatch request = new()
             {
                 Table = run.TableBytes,

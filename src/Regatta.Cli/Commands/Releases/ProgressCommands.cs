@@ -29,11 +29,26 @@ internal static class ProgressCommands
     public static Command Log(CommonOptions common)
     {
         Positional<string> name = StagedTable.MakeArgument();
-        Command command = new("log", "Show the last 100 steps of a table's releases, oldest first: who took them, when and why.") { name };
+        ValueOption<long?> release = new("--release", "ID", "Show what this release changes instead. With --output, lists only the keys.");
+        Command command = new("log", "Show the last 100 steps of a table's releases, oldest first: who took them, when and why.")
+        {
+            name, release,
+        };
         return common.Runs(command, async (run, token) =>
         {
-            ReleaseStatus status = await new StagedTable(run, run.Get(name)).StatusAsync(token);
-            await run.PrintRowsAsync(["time", "release", "event", "ring", "author", "message"], status.Log.Select(Row));
+            StagedTable table = new(run, run.Get(name));
+            if (run.Get(release) is not { } id)
+            {
+                ReleaseStatus status = await table.StatusAsync(token);
+                await run.PrintRowsAsync(["time", "release", "event", "ring", "author", "message"], status.Log.Select(Row));
+                return;
+            }
+
+            ReleaseChanges diff = await table.DiffAsync(new ReleaseDiffRequest { Release = id }, token);
+            ChangeReport report = new(run, table.Keys, diff.Changes);
+            await report.PrintAsync();
+            foreach (string line in diff.Notes.Prepend(report.Summary))
+                await run.Context.Error.WriteLineAsync(line);
         });
     }
 

@@ -13,7 +13,7 @@ internal static class ReleaseCommands
     public static Command Create(CommonOptions common) =>
         common.Connected(new Command("release", "Release changes to one group of sites (a ring) at a time, and stop the bad ones.")
         {
-            Init(common), ReviewCommands.Diff(common), ReviewCommands.Start(common), ProgressCommands.Status(common),
+            Init(common), ReviewCommands.Start(common), ProgressCommands.Status(common),
             StepCommands.Approve(common), StepCommands.Promote(common), StepCommands.Pause(common), StepCommands.Resume(common),
             StepCommands.Abort(common), ReviewCommands.Rollback(common), StepCommands.Hotfix(common), ProgressCommands.Log(common),
             Remove(common),

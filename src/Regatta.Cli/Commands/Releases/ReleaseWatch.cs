@@ -80,7 +80,7 @@ internal sealed class ReleaseWatch(Invocation run, StagedTable table)
             }
 
             if (run.Context.Clock.GetUtcNow().ToUnixTimeMilliseconds() >= last.DeadlineMs)
-                throw new CommandException(ExitCode.OutcomeUnknown, $"there was no news of release {last.Release} before its deadline");
+                throw new CommandException(ExitCode.OutcomeUnknown, $"no node reported on release {last.Release} before its deadline");
         }
     }
 }

@@ -6,29 +6,9 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands.Releases;
 
-/// <summary><c>regatta release diff</c>, <c>start</c> and <c>rollback</c>: the commands that show a release's changes.</summary>
+/// <summary><c>regatta release start</c> and <c>rollback</c>: the commands that show a release's changes.</summary>
 internal static class ReviewCommands
 {
-    public static Command Diff(CommonOptions common)
-    {
-        Positional<string> name = StagedTable.MakeArgument();
-        ValueOption<long?> release = new("--release", "ID", "Show the changes of this release instead. See `regatta release log`.");
-        Command command = new("diff",
-            "Show how the draft differs from the last completed release, and which guards it violates. With --output, lists only the keys.")
-        {
-            name, release,
-        };
-        return common.Runs(command, async (run, token) =>
-        {
-            StagedTable table = new(run, run.Get(name));
-            ReleaseChanges diff = await table.DiffAsync(run.Get(release) is { } id ? new() { Release = id } : new(), token);
-            ChangeReport report = new(run, table.Keys, diff.Changes);
-            await report.PrintAsync();
-            foreach (string line in diff.Notes.Prepend(report.Summary))
-                await run.Context.Error.WriteLineAsync(line);
-        });
-    }
-
     public static Command Start(CommonOptions common)
     {
         Positional<string> name = StagedTable.MakeArgument();
@@ -36,12 +16,13 @@ internal static class ReviewCommands
         Flag insists = new("--insist", "Start even if this repeats all changes of a release that was aborted or rolled back.");
         Command command = new("start",
             "Release the draft's changes to the first ring. Shows them and asks for confirmation. Releases nothing if the draft changes "
-                + "in the meantime. Exits with 1 if it is refused, even with --dry-run.") { name, overrides, insists, common.Message };
+                + "in the meantime. With --dry-run, only shows the changes and the guards that they violate. Exits with 1 if the release "
+                + "is refused, even with --dry-run.") { name, overrides, insists, common.Message };
         Confirmation confirmation = new(command);
         return common.Runs(command, async (run, token) =>
         {
             StagedTable table = new(run, run.Get(name));
-            ReleaseStatus status = await table.RequireIdleAsync(token);
+            ReleaseStatus status = await (confirmation.IsDryRun(run) ? table.StatusAsync(token) : table.RequireIdleAsync(token));
             ReleaseChanges diff = await table.DiffAsync(new ReleaseDiffRequest(), token);
             if (diff.Changes.Count == 0)
             {
@@ -51,7 +32,7 @@ internal static class ReviewCommands
 
             StartReleaseRequest request =
                 new() { DraftRevision = diff.Summary.DraftRevision, OverrideGuards = run.Get(overrides), Insist = run.Get(insists) };
-            CommandException? refusal = Refusal(diff.Summary, request);
+            CommandException? refusal = table.Busy(status) ?? Refusal(diff.Summary, request);
             bool proceeds = await table.ReviewAsync(confirmation, status, diff.Changes, diff.Notes, ask: refusal is null, token);
             if (refusal is not null)
                 throw refusal;
@@ -64,10 +45,10 @@ internal static class ReviewCommands
     {
         Positional<string> name = StagedTable.MakeArgument();
         ValueOption<long?> to = new("--to", "ID", "One of the last ten completed releases. Default: the one before the latest.");
-        Flag now = new("--now", "Reach all rings at once. Nothing holds such a rollback.");
+        Flag now = new("--now", "Reach all rings at once. Such a rollback waits for no evidence or approval.");
         Command command = new("rollback",
             "Undo the last completed release, ring by ring, and abort any release in progress. Shows the changes and asks for "
-                + "confirmation. Needs no proof, and is safe to repeat. Hotfixes stay, and the draft does not change.")
+                + "confirmation. Needs no evidence, and is safe to repeat. Hotfixes stay, and the draft does not change.")
         {
             name, to, now, common.Message,
         };

@@ -65,10 +65,13 @@ internal sealed class StagedTable(Invocation run, string name)
     public async Task<ReleaseStatus> RequireIdleAsync(CancellationToken token)
     {
         ReleaseStatus status = await StatusAsync(token);
-        return status.Release == 0 ? status : throw new CommandException(
-            ExitCode.Failed, $"release {status.Release} of table {name} is still in progress; nothing was changed",
-            $"wait for it with `{Command("status", "--watch")}`, or run `{Command("abort")}`");
+        return Busy(status) is { } error ? throw error : status;
     }
+
+    /// <returns>Null unless a release is in progress.</returns>
+    public CommandException? Busy(ReleaseStatus status) => status.Release == 0 ? null : new CommandException(
+        ExitCode.Failed, $"release {status.Release} of table {name} is still in progress; nothing was changed",
+        $"wait for it with `{Command("status", "--watch")}`, or run `{Command("abort")}`");
 
     /// <param name="subject">Selects a release or a rollback. An empty request selects the draft.</param>
     public async Task<ReleaseChanges> DiffAsync(ReleaseDiffRequest subject, CancellationToken token)

@@ -54,7 +54,7 @@ internal sealed class QuotaCheck(QuotaCache quotas, TableSizes sizes, WriteRates
         throw new ServerException(
             ErrorKind.TableFull,
             $"the write does not fit into the quota of table '{table.Name}' ({maxBytes} bytes); delete keys, or ask an administrator to "
-                + $"raise it with `regatta table set {StagedName.TableOf(table.Name)} --max-bytes SIZE`",
+                + $"raise it with `regatta limit set table-size {StagedName.TableOf(table.Name)} SIZE`",
             WriteOutcome.NotApplied);
     }
 
@@ -69,7 +69,7 @@ internal sealed class QuotaCheck(QuotaCache quotas, TableSizes sizes, WriteRates
         throw new ServerException(
             ErrorKind.Overloaded,
             $"{(who.Length > 0 ? $"'{who}' is above its" : "anonymous clients are above their")} write rate; wait "
-                + $"{(long)wait.TotalMilliseconds} ms, or ask an administrator to raise it with `regatta access rate set`",
+                + $"{(long)wait.TotalMilliseconds} ms, or ask an administrator to raise it with `regatta limit set write-rate`",
             WriteOutcome.NotApplied);
     }
 }

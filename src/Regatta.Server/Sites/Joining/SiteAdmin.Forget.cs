@@ -40,7 +40,8 @@ internal sealed partial class SiteAdmin
             if (!revoked.IsEmpty)
                 admin.ThrowIfLockedOut(after.Rules, call);
             ThrowIfLimited(call, after);
-            change.Plan.Add($"site {name} will leave all lists of sites, and get no tables until `regatta site unset {name}`");
+            change.Plan.Add(
+                $"site {name} will leave all lists of sites, and get no tables until `regatta limit set site-tables {name} unlimited`");
             if (lease.Witnesses?.AllNames().Contains(name) == true)
                 change.Plan.Add("it is a witness, and will no longer vote: replace it with `regatta site witnesses`");
             if (uninvited.Length > 0)

@@ -9,7 +9,7 @@ using Regatta.Server.Sites.Reports;
 namespace Regatta.Server.Sites.Joining;
 
 /// <summary>
-/// Serves <c>regatta site set</c>, <c>unset</c>, <c>tables</c> and <c>forget</c>. Each change is one transaction of the catalogue, and
+/// Serves the limit site-tables and <c>regatta site forget</c>. Each change is one transaction of the catalogue, and
 /// its reply says what it does. Thread-safe.
 /// </summary>
 internal sealed partial class SiteAdmin(
@@ -48,7 +48,7 @@ internal sealed partial class SiteAdmin(
         ChangeAsync(call, $"unset '{pattern}'", isDryRun, (policy, sites, change) =>
         {
             if (!policy.Placements.ContainsKey(pattern))
-                throw ServerError.NotFound("nothing is set for these sites; `regatta site tables` shows what is").ToException();
+                throw ServerError.NotFound("nothing is set for these sites; `regatta limit list site-tables` shows what is").ToException();
             AccessPolicy after = policy with { Placements = policy.Placements.Remove(pattern) };
             Plan(call, policy, after, sites, change);
             if (after.LimitOf(Caller.OfSiteName(pattern)) is null)
@@ -83,7 +83,7 @@ internal sealed partial class SiteAdmin(
         {
             string name = placements.Own.Groups.FirstOrDefault(placements.Own.Name);
             throw ServerError.Precondition(
-                $"'{own.Sites}' matches the leader site, which needs all tables: first run `regatta site set {name} --tables '*'`")
+                $"'{own.Sites}' matches the leader site, which needs all tables: first run `regatta limit set site-tables {name} '*'`")
                 .ToException();
         }
 

@@ -101,7 +101,7 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
     {
         if (options.ClusterName != ServerOptions.DefaultClusterName && options.ClusterName != token.Site)
             throw new JoinException(
-                $"the join token is for the site '{token.Site}', but memberlist.cluster-name is '{options.ClusterName}': remove it");
+                $"the join token is for the site '{token.Site}', but site-name is '{options.ClusterName}': remove it");
         if (directory.Identity.State == NodeState.New)
             return;
         if (directory.Identity.History != CommandMessages.Id(token.HistoryId) || (stored is not null && stored.Token.Site != token.Site))

@@ -139,7 +139,7 @@ internal sealed partial class Promotion(
             throw ServerError.Precondition($"the leader site cannot serve all tables: {fault.Message}").ToException();
         // This site would erase tables whose last writes the successor still needs.
         if (placements.OwnAsFollower is { } limit)
-            throw ServerError.Precondition($"the leader site would lose tables, because {limit}; see `regatta site set`").ToException();
+            throw ServerError.Precondition($"the leader site would lose tables, because {limit}; see `regatta limit set`").ToException();
         // Before the epoch: who learns of the successor also learns where it is.
         await gossip.RegisterAsync(node, identity, deadline.Token);
         if (successor == leadership.Site || gossip.AddressesOf(successor).IsEmpty)

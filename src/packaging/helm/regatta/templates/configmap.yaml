@@ -13,7 +13,7 @@ data:
 {{- range $pod, $id := $ids }}
 {{- $config := dict
   "data-dir" "/var/lib/regatta"
-  "memberlist.cluster-name" $.Release.Name
+  "site-name" $.Release.Name
   "api.address" (printf "%s://0.0.0.0:8443" $scheme)
   "replication.address" (printf "%s://0.0.0.0:8444" $scheme)
   "rest.address" (printf "%s://0.0.0.0:8446" $scheme)
@@ -28,6 +28,7 @@ data:
 {{- else }}
 {{- $_ := set $config "insecure" true }}
 {{- end }}
+{{- if hasKey $.Values.config "memberlist.cluster-name" }}{{ $_ := unset $config "site-name" }}{{ end }}
 {{- range $option, $value := $.Values.config }}
 {{- /* Numbers from a values file are floating-point: 1073741824 would be written as 1.073741824e+09. */}}
 {{- $_ := set $config $option (kindIs "float64" $value | ternary (int64 $value) $value) }}

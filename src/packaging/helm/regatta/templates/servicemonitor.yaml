@@ -24,7 +24,7 @@ spec:
       # The alerts and dashboards of docs/monitoring select by these labels.
       relabelings:
         - { targetLabel: job, replacement: regatta }
-        - { targetLabel: site, replacement: {{ index .Values.config "memberlist.cluster-name" | default .Release.Name | quote }} }
+        - { targetLabel: site, replacement: {{ index .Values.config "site-name" | default (index .Values.config "memberlist.cluster-name") | default .Release.Name | quote }} }
       {{- if $certificate }}
       scheme: https
       tlsConfig:

@@ -8,11 +8,13 @@ using Regatta.Security;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta import</c>: moves the content of a running etcd into a table.</summary>
-internal sealed class ImportCommands(CommonOptions common)
+/// <summary><c>regatta migrate</c>: moves the content of a running etcd into a table.</summary>
+internal sealed class MigrateCommands(CommonOptions common)
 {
     /// <summary>For calls that read or write many keys.</summary>
     private static readonly TimeSpan LeastTimeout = TimeSpan.FromMinutes(1);
+
+    private readonly Positional<string> _table = new("TABLE", "Name of the table that receives the keys.");
 
     private readonly ValueOption<string> _from = new("--from", "HOST:PORT,...",
         "Comma-separated list of etcd endpoints. To use TLS, write https://HOST:PORT or pass --from-cacert or --from-cert.")
@@ -25,31 +27,31 @@ internal sealed class ImportCommands(CommonOptions common)
     private readonly ValueOption<string?> _password = Shared("--from-password-file", "FILE",
         "File containing the password for --from-user.");
 
-    public static Command Create(CommonOptions common) => new ImportCommands(common).Create();
+    public static Command Create(CommonOptions common) => new MigrateCommands(common).Create();
 
     private static ValueOption<string?> Shared(string name, string valueName, string description) =>
         new(name, valueName, description) { Recursive = true };
 
     private Command Create() => common.Connected(new Command(
-        "import", "Migrate a running etcd cluster into a table, preserving revisions, versions and leases. Nothing is written to etcd.")
+        "migrate", "Migrate a running etcd cluster into a table, preserving revisions, versions and leases. Nothing is written to etcd.")
     {
-        MakeEtcd(), MakeFinish(), MakeVerify(), common.Table, _from, _authorities, _certificate, _key, _user, _password,
+        MakeStart(), MakeFinish(), _from, _authorities, _certificate, _key, _user, _password,
     });
 
-    private Command MakeEtcd()
+    private Command MakeStart()
     {
         ValueOption<uint> history = new("--history", "REVISIONS",
             "Number of recent revisions to import history for, if etcd still has them. Watches can resume from these revisions.",
             100_000);
         Flag once = new("--once", "Exit once the table is caught up and verified, instead of continuing to follow etcd.");
-        Flag restart = new("--restart", "Discard an unfinished import of the table and start over.");
+        Flag restart = new("--restart", "Discard an unfinished migration of the table and start over.");
         Command command = new(
-            "etcd",
+            "start",
             "Copy etcd into a new or empty table, verify the copy, and follow etcd's changes until you press Ctrl-C. Run the command again "
-                + "to resume. Until you run `regatta import finish`, clients can only read and watch the table, and its leases do not "
+                + "to resume. Until you run `regatta migrate finish`, clients can only read and watch the table, and its leases do not "
                 + "expire.")
         {
-            history, once, restart,
+            _table, history, once, restart,
         };
         return Runs(command, async (run, import, token) =>
         {
@@ -58,7 +60,7 @@ internal sealed class ImportCommands(CommonOptions common)
                 if (await import.RunAsync(run.Get(history), run.Get(restart), follows: !run.Get(once), token) is var (revision, keys))
                     await run.PrintFieldsAsync(("revision", revision), ("keys", keys));
                 else
-                    await run.PrintFieldsAsync(("finished", run.Table));
+                    await run.PrintFieldsAsync(("finished", run.Get(_table)));
             }
             catch (OperationCanceledException) when (token.IsCancellationRequested && import.IsFollowing)
             {
@@ -67,23 +69,27 @@ internal sealed class ImportCommands(CommonOptions common)
         });
     }
 
-    private Command MakeFinish() => Runs(
-        new Command(
+    private Command MakeFinish()
+    {
+        Flag dryRun = new("--dry-run",
+            "Only check, and exit with 1 if the check fails. During a migration, compares every key with etcd at the same revision. "
+                + "After it, checks that etcd has accepted no later writes.");
+        Command command = new(
             "finish",
             "Complete the migration: copy the remaining changes and all leases, verify the table, and make it writable. Disconnect all "
-                + "clients from etcd first. The command fails if any are still writing."),
-        static async (run, import, token) => await run.PrintFieldsAsync(("revision", await import.FinishAsync(token))));
-
-    private Command MakeVerify() => Runs(
-        new Command(
-            "verify",
-            "During an import, compare every key in the table with etcd at the same revision. After an import, check that etcd has not "
-                + "accepted any writes since the switchover. Exits with code 1 if the check fails."),
-        static async (run, import, token) =>
+                + "clients from etcd first. The command fails if any are still writing.") { _table, dryRun };
+        return Runs(command, async (run, import, token) =>
         {
+            if (!run.Get(dryRun))
+            {
+                await run.PrintFieldsAsync(("revision", await import.FinishAsync(token)));
+                return;
+            }
+
             (long revision, long? keys) = await import.VerifyAsync(token);
             await run.PrintFieldsAsync(("revision", revision), keys is null ? ("later_writes", 0L) : ("keys", keys));
         });
+    }
 
     private Command Runs(Command command, Func<Invocation, EtcdImport, CancellationToken, Task> action) =>
         common.Runs(command, async (run, token) =>
@@ -94,7 +100,7 @@ internal sealed class ImportCommands(CommonOptions common)
             using RegattaClient client = new(options with { Timeout = Patient(options), Session = Session.None });
             try
             {
-                await action(run, new EtcdImport(new EtcdReader(etcd), client, run.Table, run.Context), token);
+                await action(run, new EtcdImport(new EtcdReader(etcd), client, run.Get(_table), run.Context), token);
             }
             catch (EtcdException e)
             {
@@ -103,7 +109,7 @@ internal sealed class ImportCommands(CommonOptions common)
             catch (HistoryLostException e)
             {
                 throw new CommandException(
-                    ExitCode.Failed, $"the import cannot continue: {e.Message}", "run `regatta import etcd --restart`");
+                    ExitCode.Failed, $"the import cannot continue: {e.Message}", "run `regatta migrate start --restart`");
             }
         });
 

@@ -1,13 +1,15 @@
 using System.CommandLine;
+using Grpc.Core;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
+using Regatta.Client;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta table status</c>: one row per table, with its replication or its Raft log.</summary>
-internal static class TableStatusCommand
+/// <summary><c>regatta table list</c>: one row per table, with its replication or its Raft log.</summary>
+internal static class TableListCommand
 {
     public static readonly string[] Columns =
         ["table", "leader", "state", "revision", "db_bytes", "staleness_ms", "leader_revision", "behind_bytes", "reason"];
@@ -20,9 +22,9 @@ internal static class TableStatusCommand
         Flag raft = new("--raft", "Show each table's Raft term and log on the node that answers.");
         Flag watch = new("--watch", "Repeat every second, until Ctrl-C.", "-w");
         Command command = new(
-            "status",
-            "Show each table's leader, revision and size, and at a follower site its replication. "
-                + "For a health check, use `regatta status`.") { raft, watch };
+            "list",
+            "List the tables with their leader, revision and size, and at a follower site their replication. "
+                + "This is the view of the node that answers. For a health check, use `regatta status`.") { raft, watch };
         return common.Runs(command, (run, token) =>
         {
             return run.Get(watch) ? run.RepeatAsync(ShowAsync, token) : ShowAsync();
@@ -47,8 +49,23 @@ internal static class TableStatusCommand
         ];
     }
 
-    private static async Task ShowTablesAsync(Invocation run, CancellationToken token) =>
-        await run.PrintRowsAsync(Columns, (await run.Client.Site.HealthAsync(token)).Tables.Select(Row));
+    private static async Task ShowTablesAsync(Invocation run, CancellationToken token)
+    {
+        try
+        {
+            HealthResponse health = await run.Client.Site.HealthAsync(token);
+            // This call fails if the node has no tables because it has not received the catalogue yet.
+            if (health.Tables.Count == 0)
+                await run.Client.Tables.ListAsync(token);
+            await run.PrintRowsAsync(Columns, health.Tables.Select(Row));
+        }
+        catch (RegattaException e) when (e.Status == StatusCode.Unimplemented)
+        {
+            // Go Regatta can list only the names.
+            ListTablesResponse reply = await run.Client.Tables.ListAsync(token);
+            await run.PrintRowsAsync(Columns[..1], reply.Tables.Select(static table => (object[])[table.Name]));
+        }
+    }
 
     private static async Task ShowRaftAsync(Invocation run, CancellationToken token)
     {

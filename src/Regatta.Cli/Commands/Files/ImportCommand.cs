@@ -4,10 +4,10 @@ using Regatta.Cli.Input;
 using Regatta.Cli.Running;
 using Regatta.Client;
 
-namespace Regatta.Cli.Commands.Kv;
+namespace Regatta.Cli.Commands.Files;
 
-/// <summary><c>regatta kv load</c>: imports keys and values from JSON lines, one put per record.</summary>
-internal static class KvLoadCommand
+/// <summary><c>regatta import</c>: imports keys and values from JSON lines, one put per record.</summary>
+internal static class ImportCommand
 {
     public static Command Create(CommonOptions common)
     {
@@ -19,13 +19,13 @@ internal static class KvLoadCommand
         ValueOption<long> from = new("--from-line", "LINE", "Start at this line.", defaultValue: 1);
         ValueOption<string> retryFor = new("--retry-for", "DURATION",
             "How long to retry a record when the site stops answering, as in an election. The record may then be written twice.", "1m");
-        Command command = new("load",
-            "Load records from a file, one write per record. Stops at the first error and prints its line number. "
+        Command command = new("import",
+            "Write the records of a file from `regatta export`, one write per record. Stops at the first error and prints its line number. "
                 + "Records with the same key are written in order.")
         {
-            file, concurrency, skip, from, retryFor, common.Message,
+            file, concurrency, skip, from, retryFor, common.Message, common.Table,
         };
-        return common.Runs(command, async (run, token) =>
+        return common.Runs(common.Connected(command), async (run, token) =>
         {
             if (run.Get(concurrency) is < 1 or > 1000)
                 throw CommandException.Usage("--concurrency must be from 1 to 1000");
@@ -48,7 +48,7 @@ internal static class KvLoadCommand
             if (result.Failed == 0 && pipeline.Unsettled.Count > 0)
             {
                 run.Warn($"{KeyCount.Of(pipeline.Unsettled.Count)} had to be sent again, and the first attempt may still arrive",
-                    "wait until `regatta status` is healthy before you change the loaded keys");
+                    "wait until `regatta status` is healthy before you change the imported keys");
             }
 
             await run.Context.PrintAsync(output => report.Write(output, run.Format()));

@@ -1,0 +1,60 @@
+using System.Globalization;
+using Regatta.Cli.Bulk;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Protocol.V1;
+using KeyValue = Regatta.Protocol.Mvcc.KeyValue;
+
+namespace Regatta.Cli.Commands.Files;
+
+/// <summary>Writes keys and values at one revision as JSON lines, which <c>regatta import</c> reads.</summary>
+internal static class RecordExport
+{
+    /// <param name="path">A file, or - for standard output.</param>
+    public static async Task RunAsync(Invocation run, RangeRequest request, string path, CancellationToken token)
+    {
+        Dump dump = new(run.Client, request);
+        await (path == "-" ? dump.WriteAsync(run.Context.Output, token) : ToFileAsync(dump, path, run.Context, token));
+        await run.Context.Error.WriteLineAsync(string.Create(CultureInfo.InvariantCulture,
+            $"exported {dump.Records} records of table {run.Table} at revision {dump.Revision}"));
+    }
+
+    private static async Task ToFileAsync(Dump dump, string path, CommandContext context, CancellationToken token)
+    {
+        using AtomicFile target = AtomicFile.Create(path);
+        await ProgressDisplay.RunAsync(context, total: null, () => (0, dump.Records), async () =>
+        {
+            await dump.WriteAsync(target.Stream, token);
+            return true;
+        });
+        target.Commit();
+    }
+
+    /// <summary>One run of the export: writes the pairs to a stream and counts them.</summary>
+    private sealed class Dump(RegattaClient client, RangeRequest request)
+    {
+        private long _records;
+
+        public long Records => Interlocked.Read(ref _records);
+
+        public ulong Revision { get; private set; }
+
+        public async Task WriteAsync(Stream target, CancellationToken token)
+        {
+            OutputSink output = new(target);
+            await foreach (RangeResponse page in client.Kv.IterateAsync(request, token))
+            {
+                Revision = page.Header?.Revision ?? 0;
+                foreach (KeyValue pair in page.Kvs)
+                {
+                    KeyValueJson.Write(output, pair, withValue: true, withRevisions: false);
+                    output.WriteRaw("\n"u8, newLine: false);
+                    Interlocked.Increment(ref _records);
+                    await output.FlushIfFullAsync(token);
+                }
+            }
+            await output.FlushAsync(token);
+        }
+    }
+}

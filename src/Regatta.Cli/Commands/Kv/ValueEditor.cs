@@ -1,0 +1,80 @@
+using System.Diagnostics;
+using System.Text.Unicode;
+using Google.Protobuf;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
+using Regatta.Platform;
+using KeyValue = Regatta.Protocol.Mvcc.KeyValue;
+
+namespace Regatta.Cli.Commands.Kv;
+
+/// <summary><c>regatta kv put --edit</c>: opens a value in the user's editor, and saves it with a compare-and-swap.</summary>
+internal static class ValueEditor
+{
+    /// <returns>Null if the user changed nothing.</returns>
+    public static async Task<WriteReply?> EditAsync(Invocation run, ByteString key, bool wantPrevious, CancellationToken token)
+    {
+        using ConditionalWrite write = new(run, key);
+        KeyValue? current = await write.ReadAsync(token);
+        ByteString before = current?.Value ?? ByteString.Empty;
+        if (!Utf8.IsValid(before.Span))
+            throw new CommandException(ExitCode.Failed, $"{write.Name} is not text", "replace it with `regatta kv put KEY @FILE`");
+
+        // Only the user can read this directory.
+        DirectoryInfo directory = Directory.CreateTempSubdirectory("regatta-edit-");
+        string file = Path.Combine(directory.FullName, FileName(write.Name));
+        await File.WriteAllBytesAsync(file, before.Memory, CancellationToken.None);
+        bool isSaved = false;
+        try
+        {
+            await RunEditorAsync(run.Context, file);
+            if (Read(file, before) is var after && after == before)
+            {
+                run.Warn("no changes; nothing was written");
+                return null;
+            }
+
+            token.ThrowIfCancellationRequested();
+            WriteReply reply = await write.WriteAsync(current?.ModRevision ?? 0, after, wantPrevious, token);
+            isSaved = true;
+            return reply;
+        }
+        finally
+        {
+            if (isSaved || Read(file, before) == before)
+                directory.Delete(recursive: true);
+            else
+                run.Warn($"your text is kept in {file}");
+        }
+    }
+
+    /// <summary>Keeps the key's extension, from which editors choose their syntax highlighting.</summary>
+    private static string FileName(string key) =>
+        Path.GetExtension(key) is { Length: > 1 and < 16 } extension && extension.Skip(1).All(char.IsAsciiLetterOrDigit)
+            ? "value" + extension
+            : "value.txt";
+
+    /// <summary>Drops the final newline that most editors add, unless the value had one.</summary>
+    private static ByteString Read(string file, ByteString before)
+    {
+        ReadOnlySpan<byte> text = File.Exists(file) ? File.ReadAllBytes(file) : before.Span;
+        int added = before.Span.EndsWith("\n"u8) ? 0 : text.EndsWith("\r\n"u8) ? 2 : text.EndsWith("\n"u8) ? 1 : 0;
+        return ByteString.CopyFrom(text[..^added]);
+    }
+
+    /// <summary>Runs the editor through the shell, as git does, so that the variable can include arguments.</summary>
+    private static async Task RunEditorAsync(CommandContext context, string file)
+    {
+        string editor = Variable("VISUAL") ?? Variable("EDITOR") ?? Shell.DefaultEditor;
+        using Process process = Shell.Start(editor, file);
+        // The editor owns the terminal until it exits.
+        await process.WaitForExitAsync(CancellationToken.None);
+        if (process.ExitCode != 0)
+        {
+            throw new CommandException(
+                ExitCode.Failed, $"`{editor}` exited with code {process.ExitCode}; nothing was written", "set EDITOR to choose an editor");
+        }
+
+        string? Variable(string name) => context.Environment.GetValueOrDefault(name) is { Length: > 0 } value ? value : null;
+    }
+}

@@ -1,0 +1,134 @@
+using System.CommandLine;
+using System.Globalization;
+using Grpc.Core;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Node.Options;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Cli.Commands;
+
+/// <summary><c>regatta limit</c>: the size of a table, the write rate of an identity, and the tables of a site.</summary>
+internal static class LimitCommands
+{
+    private const string TableSize = "table-size";
+    private const string Rate = "write-rate";
+    private const string SiteTables = "site-tables";
+    private const string Unlimited = "unlimited";
+
+    private static readonly string[] Kinds = [TableSize, Rate, SiteTables];
+
+    public static Command Create(CommonOptions common) => common.Connected(
+        new Command("limit", "Limit the size of a table, the write rate of a client, or the tables of a site.")
+        {
+            MakeSet(common), MakeList(common),
+        });
+
+    private static Command MakeSet(CommonOptions common)
+    {
+        Positional<string> kind = new("LIMIT", "table-size, write-rate or site-tables.");
+        kind.AcceptOnlyFromAmong(Kinds);
+        Positional<string> subject = new("SUBJECT",
+            "table-size: a table.\nwrite-rate: an identity, or '*' for each one without a rate of its own.\n"
+                + "site-tables: a site, a prefix followed by *, or '*'. The most specific match applies.");
+        Positional<string> value = new("VALUE",
+            "table-size: the size of all keys and values, such as 500MiB.\nwrite-rate: writes, bytes or both, such as 100/s,1MiB/s.\n"
+                + "site-tables: table names, or prefixes followed by *, separated by commas.\n"
+                + "`unlimited` removes any limit, and lets a forgotten site return.");
+        Command command = new("set",
+            "Set, replace or remove a limit. Writes that exceed a size or a rate are refused; deletes always work. Sites erase their "
+                + "copies of tables that they may not have, so site-tables asks for confirmation.") { kind, subject, value };
+        Confirmation confirmation = new(command);
+        return common.Runs(command, async (run, token) =>
+        {
+            (string limit, string name, string text) = (run.Get(kind), run.Get(subject), run.Get(value));
+            if (limit == SiteTables)
+            {
+                await confirmation.ChangeSitesAsync(run, name, isDryRun => PlaceAsync(run, name, text, isDryRun, token), token);
+                return;
+            }
+
+            SizeQuota? size = limit == TableSize ? new() { Table = name, MaxBytes = text == Unlimited ? 0 : ParseSize(text) } : null;
+            WriteRate? rate = limit == Rate ? ParseRate(name, text) : null;
+            if (confirmation.IsDryRun(run))
+            {
+                await confirmation.ConfirmAsync(run, [$"set {limit} of {name} to {text}"], name, token);
+                return;
+            }
+
+            if (size is not null)
+                await run.Client.Quotas.SetSizeAsync(size, token);
+            if (rate is not null)
+                await run.Client.Quotas.SetRateAsync(rate, token);
+            await run.PrintFieldsAsync(("limit", limit), ("subject", name), ("value", text));
+        });
+    }
+
+    private static Task<SiteChange> PlaceAsync(Invocation run, string sites, string tables, bool isDryRun, CancellationToken token) =>
+        tables == Unlimited
+            ? run.Client.Access.UnsetPlacementAsync(new() { Sites = sites, DryRun = isDryRun }, token)
+            : run.Client.Access.SetPlacementAsync(
+                new() { Placement = new() { Sites = sites, Tables = { CommaList.Split(tables) } }, DryRun = isDryRun }, token);
+
+    // The API reads 0 as no limit, but an operator who writes 0 wants to stop all writes.
+    private static long ParseSize(string text) => ByteSize.TryParse(text, out long size, out _) && size > 0
+        ? size
+        : throw CommandException.Usage($"\"{text}\" is not a size greater than 0", $"write a size such as 500MiB, or {Unlimited}");
+
+    private static WriteRate ParseRate(string who, string text)
+    {
+        WriteRate rate = new() { Who = who };
+        foreach (string part in text == Unlimited ? [] : text.Split(','))
+        {
+            if (part is [.., 'B' or 'b', '/', 's'] && rate.BytesPerSecond == 0)
+                rate.BytesPerSecond = ParseSize(part[..^2]);
+            else if (part is [.. var number, '/', 's'] && rate.WritesPerSecond == 0
+                && long.TryParse(number, NumberStyles.None, CultureInfo.InvariantCulture, out long writes) && writes > 0)
+                rate.WritesPerSecond = writes;
+            else
+                throw CommandException.Usage($"\"{text}\" is not a rate greater than 0", $"try 100/s or 100/s,1MiB/s or {Unlimited}");
+        }
+        return rate;
+    }
+
+    private static Command MakeList(CommonOptions common)
+    {
+        Positional<string?> kind = new("LIMIT", "List only table-size, write-rate or site-tables.") { Arity = ArgumentArity.ZeroOrOne };
+        kind.AcceptOnlyFromAmong(Kinds);
+        Command command = new("list", "List limits. Sizes are in bytes. The leader site also shows how much each table uses.") { kind };
+        return common.Runs(command, async (run, token) =>
+        {
+            List<object?[]> rows = [];
+            foreach (string limit in run.Get(kind) is { } only ? [only] : Kinds)
+            {
+                try
+                {
+                    rows.AddRange(await RowsAsync(run.Client, limit, token));
+                }
+                catch (RegattaException e) when (e.Status == StatusCode.PermissionDenied && limit == SiteTables && run.Get(kind) is null)
+                {
+                    run.Warn($"{SiteTables} is not listed: {e.Message}");
+                }
+            }
+            await run.PrintRowsAsync(["limit", "subject", "value", "used"], rows);
+        });
+    }
+
+    /// <summary>Each value has the form that <c>limit set</c> accepts.</summary>
+    private static async Task<IEnumerable<object?[]>> RowsAsync(RegattaClient client, string limit, CancellationToken token) => limit switch
+    {
+        TableSize => (await client.Quotas.ListAsync(token)).Sizes.Select(
+            object?[] (one) => [limit, one.Table, $"{one.MaxBytes}", one.HasUsedBytes ? one.UsedBytes : null]),
+        Rate => (await client.Quotas.ListAsync(token)).Rates.Select(object?[] (one) => [limit, one.Who, Text(one), null]),
+        _ => (await client.Access.ListPlacementsAsync(token)).Placements.Select(
+            object?[] (one) => [limit, one.Sites, one.Tables.Count > 0 ? string.Join(',', one.Tables) : "(forgotten)", null]),
+    };
+
+    private static string Text(WriteRate rate) => (rate.WritesPerSecond, rate.BytesPerSecond) switch
+    {
+        (var writes, 0) => $"{writes}/s",
+        (0, var bytes) => $"{bytes}B/s",
+        var (writes, bytes) => $"{writes}/s,{bytes}B/s",
+    };
+}

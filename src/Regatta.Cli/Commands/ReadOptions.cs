@@ -1,0 +1,43 @@
+using System.CommandLine;
+using Regatta.Cli.Input;
+using Regatta.Protocol.V1;
+
+namespace Regatta.Cli.Commands;
+
+/// <summary>The options that say how fresh a read must be. Every command that reads the current keys has them.</summary>
+internal sealed class ReadOptions
+{
+    private readonly ValueOption<string?> _consistency;
+
+    private readonly ValueOption<ulong> _minRevision = new(
+        "--min-revision", "REVISION", "Wait, up to the timeout, for the node to reach this revision of the table.");
+
+    private readonly ValueOption<string?> _maxStaleness = new(
+        "--max-staleness", "DURATION", "See every write that was acknowledged more than this long ago, such as 50ms.");
+
+    /// <param name="defaultText">Describes the command's default consistency in its help.</param>
+    public ReadOptions(Command command, CommonOptions common, string defaultText)
+    {
+        _consistency = new("--consistency", "local|site|global",
+            "local reads the node's own copy, which may lag. site sees every write that this site has acknowledged (linearizable). "
+                + $"global sees every write acknowledged at any site, and needs the leader site. [default: {defaultText}]");
+        _consistency.AcceptOnlyFromAmong("local", "site", "global");
+        foreach (Option option in (Option[])[_consistency, _minRevision, _maxStaleness, common.Forward, common.Session])
+            command.Add(option);
+    }
+
+    /// <summary>A request for --table that has no keys yet.</summary>
+    public RangeRequest Request(Invocation run, Consistency otherwise)
+    {
+        Consistency consistency = run.Get(_consistency) is { } text ? Enum.Parse<Consistency>(text, ignoreCase: true) : otherwise;
+        return new RangeRequest
+        {
+            Table = run.TableBytes,
+            Consistency = consistency,
+            // Go Regatta knows only this field.
+            Linearizable = consistency != Consistency.Local,
+            MinRevision = run.Get(_minRevision),
+            MaxStalenessMs = run.Get(_maxStaleness) is { } most ? (ulong)Duration.Parse(most, _maxStaleness.Name).TotalMilliseconds : 0,
+        };
+    }
+}

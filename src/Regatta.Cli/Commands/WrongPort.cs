@@ -1,0 +1,70 @@
+using System.Net;
+using System.Net.Sockets;
+using System.Text;
+using System.Text.Json;
+using Grpc.Core;
+using Microsoft.Extensions.Logging.Abstractions;
+using Regatta.Cli.Running;
+using Regatta.Client;
+using Regatta.Security;
+
+namespace Regatta.Cli.Commands;
+
+/// <summary>Explains an endpoint that is open but does not answer gRPC. Asks a node's HTTP port for the client port.</summary>
+internal static class WrongPort
+{
+    private const int MaxReplyBytes = 1 << 16;
+
+    /// <summary>False if nothing listens at the endpoint, or if it is silent.</summary>
+    public static bool IsPossible(RegattaException e) => ErrorReport.NoNodeAnswers(e)
+        && ((RpcException)e.InnerException!).Status.DebugException!.GetBaseException()
+            is not (SocketException { SocketErrorCode: not SocketError.ConnectionReset } or OperationCanceledException);
+
+    public static async Task<CommandException> ExplainAsync(RegattaException e, ClientOptions options, CancellationToken token)
+    {
+        Endpoint endpoint = options.Endpoints[0];
+        return await AskAsync(endpoint, options, token) switch
+        {
+            null => new(ExitCode.Unreachable, e.Message, $"check that this is {ErrorReport.ClientPort}, and check the TLS options"),
+            var urls => new(ExitCode.Unreachable, $"{endpoint} is an HTTP port, but this command needs the client port (gRPC)",
+                urls.Length > 0 ? $"use --endpoints {ConnectionHints.Quoted(string.Join(',', urls))}" : $"use {ErrorReport.ClientPort}"),
+        };
+    }
+
+    /// <returns>The client URLs of the site; empty if the caller may not see them, and null if this is not a node's HTTP port.</returns>
+    private static async Task<string[]?> AskAsync(Endpoint endpoint, ClientOptions options, CancellationToken token)
+    {
+        CertificateStore store = options.Certificates is { } files
+            ? new(files, options.Clock, NullLogger.Instance)
+            : CertificateStore.OfSystem;
+        using SocketsHttpHandler handler = new() { AllowAutoRedirect = false, UseProxy = false };
+        handler.SslOptions = store.Current.ForClient(endpoint.Host);
+        using HttpClient http = new(handler) { Timeout = options.ConnectTimeout, MaxResponseContentBufferSize = MaxReplyBytes };
+        string scheme = endpoint.UsesTls ?? options.Certificates is not null ? Uri.UriSchemeHttps : Uri.UriSchemeHttp;
+        try
+        {
+            // No token is sent, because the port may belong to another program.
+            using StringContent body = new("{}", Encoding.UTF8, "application/json");
+            using HttpResponseMessage reply =
+                await http.PostAsync(new Uri($"{scheme}://{endpoint}/regatta.v1.Cluster/MemberList"), body, token);
+            return reply.StatusCode switch
+            {
+                HttpStatusCode.OK => ClientUrls(JsonElement.Parse(await reply.Content.ReadAsStringAsync(token))),
+                HttpStatusCode.Unauthorized or HttpStatusCode.Forbidden => [],
+                _ => null,
+            };
+        }
+        catch (Exception e) when (!token.IsCancellationRequested && e
+            is HttpRequestException or OperationCanceledException or JsonException or InvalidOperationException or KeyNotFoundException)
+        {
+            return null;
+        }
+    }
+
+    private static string[] ClientUrls(JsonElement reply) =>
+    [
+        .. reply.GetProperty("members").EnumerateArray()
+            .SelectMany(static member => member.TryGetProperty("clientURLs", out JsonElement urls) ? urls.EnumerateArray().ToArray() : [])
+            .Select(static url => url.ToString()).Where(static url => !url.Any(char.IsControl)),
+    ];
+}

@@ -1,0 +1,54 @@
+namespace Regatta.Cli.Help;
+
+/// <summary>Lays out help for a terminal of 80 columns. Leaves out empty sections.</summary>
+internal sealed class HelpWriter(TextWriter output)
+{
+    private const int Width = 80;
+    private const int WidestName = 22;
+
+    public void Paragraph(string text) => Wrap("", text);
+
+    /// <summary>Does not wrap the lines, so that they can be pasted.</summary>
+    public void Lines(string heading, string[] lines)
+    {
+        if (lines.Length > 0)
+            output.Write($"\n{heading}:\n  {string.Join("\n  ", lines)}\n");
+    }
+
+    public void Table(string heading, (string Name, string Text)[] rows)
+    {
+        if (rows.Length == 0)
+            return;
+        Paragraph($"\n{heading}:");
+        Rows(rows, Math.Min(WidestName, rows.Max(static row => row.Name.Length)));
+    }
+
+    /// <param name="nameWidth">A longer name gets a line of its own.</param>
+    public void Rows(IEnumerable<(string Name, string Text)> rows, int nameWidth)
+    {
+        foreach ((string name, string text) in rows)
+        {
+            bool fits = name.Length <= nameWidth;
+            if (!fits)
+                Wrap("  ", name);
+            Wrap($"  {(fits ? name : "").PadRight(nameWidth)}  ", text);
+        }
+    }
+
+    /// <summary>Starts the first line with <paramref name="margin"/>, and indents the others as far.</summary>
+    private void Wrap(string margin, string text)
+    {
+        int room = Width - margin.Length;
+        foreach (string paragraph in text.Split('\n'))
+        {
+            string rest = paragraph;
+            do
+            {
+                int end = rest.Length > room && rest.LastIndexOf(' ', room) is > 0 and int space ? space : rest.Length;
+                output.Write($"{margin}{rest[..end]}\n");
+                (margin, rest) = (new string(' ', margin.Length), rest[end..].TrimStart());
+            }
+            while (rest.Length > 0);
+        }
+    }
+}
