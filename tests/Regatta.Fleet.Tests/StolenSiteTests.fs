@@ -29,7 +29,7 @@ let private answering =
                 "replication.v1.Metadata", "Get Meet SendReports ListReports Inventory Revoke Offer Trace"
                 "replication.v1.Invitations", "Redeem"
                 "etcdserverpb.Cluster", "MemberList"
-                "etcdserverpb.Maintenance", "Alarm Status Defragment"
+                "etcdserverpb.Maintenance", "Alarm Status"
                 "etcdserverpb.Auth", "AuthStatus Authenticate" ] do
               for name in names.Split ' ' -> $"{service}.{name}" ]
 

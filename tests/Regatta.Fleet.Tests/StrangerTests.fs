@@ -14,9 +14,7 @@ open Regatta.Testing.Sites
 /// What answers a stranger. A new method or route must refuse it, or be added here.
 let private answering =
     set
-        [ "etcdserverpb.Maintenance.Alarm"
-          "etcdserverpb.Maintenance.Defragment"
-          "etcdserverpb.Auth.AuthStatus"
+        [ "etcdserverpb.Auth.AuthStatus"
           for route in [ "/"; "/healthz"; "/readyz"; "/openapi.json"; "/version"; "/health"; "/livez" ] do
               $"GET {route}" ]
 

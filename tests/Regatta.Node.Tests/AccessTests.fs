@@ -161,8 +161,8 @@ let private leastOfEtcd =
           "Election.Resign", "read and write"
           "Cluster.MemberList", "identity"
           "Maintenance.Status", "identity"
-          "Maintenance.Alarm", ""
-          "Maintenance.Defragment", ""
+          "Maintenance.Alarm", "identity"
+          "Maintenance.Defragment", "admin"
           "Maintenance.Hash", "read"
           "Maintenance.HashKV", "read"
           "Maintenance.Snapshot", "read"
@@ -318,6 +318,23 @@ let private administrators =
                         if method.Name <> "DeleteTokens" then
                             let! status = statusOf node.Clients.Invoker method headers["root"]
                             Expect.isFalse (isForbidden status) $"{service.Name}.{method.Name}: {status.Detail}"
+            }))
+
+let private etcdMaintenance =
+    Nodes.test "only an administrator may disarm etcd's alarms or defragment, and AuthStatus hides the revision" (fun () ->
+        withRules (fun node headers ->
+            task {
+                let maintenance = Regatta.Protocol.Etcd.Maintenance.MaintenanceClient node.Clients.Etcd
+                let disarm = Regatta.Protocol.Etcd.AlarmRequest(Action = Regatta.Protocol.Etcd.AlarmRequest.Types.AlarmAction.Deactivate)
+                let! refused = Status.ofCall (maintenance.AlarmAsync(disarm, headers["writer"]).ResponseAsync)
+                Expect.equal refused.Detail "etcdserver: permission denied" "a writer"
+                let! _ = maintenance.AlarmAsync(disarm, headers["root"])
+                let! _ = maintenance.DefragmentAsync(Regatta.Protocol.Etcd.DefragmentRequest(), headers["root"])
+                let auth = Regatta.Protocol.Etcd.Auth.AuthClient node.Clients.Etcd
+
+                for who, revision in [ "nobody", 1L; "unknown", 0L ] do
+                    let! status = auth.AuthStatusAsync(Regatta.Protocol.Etcd.AuthStatusRequest(), headers[who])
+                    Expect.equal (status.Enabled, status.Header.Revision) (true, revision) who
             }))
 
 let private lockOut =
@@ -500,4 +517,4 @@ let private emptyTransaction =
             }))
 
 let tests =
-    testList "access" [ emptyTransaction; rights; administrators; lockOut; tokens; sites; forwarded; watches; refusals ]
+    testList "access" [ emptyTransaction; rights; administrators; etcdMaintenance; lockOut; tokens; sites; forwarded; watches; refusals ]

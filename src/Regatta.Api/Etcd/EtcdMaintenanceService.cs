@@ -35,13 +35,16 @@ internal sealed class EtcdMaintenanceService(EtcdTable table, TableMaintenance m
         };
     }
 
-    /// <summary>Nodes that have no disk space left refuse writes by themselves, and go on by themselves: there are no alarms.</summary>
-    public override async Task<AlarmResponse> Alarm(AlarmRequest request, ServerCallContext context) =>
-        new() { Header = table.Header(await maintenance.HeaderAsync(GrpcCall.Of(context), table.Name)) };
+    /// <summary>There are no alarms: a node that is low on disk space refuses writes, and resumes automatically.</summary>
+    public override async Task<AlarmResponse> Alarm(AlarmRequest request, ServerCallContext context)
+    {
+        bool needsAdmin = request.Action != AlarmRequest.Types.AlarmAction.Get;
+        return new() { Header = table.Header(await maintenance.AuthorizedHeaderAsync(GrpcCall.Of(context), table.Name, needsAdmin)) };
+    }
 
-    /// <summary>There is nothing to do.</summary>
+    /// <summary>Does nothing: RocksDB reclaims space in the background.</summary>
     public override async Task<DefragmentResponse> Defragment(DefragmentRequest request, ServerCallContext context) =>
-        new() { Header = table.Header(await maintenance.HeaderAsync(GrpcCall.Of(context), table.Name)) };
+        new() { Header = table.Header(await maintenance.AuthorizedHeaderAsync(GrpcCall.Of(context), table.Name, needsAdmin: true)) };
 
     public override async Task<HashResponse> Hash(HashRequest request, ServerCallContext context)
     {
@@ -94,8 +97,14 @@ internal sealed class EtcdClusterService(EtcdTable table, TableMaintenance maint
 /// <summary>Implements the part of etcd's Auth gRPC service that clients need to log in. Users and roles are the access rules.</summary>
 internal sealed class EtcdAuthService(EtcdTable table, TableMaintenance maintenance, Authorizer access) : Auth.AuthBase
 {
-    public override async Task<AuthStatusResponse> AuthStatus(AuthStatusRequest request, ServerCallContext context) =>
-        new() { Header = table.Header(await maintenance.HeaderAsync(GrpcCall.Of(context), table.Name)), Enabled = access.HasRules };
+    /// <summary>Clients ask this before they log in. So it answers anonymous callers, but does not show them the revision.</summary>
+    public override async Task<AuthStatusResponse> AuthStatus(AuthStatusRequest request, ServerCallContext context)
+    {
+        GrpcCall call = GrpcCall.Of(context);
+        return access.HasRules && !access.CallerOf(call).IsKnown
+            ? new() { Header = new(), Enabled = true }
+            : new() { Header = table.Header(await maintenance.HeaderAsync(call, table.Name)), Enabled = access.HasRules };
+    }
 
     /// <summary>The token is the password itself, so it works at every node of every site until it is deleted.</summary>
     public override async Task<AuthenticateResponse> Authenticate(AuthenticateRequest request, ServerCallContext context)

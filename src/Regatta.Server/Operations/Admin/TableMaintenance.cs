@@ -36,10 +36,21 @@ internal sealed class TableMaintenance(
     // A former state can be opened once at a time.
     private SemaphoreSlim Turn { get; } = new(1);
 
-    /// <summary>The header of the table's newest revision. Open to everybody.</summary>
+    /// <summary>The header of the table's newest revision. The caller checks access.</summary>
     public async Task<ReplyHeader> HeaderAsync(Call call, ByteString name) => alias.Newest(await OpenAsync(call, name));
 
-    /// <summary>Open to everybody.</summary>
+    /// <summary>The header for an etcd call that has nothing to do here, but needs the same rights as in etcd.</summary>
+    /// <param name="needsAdmin">False: any identity will do.</param>
+    public Task<ReplyHeader> AuthorizedHeaderAsync(Call call, ByteString name, bool needsAdmin)
+    {
+        if (needsAdmin)
+            access.Authorize(call, RequiredAccess.Admin(name.ToStringUtf8()));
+        else
+            access.AuthorizeListing(call);
+        return HeaderAsync(call, name);
+    }
+
+    /// <summary>Needs an identity, but no right.</summary>
     public async Task<TableHealth> HealthAsync(Call call, ByteString name)
     {
         access.AuthorizeListing(call);
@@ -108,7 +119,7 @@ internal sealed class TableMaintenance(
         }
     }
 
-    /// <summary>How this site follows the leader site. Open to everybody.</summary>
+    /// <summary>How this site follows the leader site. Needs an identity, but no right.</summary>
     public async Task<FollowingResponse> FollowingAsync(Call call)
     {
         access.AuthorizeListing(call);
