@@ -15,7 +15,7 @@ open Regatta.Testing.Sites
 let private betweenSites = methods |> List.filter (fun method -> method.Service.File.Package = "replication.v1")
 
 let private ofClients =
-    methods |> List.filter (fun method -> List.contains method.Service.Name [ "KV"; "Etcd"; "Releases" ])
+    methods |> List.filter (fun method -> List.contains method.Service.Name [ "KV"; "Tables"; "Etcd"; "Releases" ])
 
 let private randomRequest (random: Random) (history: ByteString) (sites: V1Ext.SiteReport list) addresses (method: MethodDescriptor) =
     let pick (some: 'a list) = some[random.Next some.Length]

@@ -33,6 +33,7 @@ let private strangers =
             for service in
                 [ yield! Replication.ReplicationReflection.Descriptor.Services
                   V1.KV.Descriptor
+                  V1.Tables.Descriptor
                   V1Ext.Etcd.Descriptor
                   V1Ext.Releases.Descriptor ] do
                 for method in service.Methods do

@@ -11,7 +11,8 @@ let private stream: Test list =
 let private relays: Test list =
     [ Regatta.Fleet.Tests.RelayRuleTests.tests
       Regatta.Fleet.Tests.RelayTests.tests
-      Regatta.Fleet.Tests.RelayedCallTests.tests ]
+      Regatta.Fleet.Tests.RelayedCallTests.tests
+      Regatta.Fleet.Tests.ForwardedTableTests.tests ]
 
 let private placement: Test list =
     [ Regatta.Fleet.Tests.PlacementTests.tests

@@ -286,17 +286,6 @@ let private writing =
                   Expect.stringContains status.Detail "applied at the leader site at revision 2" "what became of it"
                   let! there = leader.Get("t", "k")
                   Expect.equal there (Some "w") "it is"
-              }))
-
-      Nodes.test "refuses to create and delete tables" (fun () ->
-          using [] (fun _ _ follower ->
-              task {
-                  let! create = Status.ofCall (follower.Clients.Tables.CreateAsync(CreateTableRequest(Name = "x")).ResponseAsync)
-                  let! delete = Status.ofCall (follower.Clients.Tables.DeleteAsync(DeleteTableRequest(Name = "t")).ResponseAsync)
-
-                  for status, method in [ create, "Create"; delete, "Delete" ] do
-                      Expect.equal status.StatusCode StatusCode.Unimplemented method
-                      Expect.stringStarts status.Detail $"method {method} not implemented for follower" method
               })) ]
 
 let tests = testList "A follower site" [ testList "follows:" pulling; testList "and writes:" writing ]

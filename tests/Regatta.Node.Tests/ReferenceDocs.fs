@@ -44,7 +44,7 @@ module ReferenceDocs =
           "NOT_FOUND, ALREADY_EXISTS", "The table does not exist, or already exists.", "no", "Check the name."
           "OUT_OF_RANGE", "The revision is compacted or does not exist yet.", "no", "Read the table again."
           "UNAUTHENTICATED, PERMISSION_DENIED", "A token is missing or wrong.", "no", "Send the token configured on the node."
-          "UNIMPLEMENTED", "This node or its role does not support the call.", "no", "Use a node at the leader site."
+          "UNIMPLEMENTED", "This port, node or leader site does not support the call.", "no", "See the message."
           "RESOURCE_EXHAUSTED",
           "The call exceeds a quota, or a limit on size, memory, disk space or open calls. The message says which.",
           "no",

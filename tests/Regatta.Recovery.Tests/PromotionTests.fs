@@ -146,8 +146,8 @@ let private planned =
               do! eventually "the table has arrived" ((=) StatusCode.OK) (fun () -> statusOf (read former "young" "k" 0UL))
               let! value = read former "young" "k" revision
               Expect.equal value (Some "v") "a new table"
-              let! refused = fullStatusOf (Tables.TablesClient(former.V1).CreateAsync(CreateTableRequest(Name = "x")).ResponseAsync)
-              Expect.equal refused.StatusCode StatusCode.Unimplemented "the former one creates none any more"
+              do! former.Run "table create forwarded" |> succeeds
+              do! read next "forwarded" "k" 0UL |> expectStatus StatusCode.OK "the former leader site forwards the call"
               let! _ = Tables.TablesClient(next.V1).DeleteAsync(DeleteTableRequest(Name = "young"))
               do! eventually "the table is gone" ((=) StatusCode.NotFound) (fun () -> statusOf (read former "young" "k" 0UL))
           })

@@ -1,3 +1,4 @@
+using System.Globalization;
 using Google.Protobuf;
 using Google.Protobuf.Reflection;
 using Grpc.Core;
@@ -9,6 +10,7 @@ using Regatta.Server;
 using Regatta.Server.Calls;
 using Regatta.Server.Options;
 using Regatta.Server.Sites.Routing;
+using TablesClient = Regatta.Protocol.V1.Tables.TablesClient;
 
 namespace Regatta.Api.RemoteSites;
 
@@ -130,6 +132,16 @@ internal sealed class GrpcForwarder(LeaderSiteCalls calls, ServerOptions setting
         EtcdReply reply = await ReadAsync(call, new EtcdCall { LeaseLeases = new() }, deadline);
         return new LeaseList(HeaderOf(reply), [.. reply.LeaseLeases.Leases.Select(static lease => lease.ID)]);
     }
+
+    public async Task<long> CreateTableAsync(ForwardedCall call, CallDeadline deadline)
+    {
+        CreateTableResponse created = await calls.WriteAsync(
+            call, (node, options) => new TablesClient(node).CreateAsync(new() { Name = call.Table.ToStringUtf8() }, options), deadline);
+        return long.Parse(created.Id, CultureInfo.InvariantCulture);
+    }
+
+    public Task DeleteTableAsync(ForwardedCall call, CallDeadline deadline) => calls.WriteAsync(
+        call, (node, options) => new TablesClient(node).DeleteAsync(new() { Name = call.Table.ToStringUtf8() }, options), deadline);
 
     public async Task<IMessage> ReleaseAsync(ForwardedCall call, IMessage request, CallDeadline deadline)
     {

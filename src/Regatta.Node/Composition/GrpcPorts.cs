@@ -29,7 +29,7 @@ internal sealed partial class GrpcPorts(
     MetadataService metadata, LocalReads reads, TableFeeds feeds, NodeAddresses addresses, CallGuard guard, PortFactory factory,
     EtcdHttpApi etcdHttp, LeaderPresence leaders, SiteAdmission admission, NodeCertificates certificates, NodeOptions options,
     RelayedCalls relayed, LeaderSiteCalls leaderSite, InvitationsService invitations, TimeProvider time, ReleaseService releases,
-    ILoggerFactory loggers) : IHostedService
+    TablesService tables, ILoggerFactory loggers) : IHostedService
 {
     // With the time for closing, less than the ten seconds that a stop may take.
     private static readonly TimeSpan DrainTime = TimeSpan.FromSeconds(6);
@@ -90,6 +90,7 @@ internal sealed partial class GrpcPorts(
         port.Add(binder => Metadata.BindService(binder, metadata));
         port.Add(binder => Invitations.BindService(binder, invitations));
         port.Add(binder => Protocol.V1.KV.BindService(binder, kv));
+        port.Add(binder => Protocol.V1.Tables.BindService(binder, tables));
         port.Add(binder => Protocol.V1Ext.Etcd.BindService(binder, forwarded));
         port.Add(binder => Protocol.V1Ext.Releases.BindService(binder, releases));
     }

@@ -168,6 +168,7 @@ internal static class ServerServices
     private static IServiceCollection AddAdministration(this IServiceCollection services, NodeOptions options)
     {
         services
+            .Add<ForwardedTableChanges>()
             .Add<TableAdmin>().Add<TableMaintenance>().Add<Promotion>().Add<RecoveredSite>().Add<PeerRequests>()
             .Add<SiteInventory>().Add<PromotionCatchUp>().Add<GoHandover>().Add<GoComparison>()
             .Add<Readiness>().Add<NodeStatus>().Add<SiteReports>().Add<NodeTables>().Add<TableCopies>().Add<TableRestores>()

@@ -88,6 +88,15 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     public ServerError? ObjectionToListing(string? token, Caller certified) =>
         control.Policy.ObjectionToListing(token is null ? certified : control.OwnerOf(token));
 
+    /// <summary>Authorizes a call that creates or deletes a table, or its draft and rings.</summary>
+    public void AuthorizeTableChange(Call call, string table)
+    {
+        Authorize(call, RequiredAccess.Admin(table));
+        CheckTablesToken(call);
+        if (!options.TablesEnabled)
+            throw ServerError.Precondition("this node does not create or delete tables; use one with tables.enabled").ToException();
+    }
+
     /// <summary>Authorizes a change of the rules or tokens.</summary>
     /// <param name="subject">The rule, or whose tokens, for the audit log.</param>
     public void AuthorizeAccessChange(Call call, string subject) => Authorize(call, [RequiredAccess.SiteAdmin], subject);

@@ -1,5 +1,4 @@
 using Regatta.Protocol.V1Ext;
-using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
@@ -13,21 +12,11 @@ namespace Regatta.Server.Releases;
 
 /// <summary>Refuses a plan or a release that the site could not carry out, before anything is written. Thread-safe.</summary>
 internal sealed class ReleaseAdmission(
-    Authorizer access, ServedTables served, TableAdmission tables, SiteReports reports, IGroupHost groups,
-    ServerOptions options, TimeProvider time)
+    ServedTables served, TableAdmission tables, SiteReports reports, IGroupHost groups, ServerOptions options, TimeProvider time)
 {
     // A site that has just started reports within about two seconds.
     private static readonly TimeSpan NewSiteWait = TimeSpan.FromSeconds(4);
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(100);
-
-    /// <summary>Init and Remove create and delete tables, so the rules of the Tables API apply.</summary>
-    public void AuthorizeSetup(Call call, string table)
-    {
-        access.Authorize(call, RequiredAccess.Admin(table));
-        access.CheckTablesToken(call);
-        if (!options.TablesEnabled)
-            throw ServerError.Precondition("this node does not create or delete tables; use one with tables.enabled").ToException();
-    }
 
     /// <param name="plan">Must be valid according to <see cref="PlanRules.Problem"/>.</param>
     public async Task AdmitPlanAsync(string table, ReleasePlan plan, CallDeadline deadline)

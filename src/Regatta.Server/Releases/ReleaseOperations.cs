@@ -4,6 +4,7 @@ using Regatta.Protocol.Channels;
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
 using Regatta.RaftLog;
+using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Releases.Guards;
@@ -18,11 +19,11 @@ namespace Regatta.Server.Releases;
 internal sealed class ReleaseOperations(
     ReleaseAccess access, ReleaseRouter router, ServedTables served, StagedTables staged, Decisions decisions, RingUpdates rings,
     DraftComparison drafts, ReleaseQueries queries, SiteLeadership leadership, ReleaseAdmission admission, ReleaseChecks checks,
-    StagedRestores restores, TableCatalogue catalogue, TimeProvider time)
+    StagedRestores restores, TableCatalogue catalogue, Authorizer authorizer, TimeProvider time)
 {
     public Task<ReleaseStatus> InitAsync(Call call, InitReleasesRequest request)
     {
-        admission.AuthorizeSetup(call, request.Table);
+        authorizer.AuthorizeTableChange(call, request.Table);
         return PlanRules.Problem(request.Table, request.Plan) is { } problem
             ? throw problem.ToException()
             : router.RunAsync(call, request.Table, request, (table, deadline) => InitHereAsync(call, table, request.Plan, deadline));
@@ -30,7 +31,7 @@ internal sealed class ReleaseOperations(
 
     public Task<RemoveReleasesResponse> RemoveAsync(Call call, RemoveReleasesRequest request)
     {
-        admission.AuthorizeSetup(call, request.Table);
+        authorizer.AuthorizeTableChange(call, request.Table);
         return router.RunAsync(call, request.Table, request, async (table, deadline) =>
         {
             await decisions.CommitAsync(table, ActorOf(call), BeginAsync, deadline);

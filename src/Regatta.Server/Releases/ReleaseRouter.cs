@@ -2,7 +2,6 @@ using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Protocol.V1Ext;
 using Regatta.RaftLog;
-using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites.Routing;
@@ -11,8 +10,7 @@ namespace Regatta.Server.Releases;
 
 /// <summary>Runs an authorized call of the Releases service at the leader site, forwarding it if necessary. Thread-safe.</summary>
 internal sealed class ReleaseRouter(
-    Router router, IForwarder leaderSite, Sessions sessions, Authorizer access, ServedTables served, StagedTables staged, RingUpdates rings,
-    TimeProvider time)
+    Router router, IForwarder leaderSite, Sessions sessions, ServedTables served, StagedTables staged, RingUpdates rings, TimeProvider time)
 {
     // The step has succeeded by then, so slow replication must not turn it into an error.
     private static readonly TimeSpan ArrivalWait = TimeSpan.FromSeconds(5);
@@ -43,8 +41,7 @@ internal sealed class ReleaseRouter(
 
         async Task<T> ThereAsync(CallDeadline deadline)
         {
-            ForwardedCall forwarded =
-                router.Prepare(call, table) with { IgnoresSession = true, TablesToken = access.HasRules ? null : call.BearerToken };
+            ForwardedCall forwarded = router.PrepareAdmin(call, table, comparesHistory: true);
             if (forwarded.IsToGoRegatta)
                 throw ServerError.Precondition("the leader site runs Go Regatta, which has no releases; promote this site").ToException();
             IMessage reply = await leaderSite.ReleaseAsync(forwarded, request, deadline);

@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Protocol.Channels;
 using Regatta.Server.Access;
@@ -7,6 +8,7 @@ using Regatta.Server.Catalogue;
 using Regatta.Server.Sites;
 using Regatta.Server.Sites.Lifecycle;
 using Regatta.Server.Sites.Members;
+using Regatta.Server.Sites.Routing;
 using Regatta.Tables;
 
 namespace Regatta.Server.Operations.Admin;
@@ -17,31 +19,47 @@ namespace Regatta.Server.Operations.Admin;
 /// </summary>
 internal sealed class TableAdmin(
     Authorizer access, TableCatalogue catalogue, TableReconciler reconciler, TableAdmission admission, ServedTables served,
-    TableRetirement retirement, SiteLeadership leadership, CallDeadlines deadlines)
+    TableRetirement retirement, SiteLeadership leadership, Router router, Sessions sessions, ForwardedTableChanges forwarded,
+    CallDeadlines deadlines)
 {
     /// <returns>The id of the table's Raft group.</returns>
     public async Task<long> CreateAsync(Call call, string name)
     {
-        AdmitChange(call, "Create", name);
+        AdmitChange(call, name);
         if (TableName.Problem(name) is { } problem)
             throw ServerError.Invalid(problem).ToException();
-        using CallDeadline deadline = deadlines.Start(call);
+        return await router.RunAsync(call, ByteString.Empty, HereAsync, deadline => forwarded.CreateAsync(call, name, deadline));
+
         // If it exists, that is the error to report, not that there are too many.
-        return CatalogueKeys.GroupOf(served.Snapshot.Find(name) is null
+        async ValueTask<long> HereAsync(CallDeadline deadline) => CatalogueKeys.GroupOf(served.Snapshot.Find(name) is null
             ? await admission.RunAsync(() => CreateAsync(name, deadline), deadline.Token)
             : await CreateAsync(name, deadline));
     }
 
     public async Task DeleteAsync(Call call, string name)
     {
-        AdmitChange(call, "Delete", name);
-        using CallDeadline deadline = deadlines.Start(call);
-        await ReconciledAsync(await DeleteAsync(name, deadline), deadline, $"table '{name}' is deleted; its data is still being removed");
+        AdmitChange(call, name);
+        await router.RunAsync(call, ByteString.Empty, HereAsync, ThereAsync);
+
+        async ValueTask<bool> HereAsync(CallDeadline deadline)
+        {
+            long revision = await DeleteAsync(name, deadline);
+            await ReconciledAsync(revision, deadline, $"table '{name}' is deleted; its data is still being removed");
+            return true;
+        }
+
+        async Task<bool> ThereAsync(CallDeadline deadline)
+        {
+            await forwarded.DeleteAsync(call, name, deadline);
+            return true;
+        }
     }
 
     /// <summary>Sorted by name.</summary>
     public async Task<ImmutableArray<CatalogueTable>> ListAsync(Call call)
     {
+        if (call.IsFromSite)
+            throw new ServerException(ErrorKind.UnknownMethod, "this is the replication port; list tables at api.address");
         access.AuthorizeListing(call);
         access.CheckTablesToken(call);
         served.ThrowUnlessListed();
@@ -50,18 +68,13 @@ internal sealed class TableAdmin(
         return catalogue.Read().Tables;
     }
 
-    private void AdmitChange(Call call, string method, string name)
+    private void AdmitChange(Call call, string name)
     {
-        // First: without the right a caller must not even learn that this is a follower site.
-        access.Authorize(call, RequiredAccess.Admin(name));
-        access.CheckTablesToken(call);
+        access.AuthorizeTableChange(call, name);
         served.ThrowIfClosed();
-        leadership.ThrowIfHeld();
-        if (!leadership.Leads)
-            throw new ServerException(
-                ErrorKind.Unimplemented, $"method {method} not implemented for follower; ask a node of the leader site");
         if (name.Length == 0)
             throw ServerError.Invalid("name must be set").ToException();
+        sessions.ThrowIfOtherHistory(call, ByteString.CopyFromUtf8(name));
     }
 
     /// <returns>The number of the table's incarnation.</returns>

@@ -59,6 +59,11 @@ internal interface IForwarder
 
     Task<LeaseList> ListLeasesAsync(ForwardedCall call, CallDeadline deadline);
 
+    /// <returns>The id of the table's Raft group.</returns>
+    Task<long> CreateTableAsync(ForwardedCall call, CallDeadline deadline);
+
+    Task DeleteTableAsync(ForwardedCall call, CallDeadline deadline);
+
     /// <summary>Calls the method of the Releases service that the client has called.</summary>
     Task<IMessage> ReleaseAsync(ForwardedCall call, IMessage request, CallDeadline deadline);
 }

@@ -21,6 +21,7 @@ internal sealed class Router(
     /// <exception cref="ServerException">Another site has forwarded it here by mistake, and has to look for the leader site.</exception>
     public bool Forwards(Call call) => !leadership.Leads && (call.IsFromSite ? throw ServerError.NotLeaderSite.ToException() : true);
 
+    /// <param name="table">The table that the call waits for; empty if it only changes the catalogue.</param>
     /// <param name="here">Runs the call at this site.</param>
     /// <param name="there">Forwards it.</param>
     public async ValueTask<T> RunAsync<T>(
@@ -77,6 +78,10 @@ internal sealed class Router(
             state = leadership.IsCurrent(here) ? StateOf(here) : throw NotCurrent(here).ToException();
         return new ForwardedCall(call, table, catalogue.History, access.CallerOf(call), state) { IsToGoRegatta = isToGo };
     }
+
+    /// <summary>As <see cref="Prepare"/>, for a call that administers the table. The leader site checks its own tables.token.</summary>
+    public ForwardedCall PrepareAdmin(Call call, ByteString table, bool comparesHistory) =>
+        Prepare(call, table, comparesHistory) with { IgnoresSession = true, TablesToken = access.HasRules ? null : call.BearerToken };
 
     /// <summary>A new leader site waits until the table has begun its epoch. Another site is asked again after a backoff.</summary>
     private Task PauseAsync(ByteString name, CallDeadline deadline)

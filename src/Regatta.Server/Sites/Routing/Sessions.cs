@@ -25,6 +25,15 @@ internal sealed class Sessions(
     /// <returns>The revision that the session has seen of the table; 0: none, or the call has no session.</returns>
     public ValueTask<long> BeginAsync(Call call, ByteString name) => call.Session is { } session ? SeenAsync(call, session, name) : default;
 
+    /// <summary>Refuses a call from a site that follows another history, whether or not the table exists here.</summary>
+    public void ThrowIfOtherHistory(Call call, ByteString name)
+    {
+        if (!call.IsFromSite || call.Session is not { } session || session.OtherHistory(_history, name.Span) is not { } other)
+            return;
+        call.Session = session.Instead(name.Span, new SeenTable(_history, SeenTable.NoIncarnation, 0));
+        throw ServerError.Precondition($"the calling site follows history id {other:N}, but this site has {_history:N}").ToException();
+    }
+
     /// <summary>The revision in the call's session, whichever incarnation it belongs to; 0: none.</summary>
     public long Claimed(Call call, ByteString name) => call.Session?.Find(_history, name.Span)?.Revision ?? 0;
 
