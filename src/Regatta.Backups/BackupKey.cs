@@ -29,13 +29,13 @@ internal sealed class BackupKey
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            throw new BackupException($"the key for backups cannot be read: {e.Message}", e);
+            throw new BackupException($"the backup key file cannot be read: {e.Message}", e);
         }
 
         byte[] secret = new byte[KeyBytes];
         return Convert.TryFromBase64String(text, secret, out int length) && length == KeyBytes
             ? new BackupKey(secret)
-            : throw new BackupException($"{path} is no key for backups, which has {KeyBytes} random bytes in base64: {HowToCreate}");
+            : throw new BackupException($"{path} is not a backup key, which must be {KeyBytes} random bytes in base64; {HowToCreate}");
     }
 
     /// <summary>The cipher of one file. It depends on the name, so a file that is moved to another name cannot be read.</summary>

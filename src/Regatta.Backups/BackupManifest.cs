@@ -72,7 +72,7 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
         }
         catch (JsonException e)
         {
-            throw new BackupException($"{name} is damaged: {e.Message}", e);
+            throw new BackupException($"{name} is damaged: it is not a valid manifest", e);
         }
     }
 }

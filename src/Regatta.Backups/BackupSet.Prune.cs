@@ -82,7 +82,7 @@ public sealed partial class BackupSet
         BackupList found = await ListAsync(token);
         return found.Unreadable is [var first, ..]
             ? throw new BackupException(
-                $"{first.Problem}; nobody knows which files it needs, so nothing was pruned. Delete it if it is damaged")
+                $"{first.Problem}; nothing was pruned, because that backup may need any of the files. Delete it if it is damaged")
             : found.All;
     }
 }

@@ -72,7 +72,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
                 return new CreatedBackup(new StoredBackup(id, manifest), sending.Bytes);
             if (isLate)
                 throw new BackupException(
-                    $"the backup took more than {LongestBackup.TotalHours} hours; start it again: most of its files are there now");
+                    $"the backup took more than {LongestBackup.TotalHours} hours; start it again: "
+                        + "files that were already uploaded are reused");
         }
     }
 
@@ -135,7 +136,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     public async Task<StoredBackup> FindAsync(string id, CancellationToken token)
     {
         string? name = (await NamesAsync(token)).FirstOrDefault(name => name.StartsWith(id + "-", StringComparison.Ordinal));
-        return (name is null ? null : await LoadAsync(Manifests, name, token)) ?? throw new BackupException($"there is no backup {id}");
+        return (name is null ? null : await LoadAsync(Manifests, name, token)) ?? throw new BackupException(
+            $"there is no backup {id}; `regatta backup list` shows the backups");
     }
 
     /// <summary>Reads all files of a backup.</summary>
@@ -252,7 +254,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             catch (BackupException e)
             {
                 if (e.IsOfOtherVersion)
-                    throw new BackupException($"{e.Message}. Use another place for new backups", e);
+                    throw new BackupException($"{e.Message}. Use another location for new backups", e);
                 // A new backup does not need one that is damaged.
                 otherKey = e.IsOfOtherKey ? e : otherKey;
             }
@@ -261,7 +263,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         // Beside backups with this key, another key's id is damage, too.
         if (otherKey is not null && sending.Earlier.Count == 0)
             throw new BackupException(
-                $"{otherKey.Message}; all backups in one place have the same key, or none: use another place", otherKey);
+                $"{otherKey.Message}; all backups in one location must have the same key, or none: use another location", otherKey);
     }
 
     /// <returns>Null: it was deleted, or completed, after its name was listed.</returns>
@@ -286,7 +288,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         Match parts = ManifestName().Match(name);
         return parts.Groups[2].Value == HashOf(bytes)
             ? new StoredBackup(parts.Groups[1].Value, BackupManifest.Decode(path, bytes))
-            : throw new BackupException($"{path} is damaged: its content does not match its name");
+            : throw new BackupException($"{path} is damaged: its content does not match the hash in its name");
     }
 
     [GeneratedRegex(@"^(\d{8}T\d{6}\.\d{3}Z)-([0-9a-f]{32})\.json$")]
@@ -374,7 +376,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     {
         if (known != history)
             throw new BackupException(
-                $"these are the backups of another site, whose history is {known}: use another place for this one, which has {history}");
+                $"this location has the backups of another site (history id {known}); "
+                    + $"use another location for this site (history id {history})");
     }
 
     private static async Task SendAsync(ICopiedTable copy, BackedUpFile file, int index, Stream target, CancellationToken token)
@@ -391,7 +394,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         }
 
         if (Convert.ToHexStringLower(hash.GetCurrentHash()) != file.Hash)
-            throw new BackupException($"file {file.Name} was damaged on the way; start the backup again");
+            throw new BackupException($"file {file.Name} was damaged in transit; start the backup again");
     }
 
     /// <summary>The state of a backup in progress: which files the storage already has, and how many bytes were uploaded.</summary>

@@ -55,9 +55,9 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
             return;
         Dispose();
         throw new InvalidOperationException(
-            $"no values of table {options.Table} within {options.StartTimeout.TotalSeconds} s, and there is no copy of them: "
-                + $"{Status.Problem ?? "no node has answered"}. "
-                + $"Set {nameof(options.CopyFile)} to start without a site from the second time on, or {nameof(options.IsOptional)}.");
+            $"table {options.Table} could not be read within {options.StartTimeout.TotalSeconds} s, and there is no local copy: "
+                + $"{Status.Problem ?? "no node has answered"}. Set {nameof(options.CopyFile)} to keep a copy for later starts, "
+                + $"or {nameof(options.IsOptional)} to start without these settings.");
     }
 
     public void Dispose()
@@ -256,7 +256,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            return $"the copy cannot be written: {e.Message}";
+            return $"the local copy (CopyFile) cannot be written: {e.Message}";
         }
     }
 

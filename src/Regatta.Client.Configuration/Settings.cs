@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Text.Json;
 using Microsoft.Extensions.Configuration;
+using Regatta.Protocol;
 
 namespace Regatta.Client.Configuration;
 
@@ -55,7 +56,7 @@ internal static class Settings
         }
         catch (JsonException e)
         {
-            error = e.Message;
+            error = JsonErrors.Describe(e);
             return null;
         }
     }

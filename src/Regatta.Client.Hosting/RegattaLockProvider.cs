@@ -31,7 +31,7 @@ public sealed class RegattaLockProvider(RegattaClient client, string table, long
         public async ValueTask<IDistributedSynchronizationHandle> AcquireAsync(
             TimeSpan? timeout = null, CancellationToken cancellationToken = default) =>
             await TryAcquireAsync(timeout ?? Timeout.InfiniteTimeSpan, cancellationToken)
-                ?? throw new TimeoutException($"others have the lock {name}");
+                ?? throw new TimeoutException($"timed out waiting for the lock {name}");
 
         public IDistributedSynchronizationHandle? TryAcquire(TimeSpan timeout = default, CancellationToken cancellationToken = default) =>
             Wait(() => TryAcquireAsync(timeout, cancellationToken).AsTask());

@@ -74,6 +74,7 @@ public sealed record ClientOptions
         List<Endpoint> all = [];
         foreach (string text in endpoints.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries))
             all.Add(Endpoint.TryParse(text, out Endpoint? endpoint, out string? error) ? endpoint : throw new FormatException(error));
-        return all.Count > 0 ? new ClientOptions { Endpoints = all } : throw new FormatException("there is no endpoint");
+        return all.Count > 0 ? new ClientOptions { Endpoints = all } : throw new FormatException(
+            "there is no endpoint; give the address of at least one node");
     }
 }

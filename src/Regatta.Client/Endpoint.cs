@@ -38,7 +38,7 @@ public sealed record Endpoint(string Host, int Port)
             || HostOf(rest[..colon]) is not { } host)
             error = $"\"{text}\" is not an endpoint; write {Allowed}";
         else if (IPAddress.TryParse(host, out IPAddress? ip) && (ip.Equals(IPAddress.Any) || ip.Equals(IPAddress.IPv6Any)))
-            error = $"\"{text}\" is where a node listens; to reach it, write an address of its machine, such as 127.0.0.1:{port}";
+            error = $"\"{text}\" is a listen address; use an address of the node's machine, such as 127.0.0.1:{port}";
         else
             endpoint = new Endpoint(host, port) { UsesTls = usesTls };
         return endpoint is not null;

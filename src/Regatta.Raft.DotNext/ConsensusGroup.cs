@@ -305,7 +305,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     }
 
     private GroupMember MemberOn(long node) => Array.Find(_members, member => member.NodeId == node)
-        ?? throw new ArgumentOutOfRangeException(nameof(node), node, "It is no node of this site.");
+        ?? throw new ArgumentOutOfRangeException(nameof(node), node, "The node is not a member of this site.");
 
     private async Task BroadcastAsync()
     {

@@ -83,7 +83,7 @@ internal sealed class DotNextConsensus : IConsensus
     }
 
     public Task<string?> ChangeMembersAsync(GroupMembers next, CancellationToken cancellationToken) =>
-        throw new NotSupportedException("A group of this engine keeps its members.");
+        throw new NotSupportedException("The dotnext engine cannot change a group's members.");
 
     public async ValueTask DisposeAsync()
     {

@@ -6,7 +6,7 @@ namespace Regatta.Raft.DotNext;
 /// Counts the answers to a candidate's vote or pre-vote requests, and cancels the remaining requests once the outcome is certain; those
 /// members count as unavailable. DotNext waits for all answers, so one hung node would otherwise use up every election's time. Thread-safe.
 /// </summary>
-[SuppressMessage("Design", "CA1001", Justification = "A source without a timer that hands out its token only holds nothing to give back.")]
+[SuppressMessage("Design", "CA1001", Justification = "A source without a timer holds no resources.")]
 internal sealed class VoteTally(int members)
 {
     private readonly Lock _gate = new();

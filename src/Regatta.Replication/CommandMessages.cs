@@ -49,7 +49,7 @@ public static class CommandMessages
                 message.Txn.Success.AddRange(operations.Select(Operation));
                 break;
             default:
-                throw new ArgumentException($"A changelog has no {command.Command.GetType().Name} like this.", nameof(command));
+                throw new ArgumentException($"This {command.Command.GetType().Name} cannot occur in a changelog.", nameof(command));
         }
 
         return message;

@@ -80,7 +80,8 @@ public sealed class CertificateAuthority : IDisposable
         }
         catch (Exception e) when (e is ArgumentException or CryptographicException)
         {
-            throw new CertificateException($"the join CA must be like that of `regatta certs create --join-ca`: {e.Message}", e);
+            throw new CertificateException(
+                $"the join CA cannot sign certificates; create one with `regatta certs create --join-ca`: {e.Message}", e);
         }
     }
 

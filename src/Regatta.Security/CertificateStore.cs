@@ -49,6 +49,6 @@ public sealed partial class CertificateStore
     [LoggerMessage(LogLevel.Information, "Certificate {File} was read again; it expires at {NotAfter}")]
     private partial void LogRenewed(string file, DateTimeOffset? notAfter);
 
-    [LoggerMessage(LogLevel.Error, "Changed certificates are not used, and the former ones stay: {Reason}")]
+    [LoggerMessage(LogLevel.Error, "Changed certificates are not used; the node keeps the previous ones: {Reason}")]
     private partial void LogRefused(string reason);
 }

@@ -174,7 +174,8 @@ public sealed class Certificates
         {
             (null, true) => $"the certificate of {CertificateNames.Subject(remote)} is from the join CA, but not for a joined node",
             (not null, false) when expected is null =>
-                $"the certificate of {CertificateNames.Subject(remote)} is a joined node's, which is valid only where tls.join-ca applies",
+                $"the certificate of {CertificateNames.Subject(remote)} was issued for a join token, "
+                    + "and is valid only between sites that trust it in tls.join-ca",
             _ => null,
         };
     }
@@ -183,7 +184,7 @@ public sealed class Certificates
     {
         X509Certificate2Collection chain = Read(file);
         if (keyFile.Length == 0)
-            throw new CertificateException($"'{file}' needs its private key: name the file of the key, too");
+            throw new CertificateException($"'{file}' needs its private key: set the key file, too");
         X509Certificate2 certificate;
         try
         {
@@ -196,7 +197,8 @@ public sealed class Certificates
         catch (Exception e) when (e is CryptographicException or ArgumentException)
         {
             throw new CertificateException(
-                $"'{keyFile}' is not the private key of the certificate '{file}', or is encrypted: {e.Message}", e);
+                $"'{keyFile}' is not the private key of the certificate '{file}', or is encrypted; "
+                    + "use the matching key as unencrypted PEM", e);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
@@ -218,7 +220,7 @@ public sealed class Certificates
         }
         catch (CryptographicException e)
         {
-            throw new CertificateException($"'{file}' has a damaged certificate: {e.Message}", e);
+            throw new CertificateException($"'{file}' has a damaged certificate; replace the file", e);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {

@@ -48,7 +48,7 @@ internal static class RemoteCertificate
         if ((flags & (X509ChainStatusFlags.PartialChain | X509ChainStatusFlags.UntrustedRoot)) != 0)
             return "is not signed by a trusted CA";
         return flags.HasFlag(X509ChainStatusFlags.NotValidForUsage)
-            ? "must not be used for this: its extended key usage is for the other side of a connection"
+            ? "has the wrong extended key usage: a client needs clientAuth, and a server serverAuth"
             : $"is not valid: {string.Join(" ", chain?.ChainStatus.Select(static status => status.StatusInformation.Trim()) ?? [])}";
     }
 

@@ -19,7 +19,8 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
 
     public static readonly ServerError NoLeader = new(ErrorKind.NoLeader, "the table has no leader that answers; try again");
 
-    public static readonly ServerError LeaseNotFound = new(ErrorKind.LeaseNotFound, "there is no such lease, or it has ended");
+    public static readonly ServerError LeaseNotFound = new(ErrorKind.LeaseNotFound,
+        "there is no such lease; it may have expired or been revoked");
 
     // These two have the texts of Go Regatta, whose clients may compare them.
     public static readonly ServerError TableMustBeSet = Invalid("table must be set");
@@ -52,9 +53,9 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
         new(ErrorKind.Compacted, $"revision {revision} is not a revision of this site's ring; read the table at its latest revision");
 
     public static ServerError GivenUp(long revision, HistoryBreak jump) => Precondition(jump.Skips(revision)
-        ? $"a recovery has given up or skipped revision {revision}: revisions jumped to {jump.Revision}, "
+        ? $"a recovery has discarded or skipped revision {revision}: revisions jumped to {jump.Revision}, "
             + $"and the last one before the jump is {jump.Previous}"
-        : $"an earlier recovery may have given up revision {revision}; choose a time, or a revision from {jump.Earlier} on");
+        : $"an earlier recovery may have discarded revision {revision}; choose a time, or a revision from {jump.Earlier} on");
 
     public static ServerError Precondition(string message) => new(ErrorKind.FailedPrecondition, message);
 

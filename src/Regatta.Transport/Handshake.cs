@@ -90,10 +90,10 @@ internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
         await WriteAsync(FrameKind.Accepted, welcome, cancellationToken).ConfigureAwait(false);
         (frame, byte[] end) = await ReadAsync(cancellationToken).ConfigureAwait(false);
         if (frame.Kind != FrameKind.Accepted)
-            return new HandshakeOutcome(hello.NodeId, "did not end the handshake as a node does");
+            return new HandshakeOutcome(hello.NodeId, "did not complete the handshake between nodes");
         return isProven && !key!.IsProof(end, ProofPurpose.Presence, [.. said, .. welcome])
             ? new HandshakeOutcome(
-                hello.NodeId, "is refused: It repeats the recorded first message of a node, and does not know the key of this site.")
+                hello.NodeId, "is refused: It replays a recorded handshake, and does not know the key of this site.")
             : new HandshakeOutcome(hello.NodeId, null);
     }
 
@@ -119,11 +119,11 @@ internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
         }
 
         if (peer.NodeId == options.NodeId || !options.Members.ContainsKey(peer.NodeId))
-            return $"Node {peer.NodeId} is no other node of this site, as node {options.NodeId} knows it. "
+            return $"Node {peer.NodeId} is not a member of this site, according to node {options.NodeId}. "
                 + "A new site needs the same raft.initial-members on all nodes; nodes join a site with `regatta node add`.";
         if (peer.Expected != options.NodeId)
             return $"Node {peer.Expected} is expected here, but this is node {options.NodeId}. "
-                + "Look whether raft.initial-members gives each node its own address.";
+                + "Check that raft.initial-members gives each node its own address.";
         return peer.NodeId > options.NodeId
             ? $"Node {peer.NodeId} must not dial node {options.NodeId}: the one with the lower id dials."
             : null;

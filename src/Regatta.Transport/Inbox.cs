@@ -45,7 +45,7 @@ internal sealed class Inbox(PeerNetworkOptions options, Outbox outbox, RequestSe
     {
         bool hasBegun = _parts.TryGetValue(frame.Group, out IncomingMessage? part);
         if (hasBegun && !part!.Continues(frame))
-            throw new MalformedFrameException($"it began a message of group {frame.Group} before the one before was complete");
+            throw new MalformedFrameException($"it began a message of group {frame.Group} before the previous one was complete");
         int length = (part?.Length ?? 0) + frame.Length;
         if (length > options.MaxMessageBytes)
             throw new MalformedFrameException($"it sent a message of more than {options.MaxMessageBytes} bytes");
@@ -92,11 +92,11 @@ internal sealed class Inbox(PeerNetworkOptions options, Outbox outbox, RequestSe
     private void Abandon(Frame frame)
     {
         if (!_parts.Remove(frame.Group, out IncomingMessage? part))
-            throw new MalformedFrameException("it gave up a request that it had not begun");
+            throw new MalformedFrameException("it cancelled a request that it had not begun");
         using (part)
         {
             if (!part.IsRequest(frame.Call))
-                throw new MalformedFrameException("it gave up another request than the one it had begun");
+                throw new MalformedFrameException("it cancelled a different request than the one it was sending");
         }
     }
 }

@@ -57,7 +57,7 @@ internal sealed class PeerConnection : IDisposable
     /// <returns>The reason why the connection ended.</returns>
     public async Task<string> RunAsync(Task? untrusted, CancellationToken stopping)
     {
-        await using CancellationTokenRegistration stop = stopping.UnsafeRegister(_ => Close("this node stops"), null);
+        await using CancellationTokenRegistration stop = stopping.UnsafeRegister(_ => Close("this node is stopping"), null);
         Task work = Task.WhenAll(WatchAsync(WriteAsync), WatchAsync(ReadAsync), WatchAsync(KeepAliveAsync),
             untrusted is null ? Task.CompletedTask : WatchAsync(() => DrainAsync(untrusted)));
         await _closed.Task.ConfigureAwait(false);

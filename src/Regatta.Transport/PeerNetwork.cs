@@ -123,7 +123,7 @@ internal sealed class PeerNetwork : IAsyncDisposable
         {
             _members.TryRemove(id, out _);
             if (_links.TryRemove(id, out PeerLink? link))
-                link.Close("it is no node of this site any more");
+                link.Close("it was removed from this site");
             if (_dialling.Remove(id, out var dialler))
                 await EndAsync(dialler.End, dialler.Running).ConfigureAwait(false);
         }

@@ -89,7 +89,7 @@ internal sealed class PeerSessions(
         {
             // An aborted connection comes as a cancellation too.
             string reason = late.IsCancellationRequested ? $"did not answer within {options.HandshakeTimeout.TotalSeconds:0.#} s"
-                : crowded.IsCancellationRequested ? $"said nothing while {options.MaxPendingHandshakes} others connected"
+                : crowded.IsCancellationRequested ? $"sent no handshake while {options.MaxPendingHandshakes} newer connections arrived"
                 : "broke the connection off before it was accepted: " + e.Message;
             return new HandshakeOutcome(dialled, reason);
         }

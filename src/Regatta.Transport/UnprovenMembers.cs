@@ -16,7 +16,8 @@ internal sealed class UnprovenMembers(PeerNetworkOptions options, IReadOnlyDicti
     public async Task<string?> ObjectionAsync(long nodeId, EndPoint? remote, bool hasCertificate, CancellationToken cancellationToken)
     {
         if (links[nodeId].IsConnected)
-            return $"It has no proof that it is node {nodeId}, because one of the two disks is empty, and node {nodeId} is connected.";
+            return $"It cannot prove that it is node {nodeId} (one side has an empty data directory), "
+                + $"and node {nodeId} is connected already.";
         if (hasCertificate)
             return null;
         if (remote is not IPEndPoint { Address: var source })
@@ -31,15 +32,15 @@ internal sealed class UnprovenMembers(PeerNetworkOptions options, IReadOnlyDicti
         }
         catch (SocketException e)
         {
-            return $"It has no proof that it is node {nodeId}, because one of the two disks is empty, "
+            return $"It cannot prove that it is node {nodeId} (one side has an empty data directory), "
                 + $"and the address of node {nodeId} cannot be looked up: {e.Message}";
         }
 
         return known.Any(address => IsSame(address, source))
             ? null
-            : $"It has no proof that it is node {nodeId}, because one of the two disks is empty, and {source} is no address of node "
-                + $"{nodeId}: {member} stands for {string.Join(", ", known.Select(static address => address.ToString()))}. "
-                + $"Let that name stand for {source}, too.";
+            : $"It cannot prove that it is node {nodeId} (one side has an empty data directory), "
+                + $"and {source} is not an address of node {nodeId}: {member} resolves to "
+                + $"{string.Join(", ", known.Select(static address => address.ToString()))}. Make that name resolve to {source}, too.";
     }
 
     /// <summary>A machine reaches itself by any of its loopback addresses.</summary>

@@ -30,7 +30,7 @@ internal static class Welcome
     public static string? Fault(ReadOnlySpan<byte> bytes, ReadOnlySpan<byte> hello, SiteKey? key)
     {
         if (bytes.Length != Bytes || bytes[NonceBytes] > 1)
-            return "answered with something else than the protocol between nodes";
+            return "does not speak the protocol between nodes; check that this is its raft.address";
         // A node without a proof has an empty disk. It is identified by its address: this node has dialled it.
         return key is null || bytes[NonceBytes] == 0
             || key.IsProof(bytes[(NonceBytes + 1)..], ProofPurpose.Listener, [.. hello, .. bytes[..NonceBytes]])

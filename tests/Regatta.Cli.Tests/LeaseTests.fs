@@ -45,11 +45,11 @@ let private leases =
                 Expect.equal code ExitCode.NotFound "it has ended"
 
                 for arguments, code, reason in
-                    [ [ "lease"; "list"; id ], ExitCode.Failed, "there is no such lease, or it has ended"
-                      [ "lease"; "renew"; id ], ExitCode.Failed, "there is no such lease, or it has ended"
-                      [ "lease"; "revoke"; id ], ExitCode.Failed, "there is no such lease, or it has ended"
-                      [ "kv"; "put"; "a"; "1"; "--lease"; id ], ExitCode.Failed, "there is no such lease, or it has ended"
-                      [ "kv"; "put"; "a"; "1"; "--lease"; id; "--ttl"; "9s" ], ExitCode.Failed, "exclude each other"
+                    [ [ "lease"; "list"; id ], ExitCode.Failed, "there is no such lease; it may have expired or been revoked"
+                      [ "lease"; "renew"; id ], ExitCode.Failed, "there is no such lease; it may have expired or been revoked"
+                      [ "lease"; "revoke"; id ], ExitCode.Failed, "there is no such lease; it may have expired or been revoked"
+                      [ "kv"; "put"; "a"; "1"; "--lease"; id ], ExitCode.Failed, "there is no such lease; it may have expired or been revoked"
+                      [ "kv"; "put"; "a"; "1"; "--lease"; id; "--ttl"; "9s" ], ExitCode.Failed, "not both"
                       [ "kv"; "put"; "a"; "1"; "--ttl"; "9" ], ExitCode.Usage, "--ttl: \"9\" is not a duration"
                       [ "lease"; "list"; "x" ], ExitCode.Usage, "\"x\" is not a valid lease ID"
                       [ "lease"; "grant"; "9s"; "-t"; "none" ], ExitCode.Failed, "table not found" ] do

@@ -67,7 +67,7 @@ let private mistakes directory =
       [ "export"; "" ] @ unreachable, ExitCode.Usage, "the path is empty"
       [ "export"; at "full" ] @ unreachable, ExitCode.Usage, "put --dir before it"
       [ "export"; at "none/file" ] @ unreachable, ExitCode.Failed, "its directory does not exist"
-      [ "kv"; "get"; "a"; "--endpoints"; "0.0.0.0:8443" ], ExitCode.Usage, "write an address of its machine, such as 127.0.0.1:8443"
+      [ "kv"; "get"; "a"; "--endpoints"; "0.0.0.0:8443" ], ExitCode.Usage, "use an address of the node's machine, such as 127.0.0.1:8443"
       [ "table"; "list"; "--token"; "two\nlines" ] @ unreachable, ExitCode.Usage, "--token"
       [ "table"; "list"; "--token"; "schlüssel" ] @ unreachable, ExitCode.Usage, "--token" ]
 

@@ -172,7 +172,7 @@ let private starts =
                 with :? InvalidOperationException as error ->
                     error.Message
 
-            Expect.stringStarts refused "no values of table default within 1 s" "the damaged copy is none"
+            Expect.stringStarts refused "table default could not be read within 1 s" "the damaged copy is none"
 
             let configuration =
                 load ports copy (fun options ->

@@ -76,7 +76,7 @@ let tests =
               refused "begins at revision 3" (compacted ()) 1L
               refused "lost a value of revision 1" (compacted ()) 2L
               let recovered = tableAfter [ put "k" "1"; BreakCommand(100L, SiteEpoch(), incarnation) ]
-              refused "given up the revisions from 2 on" recovered 2L
+              refused "discarded revision 2 and later ones" recovered 2L
               Expect.equal (pastOf recovered 1L 100L) ([], 0L, 0L) "the revision before the break")
 
           testCase "an earlier value is found where it was written or replaced, and is cached until it is forgotten" (fun () ->

@@ -187,8 +187,8 @@ let private installing =
               Expect.isNull (EntryReader.ReadInstall entry) "another entry")
 
       testCase "is refused with other commands before or after it" (fun () ->
-          refuses "is not alone in it" (fun () -> EntryReader.ReadInstall(payload [ install; put "a" "1" ]) |> ignore)
-          refuses "is not alone in its entry" (fun () -> TableUnderTest().Apply [ put "a" "1"; install ] |> ignore)
+          refuses "must be its only command" (fun () -> EntryReader.ReadInstall(payload [ install; put "a" "1" ]) |> ignore)
+          refuses "the only command in its entry" (fun () -> TableUnderTest().Apply [ put "a" "1"; install ] |> ignore)
           Expect.throwsT<ArgumentException> (fun () -> payload [ batch 0L [ install ] ] |> ignore) "in a batch")
 
       testCase "leads from lower revisions to its own, and applies to no other table" (fun () ->

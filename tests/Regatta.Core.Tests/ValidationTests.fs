@@ -141,7 +141,7 @@ let private texts =
       testCase "our own texts give the reason" (fun () ->
           Expect.equal
               (violation (txn [] (List.replicate 3 (putOp "a" "")) [])).Reason
-              "a transaction has 3 compares or operations in one list, 2 are allowed"
+              "a transaction has 3 compares or operations in one list; the limit is 2"
               "operations"
 
           Expect.equal

@@ -465,7 +465,7 @@ let private promotion =
             scene.Must "site promote" |> ignore
             expectReadOnly scene.Follower
             put scene.Etcd "its revision is taken in the table" "" |> ignore
-            scene.Refuses("migrate finish default", "a change of the leader site")
+            scene.Refuses("migrate finish default", "no longer match the source")
 
             // With the whole history, and with a snapshot.
             for history in [ 100; 1 ] do

@@ -50,7 +50,7 @@ let private strangers =
                 let! status = fullStatusOf (V1.KV.KVClient(client.Current.Invoker).RangeAsync(request, patiently ()).ResponseAsync)
                 Expect.notEqual status.StatusCode StatusCode.OK "a joined node as a client"
 
-            do! fleet.Logs "is a joined node's"
+            do! fleet.Logs "was issued for a join token"
             let! forged = listTables home (issue tls "join-ca" "home")
             Expect.notEqual forged.StatusCode StatusCode.OK "a certificate that a thief of the join CA's key has made"
             do! fleet.Logs "from the join CA, but not for a joined node"

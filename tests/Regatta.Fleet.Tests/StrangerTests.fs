@@ -22,7 +22,7 @@ let private answering =
 let private refusals =
     [ "identify yourself"
       "need a certificate"
-      "no token of that name"
+      "wrong password"
       "public_key must be"
       "user name is empty"
       "authentication failed" ]

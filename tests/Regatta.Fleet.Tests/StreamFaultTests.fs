@@ -36,7 +36,7 @@ let private moves =
             let redirected = failure (pull ())
             port.Redirect(ImmutableArray.Create<Uri> linked, 0)
             let! reason = redirected
-            Expect.stringContains reason "follows another one" "after a change of the upstream"
+            Expect.stringContains reason "switched to another upstream" "after a change of the upstream"
 
             port.Redirect(ImmutableArray.Create<Uri>(linked, direct), 0)
             let! _ = client.ProbeAsync CancellationToken.None

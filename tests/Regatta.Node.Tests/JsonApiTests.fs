@@ -72,6 +72,8 @@ let tests =
                       refused HttpStatusCode.NotFound "not_found" "table not found" missing
                       let! unknown = call node "regatta.v1.KV/Range" """{"tabel": "x"}"""
                       refused HttpStatusCode.BadRequest "invalid_argument" "Unknown field: tabel" unknown
+                      let! comma = call node "regatta.v1.KV/Range" """{"key": "",}"""
+                      refused HttpStatusCode.BadRequest "invalid_argument" "RangeRequest: trailing comma at line 1, column 12 (" comma
                       let! nowhere = call node "regatta.v1.KV/Rnage" "{}"
                       refused HttpStatusCode.NotImplemented "unimplemented" "/regatta.v1.KV/Rnage" nowhere
                   }))

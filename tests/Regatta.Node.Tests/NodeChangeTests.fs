@@ -48,7 +48,7 @@ let tests =
                 2UL,
                 "elsewhere:8445",
                 StatusCode.InvalidArgument,
-                "node 1 has the address 127.0.0.1:18445, to which node 2 at elsewhere:8445 could not connect: restart it with raft.initial-members=1=HOST:PORT"
+                "node 1 has the address 127.0.0.1:18445, which node 2 at elsewhere:8445 cannot reach: restart it with raft.initial-members=1=HOST:PORT"
                 "the port for others needs TLS",
                 [ "raft.address", "0.0.0.0:18445"; "raft.initial-members", "1=here:18445" ],
                 2UL,
@@ -61,5 +61,5 @@ let tests =
                 2UL,
                 "127.0.0.1:18455",
                 StatusCode.FailedPrecondition,
-                "with the option raft.engine dotnext a site keeps its first nodes" ] do
+                "raft.engine dotnext does not support adding or removing nodes" ] do
               Nodes.test name (fun () -> refuses settings id address code why) ]

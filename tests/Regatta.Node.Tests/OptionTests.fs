@@ -81,8 +81,8 @@ let private refused =
       "api.address http://0.0.0.0:9000 can be reached from other machines, and has no TLS, so that everybody there could read and write all data: set tls.cert, tls.key and tls.ca (`regatta certs create` makes them for a trial), or --insecure if nobody else is on that network"
       "tls.cert",
       "node.crt",
-      "tls.key must be set, because tls.cert is; tls.ca must be set: clients and follower sites need a certificate, and it names the CA that signs those; or set tls.client-auth and replication.client-cert-auth to false"
-      "tls.key", "node.key", "tls.cert must be set, because tls.key is"
+      "tls.key must be set together with tls.cert; tls.ca must be set: it verifies the certificates of clients and follower sites; or set tls.client-auth and replication.client-cert-auth to false"
+      "tls.key", "node.key", "tls.cert must be set together with tls.key"
       "api.address",
       "127.0.0.1:8443",
       "api.address must be http://ADDRESS:PORT or https://ADDRESS:PORT with a numeric address or localhost, such as http://127.0.0.1:8443, not \"127.0.0.1:8443\""

@@ -179,7 +179,7 @@ let private sessions =
           Plain
           "the session has seen the table at another leader site"
           StatusCode.FailedPrecondition
-          "the session has seen the table in the history ..., but here it has the history ...: this is another leader site, or it was created again; to continue, use the token in the trailer regatta-session of this reply"
+          "the session has seen the table with history id ..., but here it has ...: this is another leader site, or it was created again; to continue, use the token in the trailer regatta-session of this reply"
           (inSession
               [ "regatta-session",
                 (fun _ ->
@@ -214,7 +214,7 @@ let private deadlines =
           (Table Hangs)
           "linearizable, and the deadline passed before the leadership was confirmed"
           StatusCode.DeadlineExceeded
-          "the deadline passed: the read could not be confirmed to be up to date in time; a serializable read would not wait"
+          "the deadline passed: the node could not confirm in time that its data is current; try again, or use a serializable (local) read"
           (range (RangeRequest(Table = t, Key = a, Linearizable = true)))
       row
           "IterateRange"

@@ -236,7 +236,7 @@ let private metadata =
           (Setting.Table Hangs)
           "the deadline passed before the leadership was confirmed"
           StatusCode.DeadlineExceeded
-          "the deadline passed: the read could not be confirmed to be up to date in time; a serializable read would not wait"
+          "the deadline passed: the node could not confirm in time that its data is current; try again, or use a serializable (local) read"
           (probe t)
       damaged "Metadata.Probe" (probe t)
       failed "Metadata.Probe" (probe t) ]

@@ -41,7 +41,7 @@ let private moves =
           (Table Hangs)
           "the node did not become the leader before the deadline"
           StatusCode.DeadlineExceeded
-          "the deadline passed: node 1 may still become the leader; check the cluster's status"
+          "the deadline passed: node 1 may still become the leader; check with `regatta table list --raft`"
           (moveLeader (MoveLeaderRequest(Table = t, NodeId = 1UL))) ]
     @ siteCalls "MoveLeader" (fun table -> moveLeader (MoveLeaderRequest(Table = table, NodeId = 1UL)))
 
@@ -95,7 +95,7 @@ let private hashes =
           (Table Hangs)
           "the newest revision, and the deadline passed before it was determined"
           StatusCode.DeadlineExceeded
-          "the deadline passed: the read could not be confirmed to be up to date in time; a serializable read would not wait"
+          "the deadline passed: the node could not confirm in time that its data is current; try again, or use a serializable (local) read"
           (hash (TableHashRequest(Table = t))) ]
     @ siteCalls "TableHash" (fun table -> hash (TableHashRequest(Table = table)))
 

@@ -69,7 +69,7 @@ let rows: Row list =
           Plain
           "10,001 operations in one branch"
           invalid
-          "a transaction has 10001 compares or operations in one list, 10000 are allowed"
+          "a transaction has 10001 compares or operations in one list; the limit is 10000"
           (many 10001)
       row
           "Txn"
@@ -154,7 +154,7 @@ let rows: Row list =
           SmallLimits
           "it writes, and its compares and ranges hold more than 64 MiB, or more than about 100,000 records, counted once for each; nothing was written"
           tooLong
-          "the transaction's compares and ranges read more than a transaction that writes may read: about 100,000 small records, or 64 MiB; nothing was written: use smaller ranges, or read them first and compare the revisions of the keys that matter"
+          "the transaction reads too much: one that writes may scan about 100,000 small records, or 64 MiB; nothing was written: use smaller ranges, or read them first and compare the revisions of the keys that matter"
           (fun node ->
               let request = TxnRequest()
               request.Success.Add(opPut a a)

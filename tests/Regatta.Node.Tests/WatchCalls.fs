@@ -139,7 +139,7 @@ let rows: Row list =
           Plain
           "the table is not the one that the client has watched"
           StatusCode.FailedPrecondition
-          "the watched table had the incarnation ..., but here it is ...: it was created again, given up in a recovery, or belongs to another leader site; read the table, then watch from the revision after that read"
+          "the watched table had the incarnation ..., but here it is ...: it was recreated, discarded in a recovery, or belongs to another leader site; read the table, then watch from the revision after that read"
           (watch (fun request ->
               request.HistoryId <- ByteString.CopyFrom(Guid.NewGuid().ToByteArray())
               request.Incarnation <- 1UL))

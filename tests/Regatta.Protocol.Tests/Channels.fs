@@ -98,7 +98,7 @@ let private silentServer () =
             let! _ = Http2PrefaceStream.OpenAsync(stream, Timeout.InfiniteTimeSpan, TimeProvider.System, CancellationToken.None)
             failtest "the connection was opened"
         with :? UnansweredException as e ->
-            Expect.equal e.Message "no connection in time" "the cause"
+            Expect.equal e.Message "connection timed out" "the cause"
     }
 
 let tests =

@@ -204,8 +204,8 @@ let private deposed =
             let! history = next.Run "kv history a -o simple" |> output
             let changes = [ for line in history.Split '\n' -> int64 (line.Split('\t')[0]), line.Split('\t')[4] ]
             Expect.equal changes [ before, "shared"; after, "promoted" ] "the changes on both sides of the break"
-            do! next.Run $"table revert default --to {lost} --yes" |> refused "a recovery has given up"
-            do! next.Run $"table revert default a --to {lost}" |> refused "a recovery has given up"
+            do! next.Run $"table revert default --to {lost} --yes" |> refused "a recovery has discarded"
+            do! next.Run $"table revert default a --to {lost}" |> refused "a recovery has discarded"
             do! next.Run $"table revert default --to {before} --yes" |> succeeds
             do! next.Run "kv get a" |> shows "shared"
         })
@@ -473,7 +473,7 @@ let private encrypted =
             let other = newKey (fleet.Path "other")
             do! node.Run $"backup restore {place} --as x" |> refused "is encrypted"
             do! node.Run $"backup restore {place} --as x --encryption-key-file {other}" |> refused "another key"
-            do! node.Run $"backup create {place}" |> refused "use another place"
+            do! node.Run $"backup create {place}" |> refused "use another location"
             do! regatta $"backup prune {place} --keep 1" |> refused "nothing was pruned"
 
             for file in Directory.GetFiles(forged, "*", SearchOption.AllDirectories) do

@@ -76,7 +76,7 @@ let private promoted (site: string, setUp) =
         task {
             let! ca, home, standby, edge = threeSites fleet "edge" setUp
             do! forge fleet ca edge
-            do! untilPrints "does not believe" (fun () -> ca.Root home "status --all")
+            do! untilPrints "which this site does not accept" (fun () -> ca.Root home "status --all")
             let! status = ca.Root home "status --all"
             Expect.isFalse ((status.Output + status.Errors).Contains "access grant") "the status suggests a grant"
             do! home.Stop()

@@ -174,7 +174,7 @@ let private fencing =
                       [ fun () -> put follower "k" "not written" :> Task
                         fun () -> KV.KVClient(follower.V1).DeleteRangeAsync(deletion).ResponseAsync
                         fun () -> KV.KVClient(follower.V1).TxnAsync(txn).ResponseAsync ] do
-                      do! refusedBecause "the leader site's table has other changes up to revision 3 than this site's" (write ())
+                      do! refusedBecause "the leader site's changes up to revision 3 differ from this site's" (write ())
 
                   let! next = back.Put("l", "next")
                   Expect.equal next (revision + 1L) "nothing was written"
@@ -189,7 +189,7 @@ let private fencing =
                   let! _ = untilState follower LeaderSiteTables.Catalogue State.LeaderBehind
                   // That table has come further than the new one here, which says nothing.
                   let! revision = back.Put("k", "old")
-                  do! refusedBecause "the leader site has an earlier table of that name than this site" (put follower "k" "not written")
+                  do! refusedBecause "the leader site has an older incarnation of the table than this site" (put follower "k" "not written")
                   let! next = back.Put("l", "next")
                   Expect.equal next (revision + 1L) "nothing was written"
               })
@@ -219,7 +219,7 @@ let private fencing =
                   task {
                       let! status = fullStatusOf call
                       Expect.equal status.StatusCode StatusCode.FailedPrecondition what
-                      Expect.stringContains status.Detail "another leader site, or one that was recreated" $"{what}: why"
+                      Expect.stringContains status.Detail "a different leader site, or was recreated" $"{what}: why"
                   }
 
               // The first calls may find that the link to the old one is gone.
@@ -333,7 +333,7 @@ let private fencing =
               let! _ = untilState follower "default" State.Fenced
               let! code, sentence = refusal (adopt follower)
               Expect.equal code StatusCode.FailedPrecondition "refused"
-              Expect.stringContains sentence "a site has tables of one history only" "says why"
+              Expect.stringContains sentence "the table cannot be adopted" "says why"
               do! stillHere follower
           })
 

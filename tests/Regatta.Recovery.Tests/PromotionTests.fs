@@ -264,7 +264,7 @@ let private forced =
                       })
 
               let! status = fullStatusOf (sitesWith (ahead + 1UL))
-              Expect.stringContains status.Detail "given up" "no site is said to have a lost revision"
+              Expect.stringContains status.Detail "discarded" "no site is said to have a lost revision"
 
               // The former states are moved after they were replaced.
               let listed () = Task.WhenAll(List.map surplus all)

@@ -145,12 +145,12 @@ let private forcedPromotion =
 
             do! follower.Run $"kv get --session {early} lock" |> succeeds
             let! refused = follower.Run $"kv get --session {late} key"
-            Expect.stringContains refused.Errors "given up in a recovery" "a session that has seen a lost write"
+            Expect.stringContains refused.Errors "discarded in a recovery" "a session that has seen a lost write"
             do! follower.Run $"kv get --session {late} key" |> succeeds
             let! refused = follower.Run $"""kv put --session {fleet.Path "writer"} key unaware"""
-            Expect.stringContains refused.Errors "given up in a recovery" "a write of such a session"
+            Expect.stringContains refused.Errors "discarded in a recovery" "a write of such a session"
             let! revert = follower.Run $"table revert default --dry-run --to {lost}"
-            Expect.stringContains revert.Errors "given up" "a lost revision has no content"
+            Expect.stringContains revert.Errors "discarded" "a lost revision has no content"
 
             let! left = renew follower lease
             Expect.equal left 0L "a lease from before cannot be renewed"
@@ -231,7 +231,7 @@ let private library =
             do! promoteByForce follower ""
             let! read = client.Kv.RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "key"), CancellationToken.None)
             Expect.equal (read.Kvs[0].Value.ToStringUtf8()) "kept" "the read is answered"
-            Expect.stringContains (Seq.exactlyOne reasons) "given up" "the reason"
+            Expect.stringContains (Seq.exactlyOne reasons) "discarded" "the reason"
         })
 
 let private twoLeaders =
@@ -341,7 +341,7 @@ let private twoBreaks =
 
             for command in [ "kv get key --min-revision"; "table revert default key --to" ] do
                 let! refused = leader.Run $"{command} {kept + 1L}"
-                Expect.stringContains refused.Errors "given up" command
+                Expect.stringContains refused.Errors "discarded" command
                 do! leader.Run $"{command} {kept}" |> succeeds
         })
 
@@ -463,7 +463,7 @@ let private imported =
                 let! _ = call.ResponseStream.MoveNext CancellationToken.None
                 failtest "it was imported"
             with :? RpcException as error ->
-                Expect.stringContains error.Status.Detail "ahead of the clock" "the error"
+                Expect.stringContains error.Status.Detail "is too high" "the error"
         })
 
 let private unsetClock =

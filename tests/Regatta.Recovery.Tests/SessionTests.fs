@@ -45,7 +45,7 @@ let private reverts =
             do! follower.Run promote |> succeeds
 
             for file in [ session; fleet.Path "table" ] do
-                do! follower.Run $"table revert default key --session {file}" |> fails "given up"
+                do! follower.Run $"table revert default key --session {file}" |> fails "discarded"
         })
 
 let private merged =
@@ -78,7 +78,7 @@ let private lostTable =
             let session = fleet.Path "session"
             do! runAll leader.Run [ "table delete default --yes"; "table create default"; $"kv put key lost --session {session}" ]
             do! follower.Run promote |> succeeds
-            do! follower.Run $"kv get key --session {session}" |> fails "given up"
+            do! follower.Run $"kv get key --session {session}" |> fails "discarded"
             do! follower.Run $"kv get key --session {session}" |> succeeds
         })
 
@@ -131,7 +131,7 @@ let private bothBounds =
             let! forwarded = readBoth lagging keptSession lost true |> fullStatusOf
             Expect.stringEnds forwarded.Detail "read without min_revision" "the lost revision, at the leader site"
             let! waited = readBoth lagging lostSession kept false |> fullStatusOf
-            Expect.stringContains waited.Detail "given up" "the lost session, after the wait"
+            Expect.stringContains waited.Detail "discarded" "the lost session, after the wait"
         })
 
 let private tokenIn (file: string) =

@@ -119,7 +119,7 @@ let private rights =
 
             do! root home "kv put a 3" |> succeeds
             let! status = root home "status --all"
-            Expect.stringContains (status.Output + status.Errors) "announces epoch 7" "the status"
+            Expect.stringContains (status.Output + status.Errors) "claims to lead in epoch 7" "the status"
             Expect.isFalse ((status.Output + status.Errors).Contains "no follower site may") "one may be promoted now"
 
             do! home.Stop()

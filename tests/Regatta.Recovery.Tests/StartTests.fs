@@ -217,7 +217,7 @@ let private frozenRules (nodes: int) =
 
             do! runAll (admin leader) [ "access token delete app"; "table create new"; "kv put key secret"; "kv put key 1 -t new" ]
             do! Fleet.Start site
-            do! untilPrints "takes no new data" (fun () -> admin site.Head "status")
+            do! untilPrints "replication is paused" (fun () -> admin site.Head "status")
             let! value = output (read ())
             Expect.equal value "old" "what the deleted token reads"
 
@@ -262,7 +262,7 @@ let private cutOff (milliseconds: int) =
                 do! untilPrints "restored from an older backup" (fun () -> edge.Run "status")
                 let! value = edge.Run "kv get key" |> output
                 Expect.equal value "old" "the value at the edge"
-                do! untilPrints "takes no new data" (fun () -> edge.Run "status")
+                do! untilPrints "replication is paused" (fun () -> edge.Run "status")
             })
 
 /// The follower site has a write, and the effects of `lines`, that the stopped leader site has lost in a restore from copies.
@@ -295,7 +295,7 @@ let private heldAdoption =
                 V1Ext.Site.SiteClient(follower.V1).AdoptAsync(V1Ext.AdoptRequest(Table = bytes "default", Wait = true), patiently ())
 
             let! status = fullStatusOf adopting.ResponseAsync
-            Expect.stringContains status.Detail "takes no new data" "the error"
+            Expect.stringContains status.Detail "replication is paused" "the error"
         })
 
 let private reusedNumber =

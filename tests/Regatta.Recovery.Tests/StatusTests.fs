@@ -65,7 +65,7 @@ let private sites =
             Expect.isGreaterThan reply.Sites[1].StalenessMs reply.Sites[1].AgeMs "the staleness of a dead site, for every client"
 
             eu.Launch()
-            do! shows us "given up when another site was promoted\n"
+            do! shows us "discarded when another site was promoted\n"
             do! follow us "site surplus" |> expect ExitCode.Ok [ "unreplicated" ]
         })
 

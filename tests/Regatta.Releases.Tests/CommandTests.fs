@@ -69,8 +69,8 @@ let private reviewed =
         user.Sees("release log default --release 2", "~ a\n    - 1\n    + 2\n")
         user.Exits(ExitCode.Failed, "release start default --dry-run", "~ a\n    - 1\n    + 2\n")
         user.Sees("release promote default --from canary", "ring world")
-        user.Exits(ExitCode.Failed, "release promote default --from canary", "has moved on")
-        user.Exits(ExitCode.Failed, "release abort default --release 1", "has moved on")
+        user.Exits(ExitCode.Failed, "release promote default --from canary", "not the one that you named")
+        user.Exits(ExitCode.Failed, "release abort default --release 1", "not the one that you named")
         user.Sees("release pause default", "regatta release resume default")
         use status = JsonDocument.Parse(user.Output "release status default -o json")
         let rings = [ for ring in status.RootElement.GetProperty("rings").EnumerateArray() -> string (ring.GetProperty "state") ]

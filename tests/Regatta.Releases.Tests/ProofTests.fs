@@ -198,7 +198,7 @@ let private siteDown =
             do! edge.Stop()
             let! reader = watcher node ""
             do! node.Draft("pay", "200")
-            do! prints "not waiting for silent sites[^\n]*edge" node "release start default --dry-run"
+            do! prints "skips these silent sites[^\n]*edge" node "release start default --dry-run"
             do! node.StartRelease()
             do! node |> statusSays "needs approval"
             reader.Dispose()

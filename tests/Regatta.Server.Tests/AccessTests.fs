@@ -138,10 +138,10 @@ let private validity =
               rule "bob" "t" Right.None, "must allow"
               rule "bob" "t@canary" Right.Read, "cannot name a ring"
               rule "bob" "t@draft" Right.Hotfix, "grant them on 't'"
-              rule "bob" "t" Right.Follow, "concern all tables"
-              ruleAt "a/" "bob" "*" Right.Follow, "concern all tables"
+              rule "bob" "t" Right.Follow, "apply to all tables"
+              ruleAt "a/" "bob" "*" Right.Follow, "apply to all tables"
               ruleAt "a/" "bob" "t" Right.Release, "release applies to whole tables"
-              ruleAt "a/" "bob" "t" Right.Admin, "admin concerns whole tables" ] do
+              ruleAt "a/" "bob" "t" Right.Admin, "admin applies to whole tables" ] do
             Expect.stringContains (given.Problem() |> defaultIfNull $"valid: {given}.") expected "the problem")
 
 let private prefixes =

@@ -54,7 +54,7 @@ type Witnesses(fleet: Fleet, oracle: Oracle) =
                     history.Add("operator", history.Now, Split)
                     oracle.Forcing.Add leader |> ignore
                     let! first = fleet.Run(leader, "site promote --force --yes")
-                    let skip = Regex.Match(first.Errors, @"all that this site lacks:( --skip-sites \S+)")
+                    let skip = Regex.Match(first.Errors, @"this site's writes instead, add( --skip-sites \S+)")
                     let force = $"site promote --force --yes{skip.Groups[1]}"
                     let! forced = if skip.Success && mayBeLost then fleet.Run(leader, force) else Task.FromResult first
 

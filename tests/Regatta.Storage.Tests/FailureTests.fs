@@ -124,7 +124,7 @@ let tests =
 
               Expect.stringContains
                   (Failing.message<ArgumentException, _>(fun () -> other.Write(batch, &next)))
-                  "not of this store"
+                  "belongs to another store"
                   "another store's batch"
 
               Expect.equal (Store.tryGet store "a", store.Revision, store.BackgroundError) (Some "1", 1L, null) "nothing happened"

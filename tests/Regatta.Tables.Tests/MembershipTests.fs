@@ -443,7 +443,7 @@ let private refusals =
                           Expect.stringContains obstacle why $"node {id}, {address}"
                       }
 
-                  do! refused 9L "" "node 9 is no node of this site; its nodes are 1, 2, 3"
+                  do! refused 9L "" "node 9 is not a node of this site; its nodes are 1, 2, 3"
                   let! added = site.Change(2L, 4L, site.Address 4L)
                   Expect.equal added "" "one can be added"
                   do! refused 5L (site.Address 5L) "node 4 has not joined yet: start it, or remove it"
@@ -455,11 +455,11 @@ let private refusals =
                       refused
                           4L
                           (site.Address 4L)
-                          "node 4 was removed, and its disk may return: use an id that no node of the site has had, such as 5"
+                          "node 4 was removed, and ids cannot be reused: use a new id, such as 5"
 
                   do! site.Crash 3L
                   do! untilSo (fun () -> Seq.exists (fun (node: MemberNode) -> not node.IsConnected) (site.Host 1L).Membership.Nodes)
-                  do! refused 2L "" "only 1 of the remaining 2 nodes can be reached, which is no majority: node 3"
+                  do! refused 2L "" "only 1 of the remaining 2 nodes can be reached, which is not a majority: node 3"
                   do! site.Remove(1L, 3L)
               })
 

@@ -27,12 +27,12 @@ let private damages =
       "a reply without a request", piece FrameKind.Reply 1L 1u false [||], "a reply without a request"
       "a partial reply without a request", piece FrameKind.Reply 1L 1u true [| 1uy |], "a reply without a request"
       "a message that is too large", Array.append (request 1u true 60_000) (request 1u true 60_000), "more than 100000 bytes"
-      "a message within another", Array.append (request 1u true 10) (request 2u false 10), "before the one before was complete"
+      "a message within another", Array.append (request 1u true 10) (request 2u false 10), "before the previous one was complete"
       "a piece without content", request 1u true 0, "an empty piece"
       "the end of a request that had not begun", piece FrameKind.Abandoned 1L 1u false [||], "had not begun"
       "the end of another request",
       Array.append (request 1u true 10) (piece FrameKind.Abandoned 1L 2u false [||]),
-      "another request than the one it had begun"
+      "a different request than the one it was sending"
       "more requests than its limit allows",
       Array.concat [ for number in 1u .. 5u -> request number false 60_000 ],
       "without waiting for the replies"

@@ -31,8 +31,8 @@ let private strangers =
       "another version", changed 4, $"format version {Regatta.Core.FormatVersion.Current ^^^ 64}, but"
       "another site's name", says "south" 1L 2L null, "Node 1 belongs to the site 'south', and node 2 to 'north'"
       "a name that looks like lines of a log", says "a\nb" 1L 2L null, "'a?b'"
-      "an unknown node", says "north" 9L 2L null, "Node 9 is no other node of this site"
-      "this node's own number", says "north" 2L 2L null, "Node 2 is no other node of this site"
+      "an unknown node", says "north" 9L 2L null, "Node 9 is not a member of this site"
+      "this node's own number", says "north" 2L 2L null, "Node 2 is not a member of this site"
       "another expectation", says "north" 1L 3L null, "Node 3 is expected here, but this is node 2"
       "the right name and node, and another site's key", says "north" 1L 2L (keyOf 7), "does not know the key of this site"
       "a proof with a changed bit", changed 60, "does not know the key of this site"
@@ -67,7 +67,7 @@ let private hearsNothing (words: byte array, reason: string) =
 /// Errors of a member that it gets an answer for.
 let private mistakes =
     [ "another site's name", says "south" 1L 2L ours, "Node 1 belongs to the site 'south', and node 2 to 'north'"
-      "an unknown node", says "north" 9L 2L ours, "Node 9 is no other node of this site, as node 2 knows it"
+      "an unknown node", says "north" 9L 2L ours, "Node 9 is not a member of this site, according to node 2"
       "another expectation", says "north" 1L 3L ours, "Node 3 is expected here, but this is node 2"
       "a node with a higher number", says "north" 3L 2L ours, "the one with the lower id dials" ]
 
@@ -98,7 +98,7 @@ let private disagreements =
       "Node 1 has raft.engine 'dotnext', and node 2 'raft'"
       "members",
       { base' with Members = fun id -> if id = 1L then [ 1L; 2L ] else [ 2L; 3L ] },
-      "Node 1 is no other node of this site, as node 2 knows it" ]
+      "Node 1 is not a member of this site, according to node 2" ]
 
 /// A port on which a test answers node 1, which dials node 2.
 type private Answering() =
@@ -165,7 +165,7 @@ let tests =
               "a node that dials refuses"
               [ taskCase "an answer with another site's key" (fun () -> answered (welcome (keyOf 7)) "does not know the key of this site")
                 taskCase "anything but an answer" (fun () ->
-                    answered (fun _ -> helloFrame [| 1uy |]) "something else than the protocol between nodes") ]
+                    answered (fun _ -> helloFrame [| 1uy |]) "does not speak the protocol between nodes") ]
 
           taskCase "data directories of two sites: the listening node logs it, the dialling one refers to that log"
           <| fun () ->
@@ -234,7 +234,7 @@ let tests =
                         do! stranger.Send(says "north" 1L 2L null)
                         let! heard = stranger.Heard()
                         Expect.equal heard 0 "not a byte"
-                        do! journal.Has "127.0.0.1 is no address of node 1"
+                        do! journal.Has "127.0.0.1 is not an address of node 1"
                     }
 
                 taskCase "and cannot replace another node"
@@ -269,7 +269,7 @@ let tests =
                   do! stranger.Send(frame FrameKind.Accepted 0L 0u (Array.zeroCreate SiteKey.ProofBytes))
                   let! heard = stranger.Heard()
                   Expect.equal heard 0 "nothing more"
-                  do! journal.Has "repeats the recorded first message"
+                  do! journal.Has "replays a recorded handshake"
                   Expect.isFalse two[1L].IsConnected "it is none"
               }
 

@@ -164,7 +164,7 @@ let private twoOfThree =
             let! coming = loseDisks site lost
 
             for id in lost do
-                do! site.WaitsFor(id, "only 1 of the 2 other nodes have their data; 2 must")
+                do! site.WaitsFor(id, "only 1 of the 2 other nodes have their data; at least 2 are needed")
 
             Expect.isFalse (coming |> List.exists _.IsCompleted) "they wait"
 

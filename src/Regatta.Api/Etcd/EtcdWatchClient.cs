@@ -52,7 +52,8 @@ internal sealed class EtcdWatchClient(
 
     private ServerError TooLarge =>
         new(ErrorKind.ResourceExhausted,
-            $"a revision has more than {MostBytes >> 20} MiB of events: watch with fragment, or without prev_kv, or begin after it");
+            $"one revision has more than {MostBytes >> 20} MiB of events; set fragment, unset prev_kv, "
+                + "or start the watch at a later revision");
 
     private static readonly ByteString Zero = ByteString.CopyFrom(0);
 

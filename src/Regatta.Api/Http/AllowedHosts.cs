@@ -15,8 +15,8 @@ internal sealed class AllowedHosts(IReadOnlyList<string> names)
         bool isChecked =
             names.Count > 0 || (!http.Request.IsHttps && http.Connection.LocalIpAddress is { } local && IPAddress.IsLoopback(local));
         return !isChecked || Allows(http.Request.Host.Host) ? null : new ServerError(ErrorKind.PermissionDenied,
-            $"the host name '{http.Request.Host.Host}' is not allowed, because a web page may have pointed it at this machine; "
-                + "use localhost or an IP address, or add the name to rest.allowed-hosts");
+            $"the host name '{http.Request.Host.Host}' is not allowed (protection against DNS rebinding); use localhost or an IP address, "
+                + "or add the name to rest.allowed-hosts");
     }
 
     private bool Allows(string host) =>

@@ -22,7 +22,8 @@ internal sealed class ConnectProtocol : IJsonProtocol
     private const byte LastFrame = 2;
 
     private static readonly ServerError BadFrame =
-        ServerError.Invalid("a message must come after a zero byte and its length in four bytes, big endian");
+        ServerError.Invalid(
+            "malformed stream: each message needs a 5-byte prefix, a zero byte followed by the message's length (big endian)");
 
     public static ConnectProtocol Instance { get; } = new();
 

@@ -7,6 +7,7 @@ using Grpc.Core;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.WebUtilities;
 using Regatta.Api.Messages;
+using Regatta.Protocol;
 using Regatta.Server;
 
 namespace Regatta.Api.Http;
@@ -118,7 +119,7 @@ internal sealed class EtcdGatewayProtocol : IJsonProtocol
         }
         catch (JsonException e)
         {
-            throw ServerError.Invalid($"the request is not JSON: {e.Message}").ToRpcException();
+            throw ServerError.Invalid($"the request is not JSON: {JsonErrors.Describe(e)}").ToRpcException();
         }
     }
 

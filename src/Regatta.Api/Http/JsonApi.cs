@@ -41,7 +41,7 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
     public Task ServeAsync(HttpContext http) => _methods.TryGetValue(http.Request.Path.Value ?? "", out RequestDelegate? call)
         ? call(http)
         : protocol.RefuseAsync(http, new ServerError(
-            ErrorKind.UnknownMethod, $"there is no method {http.Request.Path}; one is {protocol.ExamplePath}").ToRpcException());
+            ErrorKind.UnknownMethod, $"unknown method {http.Request.Path}; use a path such as {protocol.ExamplePath}").ToRpcException());
 
     public override void AddMethod<TRequest, TResponse>(Method<TRequest, TResponse> method, UnaryServerMethod<TRequest, TResponse>? handler)
     {
@@ -166,7 +166,8 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
         }
         catch (Exception e) when (e is InvalidProtocolBufferException or InvalidJsonException or JsonException or FormatException)
         {
-            throw ServerError.Invalid($"the request is no {type.FullName} in JSON: {e.Message} (bytes are in base64)").ToRpcException();
+            throw ServerError.Invalid(
+                $"the body is not a valid {type.FullName}: {JsonErrors.Describe(e)} (bytes fields must be base64)").ToRpcException();
         }
     }
 

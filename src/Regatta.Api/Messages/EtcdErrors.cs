@@ -13,7 +13,8 @@ internal static class EtcdErrors
     public static readonly FrozenDictionary<ErrorKind, Status?> Table = new Dictionary<ErrorKind, Status?>
     {
         [ErrorKind.NotLeaderSite] = null,
-        [ErrorKind.TableNotFound] = new(StatusCode.Unavailable, "the table of this port does not exist yet"),
+        [ErrorKind.TableNotFound] = new(StatusCode.Unavailable,
+            "the table that etcd.listen assigns to this port does not exist yet; create it with `regatta table create`"),
         [ErrorKind.NoLeader] = new(StatusCode.Unavailable, "etcdserver: no leader"),
         [ErrorKind.KeyMissing] = new(StatusCode.InvalidArgument, "etcdserver: key is not provided"),
         [ErrorKind.TooLarge] = new(StatusCode.InvalidArgument, "etcdserver: request is too large"),

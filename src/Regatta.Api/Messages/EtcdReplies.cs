@@ -102,7 +102,7 @@ internal static class EtcdReplies
         TxnOpResult.Range range => new ResponseOp { ResponseRange = Range(new RangePage(range.Records, range.More, range.Count), header) },
         TxnOpResult.Put put => new ResponseOp { ResponsePut = Put(put.Previous, header) },
         TxnOpResult.DeleteRange delete => new ResponseOp { ResponseDeleteRange = DeleteRange(delete, header) },
-        _ => throw new InvalidOperationException($"no reply for {response.GetType().Name}"),
+        _ => throw new InvalidOperationException($"Unexpected response type {response.GetType().Name}."),
     };
 
     private static void Fill(RepeatedField<KeyValue> pairs, ImmutableArray<KeyRecord> records)

@@ -120,7 +120,8 @@ internal static class V1Requests
     private static ImmutableArray<TxnOp> Operations(RepeatedField<RequestOp> operations, string branch) =>
     [
         .. operations.Select((operation, i) => operation.RequestPut is { Lease: not 0 } or { LeaseTtl: not 0 }
-            ? throw Invalid($"{branch}[{i}] has a lease, which only Put can give a key, or a transaction of etcd's API")
+            ? throw Invalid(
+                $"{branch}[{i}] has a lease, which this API does not support in a transaction; use Put, or a transaction of the etcd API")
             : WireOperations.Operation(operation)
                 ?? throw Invalid($"{branch}[{i}] holds no operation; it must hold request_range, request_put or request_delete_range")),
     ];

@@ -78,7 +78,7 @@ internal sealed partial class FollowCall
             await Task.Delay(Tick, _time, ending);
             if (!_upstream.Addresses.Contains(Address) || (_subscriptions.IsEmpty && _upstream.Current.Address != Address))
             {
-                End(Broken("this node follows another one now"));
+                End(Broken("this node has switched to another upstream node"));
                 return;
             }
 

@@ -95,7 +95,7 @@ internal sealed partial class FollowCall : IDisposable
         }
     }
 
-    public void Dispose() => End(Broken("this node has closed it"));
+    public void Dispose() => End(Broken("this node has closed the stream"));
 
     private static RpcException Broken(string cause) => new(new Status(StatusCode.Unavailable, cause, new IOException(cause)));
 

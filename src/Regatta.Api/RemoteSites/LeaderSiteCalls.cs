@@ -21,7 +21,7 @@ namespace Regatta.Api.RemoteSites;
 /// </remarks>
 internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeadership leadership, TimeProvider time)
 {
-    private const string HereInstead = "a local read is answered here";
+    private const string HereInstead = "local reads still work";
 
     /// <exception cref="ServerException">
     /// It failed. The error says whether the write may have been done; such a write is not repeated.
@@ -182,9 +182,9 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
             if (theirs.OtherHistory(call.History, call.Table.Span) is { } other)
             {
                 return ServerError.Precondition(
-                    $"the leader site at {route.Address.Authority} has the history {other:N}, and this site follows {call.History:N}: "
-                    + "another leader site, or one that was recreated; nothing was written there; "
-                    + "`regatta status` shows what this site is waiting for").ToException();
+                    $"the leader site at {route.Address.Authority} has history id {other:N}, but this site follows {call.History:N}: "
+                        + "it is a different leader site, or was recreated; nothing was written there; "
+                        + "`regatta status` shows what this site is waiting for").ToException();
             }
 
             // The table was recreated, or has given up what the session has seen. This node may not know that yet.

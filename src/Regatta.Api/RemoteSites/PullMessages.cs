@@ -85,5 +85,5 @@ internal static class PullMessages
     private static long Revision(ulong index) =>
         index <= long.MaxValue
             ? (long)index
-            : throw new InvalidDataException($"the leader site sent revision {index}, which no table can have");
+            : throw new InvalidDataException($"the leader site sent revision {index}, which is out of range");
 }

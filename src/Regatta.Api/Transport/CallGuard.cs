@@ -34,7 +34,7 @@ internal sealed partial class CallGuard(CallStatistics statistics, ILogger<CallG
             case OperationCanceledException:
                 return new ServerException(
                     ErrorKind.DeadlineExceeded,
-                    "the deadline passed before the call was complete; what it was to write may have been written, now or later");
+                    "the deadline passed before the call was complete; if it was a write, it may have been applied, or may still be");
             case TableClosedException:
                 return ServerError.TableClosed.ToException();
             // The HTTP port closes last, so its calls can outlive the node's other parts.

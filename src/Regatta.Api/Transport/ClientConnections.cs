@@ -77,7 +77,7 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
         context.Features.Set(connection);
         if (!TryAdd(connection))
         {
-            context.Abort(new ConnectionAbortedException("the port has as many connections as it may"));
+            context.Abort(new ConnectionAbortedException("the port has reached its connection limit"));
             return;
         }
 
@@ -153,7 +153,7 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
             _open.Add(connection);
         }
 
-        replaced?.Close("it was not used, and others wanted to connect", time);
+        replaced?.Close("it was idle, and the port has reached its connection limit", time);
         return true;
     }
 

@@ -28,9 +28,10 @@ internal static class GuardedMarshaller
         {
             return marshaller.ContextualDeserializer(context);
         }
-        catch (InvalidProtocolBufferException e)
+        catch (InvalidProtocolBufferException)
         {
-            throw new RpcException(new Status(StatusCode.InvalidArgument, $"the request of {method} is not a valid message: {e.Message}"));
+            throw new RpcException(new Status(StatusCode.InvalidArgument,
+                $"the request of {method} is not a valid message: malformed protobuf"));
         }
     }
 

@@ -56,7 +56,7 @@ internal sealed class GuardedReader<T>(IAsyncStreamReader<T> inner, ServerCallCo
         catch (IOException)
         {
             // The stream was reset; the call's token may be cancelled only later.
-            throw new ServerException(ErrorKind.Cancelled, "the client has left the stream");
+            throw new ServerException(ErrorKind.Cancelled, "the client has closed the stream");
         }
         catch (InvalidOperationException e) when (CallEnd.HasEnded(context))
         {

@@ -31,7 +31,7 @@ internal abstract class HttpCall(HttpContext http, string method, DateTime deadl
     public static HttpContext Of(ServerCallContext context) => context is HttpCall own ? own.Http : context.GetHttpContext();
 
     protected override ContextPropagationToken CreatePropagationTokenCore(ContextPropagationOptions? options) =>
-        throw new NotSupportedException("nothing passes calls on in this way");
+        throw new NotSupportedException("Context propagation is not supported.");
 
     protected override Task WriteResponseHeadersAsyncCore(Metadata responseHeaders) => Task.CompletedTask;
 }

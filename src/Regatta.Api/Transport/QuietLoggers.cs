@@ -26,7 +26,7 @@ internal sealed class QuietLoggers(ILoggerFactory loggers) : ILoggerFactory
             : categoryName.StartsWith("Regatta.", StringComparison.Ordinal) ? loggers.CreateLogger(categoryName)
             : new Threshold(loggers.CreateLogger(categoryName));
 
-    public void AddProvider(ILoggerProvider provider) => throw new NotSupportedException("the node's own logger factory has the providers");
+    public void AddProvider(ILoggerProvider provider) => throw new NotSupportedException("Add providers to the node's own logger factory.");
 
     public void Dispose()
     {

@@ -15,7 +15,7 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
     : Backup.BackupBase
 {
     private static readonly ServerError TableFirst = ServerError.Invalid(
-        "the first request must have a table, and the others what was asked for");
+        "the first message must name the table, and each later one must answer the server's last reply");
 
     public override Task Copy(IAsyncStreamReader<CopyRequest> requestStream, IServerStreamWriter<CopyResponse> responseStream,
         ServerCallContext context) => streams.RunTransferAsync(context, async token =>

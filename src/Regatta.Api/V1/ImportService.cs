@@ -11,7 +11,7 @@ namespace Regatta.Api.V1;
 internal sealed class ImportService(TableImports imports, ImportLoads loads, OpenStreams streams, TimeProvider time)
     : Import.ImportBase
 {
-    private static readonly ServerError Incomplete = ServerError.Invalid("the stream has ended before a request without more");
+    private static readonly ServerError Incomplete = ServerError.Invalid("the stream ended early: the last message must have more = false");
 
     public override Task<ImportStatus> Status(ImportStatusRequest request, ServerCallContext context) =>
         imports.StatusAsync(GrpcCall.Of(context), request.Table);

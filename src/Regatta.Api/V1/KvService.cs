@@ -57,7 +57,7 @@ internal sealed class KvService(
         {
             { TtlSeconds: 0 } => writes.ExecuteAsync(GrpcCall.Of(context), request.Table, Commands.Put(put)),
             { Lease: 0 } => leases.PutWithTtlAsync(GrpcCall.Of(context), request.Table, put, LeaseService.Ttl(request.TtlSeconds)),
-            _ => throw ServerError.Invalid("lease and ttl_seconds exclude each other: the lease has its own time").ToException(),
+            _ => throw ServerError.Invalid("set either lease or ttl_seconds, not both: a lease has its own TTL").ToException(),
         });
         return new PutResponse { Header = V1Replies.Header(written.Header), PrevKv = V1Replies.Pair(Commands.Replaced(written.Result)) };
     }

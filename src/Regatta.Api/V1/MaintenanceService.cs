@@ -13,7 +13,7 @@ namespace Regatta.Api.V1;
 internal sealed class MaintenanceService(TableFeeds feeds, TableRestores restores, OpenStreams streams, TimeProvider time)
     : Maintenance.MaintenanceBase
 {
-    private static readonly ServerError InfoFirst = ServerError.Invalid("the first message must have info, and the others a chunk");
+    private static readonly ServerError InfoFirst = ServerError.Invalid("the first message must contain info, and each later one a chunk");
 
     public override Task Backup(BackupRequest request, IServerStreamWriter<SnapshotChunk> responseStream, ServerCallContext context)
     {

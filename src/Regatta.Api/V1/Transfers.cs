@@ -10,7 +10,7 @@ internal static class Transfers
 {
     private static readonly TimeSpan LongestPause = TimeSpan.FromMinutes(10);
     private static readonly ServerError Silent = new(ErrorKind.Aborted,
-        $"the client has sent nothing for {LongestPause.TotalMinutes} minutes: others need the copy's place; start again");
+        $"the transfer was aborted, because the client sent nothing for {LongestPause.TotalMinutes} minutes; start it again");
 
     /// <summary>Serves a call until the node stops, and translates the errors of files.</summary>
     public static Task RunTransferAsync(this OpenStreams streams, ServerCallContext context, Func<CancellationToken, Task> run) =>

@@ -46,7 +46,7 @@ public static class CommandValidation
         {
             return new Violation(
                 ViolationKind.TooManyOperations,
-                $"a transaction has {most} compares or operations in one list, {limits.TxnOperations} are allowed");
+                $"a transaction has {most} compares or operations in one list; the limit is {limits.TxnOperations}");
         }
 
         foreach (ref readonly Compare compare in txn.Compares.AsSpan())

@@ -137,7 +137,7 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
             DummyCommand => wantResult ? new DummyResult(Revision) : null,
             EpochCommand epoch => Write(epoch),
             // Not executed here: an installation is handled before, since its effect is no write.
-            InstallCommand => throw new InvalidDataException("an installation is not alone in its entry"),
+            InstallCommand => throw new InvalidDataException("a snapshot installation must be the only command in its entry"),
             _ => throw new InvalidOperationException($"{command.GetType().Name} is not executed here."),
         };
         if (Revision > before)

@@ -165,7 +165,7 @@ internal static class CommandEncoding
                 BinaryPrimitives.WriteUInt128LittleEndian(writer.Take(FilesBytes), install.Files);
                 break;
             default:
-                throw new ArgumentException($"{command.GetType().Name} has no form in the log.", nameof(command));
+                throw new ArgumentException($"{command.GetType().Name} cannot be encoded as a log entry.", nameof(command));
         }
     }
 

@@ -106,7 +106,7 @@ public static class CommandResultEncoding
         NotLeadingResult => CommandKind.Epoch,
         TxnRefusedResult => CommandKind.EtcdTxn,
         AcceptedResult => CommandKind.Compact,
-        _ => throw new ArgumentException($"{result.GetType().Name} has no form between nodes.", nameof(result)),
+        _ => throw new ArgumentException($"{result.GetType().Name} cannot be encoded for another node.", nameof(result)),
     };
 
     private static void WriteResponses(ByteWriter writer, ImmutableArray<TxnOpResult> responses)

@@ -73,7 +73,7 @@ public ref struct EntryReader
         EntryReader reader = new(payload);
         reader.TryRead(out TableCommand? command);
         return reader.TryRead(out _)
-            ? throw new InvalidDataException("Raft entry: an installation is not alone in it.")
+            ? throw new InvalidDataException("Raft entry: a snapshot installation must be its only command.")
             : command as InstallCommand;
     }
 

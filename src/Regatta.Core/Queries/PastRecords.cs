@@ -92,7 +92,7 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
                 else if (changes[position] is Change.Delete delete)
                     Note(delete.Key, new FirstChange(record.Revision, position, delete.Replaced));
                 else if (changes[position] is Change.Break jump && jump.Previous < revision)
-                    throw new RevisionCompactedException($"a recovery has given up the revisions from {jump.Previous + 1} on");
+                    throw new RevisionCompactedException($"a recovery discarded revision {jump.Previous + 1} and later ones");
             }
 
             return;

@@ -36,7 +36,7 @@ public static class TableQueries
         ArgumentNullException.ThrowIfNull(view);
         ArgumentNullException.ThrowIfNull(txn);
         if (!txn.IsReadOnly)
-            throw new ArgumentException("A transaction that writes has no answer without the log.", nameof(txn));
+            throw new ArgumentException("A transaction that writes must go through the Raft log.", nameof(txn));
         TxnBranch branch = TxnBranch.Choose(view, txn);
         return branch.Refusal(view, new LeaseIndex(), view.Revision, compacted) is { } refusal
             ? new TxnRefusedResult(view.Revision, refusal)

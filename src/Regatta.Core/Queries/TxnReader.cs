@@ -23,7 +23,7 @@ public sealed class TxnReader : IAnswerReader<TxnResult>
     public TxnReader(ITableView view, TxnCommand txn, int pageBytes)
     {
         if (!txn.IsReadOnly)
-            throw new ArgumentException("A transaction that writes has no answer without the log.", nameof(txn));
+            throw new ArgumentException("A transaction that writes must go through the Raft log.", nameof(txn));
         _view = view;
         _txn = txn;
         _budget = new PageBudget(pageBytes);

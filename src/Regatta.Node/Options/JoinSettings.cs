@@ -17,12 +17,12 @@ internal static class JoinSettings
         if (options.Join is { Token.Length: > 0, TokenFile.Length: > 0 })
             yield return "set either join or join-file, not both";
         if (options.Join is { AuthorityKey.Length: > 0, Authorities: "" })
-            yield return "tls.join-ca must be set, because tls.join-ca-key is";
+            yield return "tls.join-ca must be set together with tls.join-ca-key";
         if (Joins(options) && (options.Join.Authorities.Length > 0 || options.Tls.Replication.Files != new CertificateFiles()))
             yield return "a node that joins with a token gets its certificates for other sites from the leader site: remove tls.join-ca, "
                 + "tls.join-ca-key and replication.*-filename";
         else if (options.Join.Authorities.Length > 0 && options.Tls.ReplicationFiles is { Certificate: "" } or { Authorities: "" })
-            yield return "tls.cert and tls.ca must be set, because tls.join-ca is";
+            yield return "tls.cert and tls.ca must be set together with tls.join-ca";
     }
 
     /// <summary>The upstream and the files for clients are only defaults.</summary>

@@ -19,7 +19,7 @@ internal static class MemberRules
         }
 
         if (options.RaftJoin && !options.HasOtherNodes)
-            yield return "raft.join needs the nodes of the site, and this one, in raft.initial-members: `regatta node add` prints them";
+            yield return "with raft.join, raft.initial-members must list the site's nodes and this one; `regatta node add` prints the list";
         foreach (SiteMember member in options.Members.Where(static member => member.NodeId > NodeSet.MaxNodeId))
             yield return $"raft.initial-members names node {member.NodeId}; ids are from 1 to {NodeSet.MaxNodeId}";
         if (!options.HasOtherNodes)

@@ -21,8 +21,9 @@ internal static class SecurityRules
             yield return problem;
         (string Who, string Option)[] unknown = [.. Unknown(options)];
         if (unknown.Length > 0)
-            yield return $"tls.ca must be set: {string.Join(" and ", unknown.Select(static port => port.Who))} need a certificate, and it "
-                + $"names the CA that signs those; or set {string.Join(" and ", unknown.Select(static port => port.Option))} to false";
+            yield return "tls.ca must be set: it verifies the certificates of "
+                + $"{string.Join(" and ", unknown.Select(static port => port.Who))}; "
+                + $"or set {string.Join(" and ", unknown.Select(static port => port.Option))} to false";
         if (options.HasOtherNodes && tls.PeerFiles is { Certificate.Length: > 0, Authorities: "" })
             yield return "tls.ca must be set in a site of several nodes: the CA that signed the nodes' certificates";
         foreach (string problem in Exposed(options))
@@ -41,8 +42,8 @@ internal static class SecurityRules
     {
         if (files.Certificate.Length > 0 != files.Key.Length > 0)
             yield return files.Key.Length > 0
-                ? $"{certificate} must be set, because {key} is"
-                : $"{key} must be set, because {certificate} is";
+                ? $"{certificate} must be set together with {key}"
+                : $"{key} must be set together with {certificate}";
     }
 
     /// <summary>Who needs a certificate, which nothing could check, and the option that asks for it.</summary>

@@ -14,7 +14,8 @@ internal sealed partial class LeaderSiteHistory(
 {
     // Such a cycle cannot be traced, because none of its sites has opened its port.
     private const string CycleHint =
-        "if the upstream is a new site that is waiting, too, check replication.leader-address at both sites for a cycle";
+        "if the upstream site is also waiting for its first start, "
+            + "check that replication.leader-address does not point the two sites at each other (a cycle)";
 
     private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(500);
 

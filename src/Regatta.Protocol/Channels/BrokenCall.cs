@@ -26,7 +26,7 @@ public static class BrokenCall
         : TlsFailure.Describe(cause) ?? Innermost(cause) switch
         {
             SocketException { SocketErrorCode: SocketError.ConnectionRefused } => "connection refused",
-            SocketException { SocketErrorCode: SocketError.TimedOut } => "no connection in time",
+            SocketException { SocketErrorCode: SocketError.TimedOut } => "connection timed out",
             SocketException { SocketErrorCode: SocketError.ConnectionReset } => "connection closed",
             SocketException { SocketErrorCode: SocketError.HostNotFound or SocketError.NoData or SocketError.TryAgain } => "unknown host",
             ObjectDisposedException => "connection closed",

@@ -40,7 +40,7 @@ internal sealed class Http2PrefaceStream : SequentialStream
         catch (Exception e) when (e is SocketException { SocketErrorCode: SocketError.TimedOut }
             || (e is OperationCanceledException && !token.IsCancellationRequested))
         {
-            throw new UnansweredException("no connection in time", e);
+            throw new UnansweredException("connection timed out", e);
         }
         catch (Exception e) when (e is IOException or SocketException)
         {

@@ -219,7 +219,7 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
             able = progress.IsMember ? able.With(progress.Node) : able;
         return next.Voters == core.Membership.Voters || able.IsMajorityOf(next.Voters)
             ? null
-            : "too few of the new voters know their membership yet";
+            : "too few of the new voters have received the membership change yet";
     }
 
     private async Task<long> WaitForLeaderAsync(Func<GroupView, bool> isAwaited, CancellationToken cancellationToken)

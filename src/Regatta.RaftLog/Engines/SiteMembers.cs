@@ -19,7 +19,7 @@ internal sealed class SiteMembers
         _peers = peers;
         _known = new Known([.. ids.Order()]);
         if (!Ids.Contains(self))
-            throw new ArgumentException($"Node {self} is not one of its own site.", nameof(ids));
+            throw new ArgumentException($"Node {self} is not in its own list of members.", nameof(ids));
         Founding = new Membership(NodeSet.Of(Ids.Select(static id => (int)id)));
     }
 

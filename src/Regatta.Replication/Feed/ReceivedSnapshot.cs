@@ -42,7 +42,7 @@ public sealed class ReceivedSnapshot : IDisposable
             await foreach (ReadOnlyMemory<byte> chunk in chunks.WithCancellation(cancellationToken).ConfigureAwait(false))
             {
                 if (diskShortage() is { } shortage)
-                    throw new IOException($"there is no room for the snapshot: {shortage}");
+                    throw new IOException($"not enough disk space for the snapshot: {shortage}");
                 await snapshot._file.WriteAsync(chunk, cancellationToken).ConfigureAwait(false);
             }
 

@@ -25,7 +25,7 @@ public sealed partial class TablePuller
         if (revision == 0 || Volatile.Read(ref _forkedAt) != revision)
         {
             return _current.State == PullState.Fenced
-                ? "the leader site's table has a different incarnation, and a site has tables of one history only; "
+                ? "the table cannot be adopted, because the leader site's table has a different incarnation; "
                     + "to follow another leader site, start the nodes with empty data directories"
                 : "the table is not fenced: there is nothing to adopt";
         }

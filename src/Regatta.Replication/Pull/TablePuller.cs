@@ -241,10 +241,10 @@ public sealed partial class TablePuller(
                 ? StageUnretractedAsync(snapshots, Math.Max(least, Math.Max(heard.Compacted, _retracted)), cancellationToken)
                 : StageAsync(snapshots, least, cancellationToken)).ConfigureAwait(false);
             if (adopts is { } given && given != group.Reader.Revision)
-                throw new IOException($"it was to replace revision {given}, but the table has changed since");
+                throw new IOException($"the snapshot was meant to replace revision {given}, but the table has changed since");
             ProposalOutcome outcome = await group.ProposeAsync(install, cancellationToken).ConfigureAwait(false);
             if (outcome.Result is not ReplicatedResult)
-                throw new IOException(outcome.Reason ?? "the installation was not proposed");
+                throw new IOException(outcome.Reason ?? "the snapshot could not be proposed to the table's Raft group");
             LogInstalled(name, group.GroupId, install.Revision);
         }
         catch (Exception e) when (e is IOException or TimeoutException)

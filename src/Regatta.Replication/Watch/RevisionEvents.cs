@@ -60,7 +60,7 @@ internal sealed class RevisionEvents(ChainHash? before)
         RemovedKeys removed = ChangeCodec.ReadRemovedKeys(record.Record);
         if (IsComplete || record.Revision != Revision || removed.Position != _at || removed.Keys.Length > _removed)
             throw new InvalidDataException(
-                $"The changelog's revision {record.Revision} has removed keys in part {record.Part} that no change of it has removed.");
+                $"Part {record.Part} of the changelog's revision {record.Revision} lists removed keys that none of its changes deletes.");
         foreach (RemovedKey key in removed.Keys)
             events.Add(new WatchEvent(_current!, _at, key.Key, default, 0, 0, key.Replaced));
         _removed -= removed.Keys.Length;

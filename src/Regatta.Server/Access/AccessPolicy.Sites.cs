@@ -64,8 +64,8 @@ internal sealed partial record AccessPolicy
         && sites.FirstOrDefault(site => !Grants(site, AccessRights.Promote)) is { } untrusted
             ? new ServerError(
                 ErrorKind.RightMissing,
-                $"{client} may {access} only as an administrator, and the node {untrusted} is not trusted to act as one: "
-                    + "use the leader site, or an identity that has only the rights that it needs")
+                $"{client} may {access} only as an administrator, and the node {untrusted} is not trusted to forward such calls (it lacks "
+                    + "the right 'promote'); send the call to the leader site")
             : null;
 
     /// <summary>Whether a rule gives a site this right.</summary>

@@ -77,10 +77,10 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
             : new ServerError(
                 ErrorKind.FailedPrecondition,
                 caller.IsKnown
-                    ? $"afterwards {caller} could not change the rules: grant {caller} admin on '*' first, "
+                    ? $"this change would lock {caller} out of the access rules: grant {caller} admin on '*' first, "
                         + "and let another administrator revoke it"
-                    : "afterwards you could not change the rules: identify yourself with a client certificate or a token (`regatta access "
-                        + "token create YOU`), and grant that name admin on '*' first");
+                    : "this change would lock you out of the access rules: identify yourself with a client certificate or a token "
+                        + "(`regatta access token create YOU`), and grant that name admin on '*' first");
 
     private static ServerError Unidentified(Caller caller, string purpose) => caller.Problem is { } problem
         ? new ServerError(ErrorKind.IdentityRefused, problem)

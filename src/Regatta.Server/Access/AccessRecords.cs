@@ -224,7 +224,7 @@ internal sealed partial class AccessRecords : JsonSerializerContext
         }
         catch (JsonException e)
         {
-            throw new InvalidDataException("the catalogue has an access rule that cannot be read: " + e.Message, e);
+            throw new InvalidDataException("the catalogue has an access rule that cannot be read", e);
         }
     }
 }

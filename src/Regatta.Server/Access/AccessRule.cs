@@ -61,7 +61,7 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
         if (StagedName.IsRing(Tables))
             return "a rule cannot name a ring: name its table, which covers all rings and the draft";
         if (Tables != AllTables && TableName.Problem(Tables.EndsWith('*') ? Tables[..^1] : table) is { } problem)
-            return $"tables must be a table's name, the beginning of one with a * after it, or *: {problem}";
+            return $"tables must be a table's name, a prefix followed by *, or *: {problem}";
         if (Rights == AccessRights.None)
             return "a rule must allow read, write, admin, release, hotfix, reject, follow, forward or promote";
         if ((Rights & AccessRights.OfReleases) != 0 && StagedName.IsDraft(Tables))
@@ -69,8 +69,8 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
         if (Rights.HasFlag(AccessRights.Release) && !Prefix.IsEmpty)
             return "release applies to whole tables: leave the prefix out";
         if ((Rights & AccessRights.OfSites) != 0 && (Tables != AllTables || !Prefix.IsEmpty))
-            return "follow, forward and promote concern all tables: write '*', and leave the prefix out";
-        return Rights.HasFlag(AccessRights.Admin) && !Prefix.IsEmpty ? "admin concerns whole tables: leave the prefix out" : null;
+            return "follow, forward and promote apply to all tables: write '*', and leave the prefix out";
+        return Rights.HasFlag(AccessRights.Admin) && !Prefix.IsEmpty ? "admin applies to whole tables: leave the prefix out" : null;
     }
 
     /// <summary>For the audit log.</summary>

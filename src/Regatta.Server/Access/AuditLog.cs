@@ -143,6 +143,6 @@ internal sealed partial class AuditLog : IAsyncDisposable
             await file.DisposeAsync();
     }
 
-    [LoggerMessage(LogLevel.Error, "Audit log {File} cannot be written. Calls go on, and are not recorded")]
+    [LoggerMessage(LogLevel.Error, "Audit log {File} cannot be written. Calls are still served, but not recorded")]
     private partial void LogFailed(string file, Exception e);
 }

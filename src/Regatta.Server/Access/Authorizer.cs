@@ -39,7 +39,7 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
         if (name.Length > 0 && control.OwnerOf(password).Name == name)
             return;
         ServerError refusal =
-            new(ErrorKind.WrongPassword, "the password is no token of that name; `regatta access token create` makes one");
+            new(ErrorKind.WrongPassword, "wrong password: it must be one of that user's tokens; `regatta access token create` makes one");
         // Without the name: a user may have typed the password there by mistake.
         audit?.AddRefused(Entry(call, [], subject: null).With(refusal));
         throw refusal.ToException();

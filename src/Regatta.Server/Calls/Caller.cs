@@ -54,8 +54,8 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
         _ when CertificateNames.JoinedSite(certificate) is { } site =>
             Of(site, [site]) with { IsServer = true, JoinedKey = CertificateNames.HashOf(certificate.PublicKey) },
         _ when CertificateNames.IsForServers(certificate) => Of(certificate),
-        _ => Refused("the nodes of a site need a certificate that is also for servers (extended key usage), "
-            + "as `regatta certs create --nodes` makes it"),
+        _ => Refused(
+            "the nodes of a site need a certificate with the extended key usage serverAuth; `regatta certs create --nodes` makes one"),
     };
 
     public bool HasName(string name) => Name == name || Groups.Contains(name);

@@ -11,7 +11,7 @@ internal static class Failures
     public const string NothingHappened = "nothing was written, trying again is safe";
 
     public const string FateUnknown =
-        "the write was accepted and may or may not have been applied, now or later; read to find out before you repeat it";
+        "the write was accepted and may or may not have been applied, now or later; check with a read before you retry";
 
     /// <summary>A write that was abandoned before it had any effect: its deadline passed or its client disconnected.</summary>
     public static ServerException GivenUp(CallDeadline deadline) => deadline.Expired(NothingHappened, WriteOutcome.NotApplied);
@@ -43,7 +43,7 @@ internal static class Failures
         if (await group.ReadBarrierAsync(deadline.Token) is not { Succeeded: false } failed)
             return;
         throw failed.Failure is GroupFailure.Cancelled or GroupFailure.Unknown && deadline.Token.IsCancellationRequested
-            ? deadline.Expired("the read could not be confirmed to be up to date in time; a serializable read would not wait")
+            ? deadline.Expired("the node could not confirm in time that its data is current; try again, or use a serializable (local) read")
             : Of(failed.Failure, failed.Reason);
     }
 

@@ -100,7 +100,7 @@ internal sealed class ArrivalStore
         }
         catch (JsonException e)
         {
-            throw new InvalidDataException($"{path} is damaged: {e.Message} Start the node with an empty data directory.", e);
+            throw new InvalidDataException($"{path} is damaged. Start the node with an empty data directory.", e);
         }
     }
 

@@ -161,11 +161,11 @@ internal sealed partial class CatalogueRecords : JsonSerializerContext
             return found == CurrentFormat
                 ? record!
                 : throw new InvalidDataException(
-                    $"the catalogue has a {type.Type.Name} of format {found} instead of {CurrentFormat}");
+                    $"the catalogue has a record of format {found} instead of {CurrentFormat}");
         }
         catch (JsonException e)
         {
-            throw new InvalidDataException($"the catalogue has a {type.Type.Name} that cannot be read: {e.Message}", e);
+            throw new InvalidDataException("the catalogue has a record that cannot be read", e);
         }
     }
 }

@@ -47,7 +47,7 @@ internal sealed class DraftReview(
         if (UnreadKeys() is [_, ..] unread)
             yield return $"nobody in ring '{decision.Rings[0].Name}' watches or polls {Names(unread)}";
         if (SilentSites is [_, ..] silent)
-            yield return $"not waiting for silent sites, unless a ring before the last has no other: {ShortText.List(silent)}";
+            yield return $"the release skips these silent sites, unless that leaves an early ring empty: {ShortText.List(silent)}";
     }
 
     private static string Names(IEnumerable<ByteString> keys) => ShortText.List([.. keys.Select(Excerpt.Quoted)]);

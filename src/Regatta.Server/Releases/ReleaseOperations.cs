@@ -38,7 +38,8 @@ internal sealed class ReleaseOperations(
             await WaitAsync(() => !table.Group.Reader.Staging.IsStaged && !staged.NamedAfter(table).Any(), table, deadline);
             // This node may not have seen the draft's deletion yet.
             if (!(await catalogue.Group.ReadBarrierAsync(deadline.Token)).Succeeded)
-                throw deadline.Expired("staged releases are removed; `regatta table list` shows if the draft is", WriteOutcome.Applied);
+                throw deadline.Expired(
+                    "staged releases are removed, but the draft may still exist; check with `regatta table list`", WriteOutcome.Applied);
             return request.DiscardDraft || catalogue.Find(StagedName.DraftOf(table.Name)) is not { } kept
                 || table.Group.Reader.Staging.IsStaged
                 ? new RemoveReleasesResponse()
@@ -161,7 +162,8 @@ internal sealed class ReleaseOperations(
     private async Task<ReleaseStatus> InitHereAsync(Call call, ServedTable table, ReleasePlan plan, CallDeadline deadline)
     {
         if (plan.SecondPerson && access.NameOf(call).Length == 0)
-            throw ServerError.Precondition("second-person needs callers with names; set up access rules first").ToException();
+            throw ServerError.Precondition(
+                "the plan's second-person rule needs authenticated callers; set up access rules first").ToException();
         await admission.AdmitPlanAsync(table.Name, plan, deadline);
         await checks.ThrowIfUnusableAsync(table.Name, plan, staged.DecisionOf(table)?.Stable ?? 0, deadline.Token);
         // Clients may still be writing. If they reach the chosen revision first, the next attempt leaves them more room.
@@ -225,7 +227,9 @@ internal sealed class ReleaseOperations(
     private static void ThrowIfMovedOn(ReleaseStepRequest request, Decision decision)
     {
         if ((request.Release != 0 && request.Release != decision.Release) || (request.Ring.Length > 0 && request.Ring != decision.Ring))
-            throw Conflict($"the release has moved on, and nothing was changed; see `regatta release status {decision.Table}`");
+            throw Conflict(
+                "the current release or ring is not the one that you named; nothing was changed; "
+                    + $"see `regatta release status {decision.Table}`");
     }
 
     private ServerError? ObjectionToStaging(ServedTable table) =>
@@ -275,7 +279,9 @@ internal sealed class ReleaseOperations(
     private async Task WaitAsync(Func<bool> isDone, ServedTable table, CallDeadline deadline)
     {
         if (!await staged.TryUntilAsync(table.Name, IsDone, time, deadline.Token))
-            throw deadline.Expired($"the site will finish this; see `regatta release status {table.Name}`", WriteOutcome.Applied);
+            throw deadline.Expired(
+                "the change was accepted, and continues in the background; "
+                    + $"see `regatta release status {table.Name}`", WriteOutcome.Applied);
 
         bool IsDone()
         {

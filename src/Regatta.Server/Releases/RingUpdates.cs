@@ -44,7 +44,9 @@ internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership
         if (await table.Group.ReadBarrierAsync(deadline.Token) is { Succeeded: false } failed)
         {
             throw new ServerException(
-                ErrorKind.Unknown, $"the step may not last ({failed.Reason?.TrimEnd('.')}); see `regatta release status {table.Name}`");
+                ErrorKind.Unknown,
+                $"the step could not be confirmed, and may be lost ({failed.Reason?.TrimEnd('.')}); "
+                    + $"see `regatta release status {table.Name}`");
         }
     }
 

@@ -70,7 +70,7 @@ internal sealed class StagedRestores(
             throw Unconfirmed("the table was replaced meanwhile");
 
         ServerException Unconfirmed(string cause) => new(
-            ErrorKind.Unknown, $"the change to table '{table.Name}' may not last, because {cause}; repeat the command");
+            ErrorKind.Unknown, $"the change to table '{table.Name}' may be lost, because {cause}; repeat the command");
     }
 
     private static bool Stages(Decision decision, string name) => decision.Phase != ReleasePhase.Removing && decision.Table == name;

@@ -62,7 +62,7 @@ internal sealed partial class AnnouncementStore(NodeDirectory directory, ILogger
         }
         catch (Exception e) when (e is InvalidJsonException or InvalidProtocolBufferException)
         {
-            throw new InvalidDataException($"{path} is damaged: {e.Message} Delete it; the node then asks other sites which one leads.", e);
+            throw new InvalidDataException($"{path} is damaged. Delete it; the node then asks other sites which one leads.", e);
         }
     }
 

@@ -73,8 +73,8 @@ internal sealed partial class EpochGossip(
     {
         if (_doubted is { } doubted && doubted.Epoch > leadership.Latest && time.GetElapsedTime(doubted.At) < 2 * Memory)
         {
-            yield return $"another site announces epoch {doubted.Epoch.Number}, which this site does not believe: {doubted.Reason}. "
-                + "Unless an administrator has promoted that site, treat it as stolen: see `regatta site forget`";
+            yield return $"another site claims to lead in epoch {doubted.Epoch.Number}, which this site does not accept: {doubted.Reason}. "
+                + "Unless an administrator has promoted that site, treat it as compromised: see `regatta site forget`";
         }
 
         if (_unrecorded is { Answers: >= PromptRegistrations } && !leadership.Leads)
@@ -86,15 +86,15 @@ internal sealed partial class EpochGossip(
         if (leadership.Upstream.Relay is { } relay && rights.Own is { } self && rights.Objection(self) is null
             && Known().Any(node => node.Site == relay.Id && !rights.MayLead(node)))
         {
-            yield return $"this site may be promoted, but follows the relay '{relay.Name}', which may not: it could forge this site's data "
-                + "and rules. Change replication.leader-address";
+            yield return $"this site has the right 'promote', but follows the relay '{relay.Name}', "
+                + "which lacks it and could forge this site's data and rules. Change replication.leader-address";
         }
 
         SiteNodeRecord[] followers = leadership.Leads ? [.. Known().Where(node => node.Site != leadership.Site)] : [];
         if (followers.Length == 0)
             yield break;
         if (!followers.Any(rights.MayLead))
-            yield return "no follower site may be promoted if this site is lost: grant 'promote' to one that you trust as much as this";
+            yield return "no follower site may be promoted if this site is lost: grant 'promote' to a follower site that you fully trust";
         if (rights.Objection(rights.Own) is { } objection)
             yield return $"other sites would not follow this one after `regatta site recover`: {objection.Message}";
     }

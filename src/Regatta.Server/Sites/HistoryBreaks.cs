@@ -22,8 +22,8 @@ internal sealed partial class HistoryBreaks(
 
     // The same bump again would count as a repeated command.
     private ServerError NotTrusted => ServerError.Precondition(
-        "the table needs a history break above the revisions that the calling site gives up, and that site is not trusted to ask for one. "
-            + $"If it is honest, run `regatta site promote --force --bump-revision {catalogue.Bump + 1}` at the leader site");
+        "the follower site has revisions that the leader site lacks, and is not trusted to make the leader site skip them. "
+            + $"If you trust it, run `regatta site promote --force --bump-revision {catalogue.Bump + 1}` at the leader site");
 
     /// <summary>The revision for a break above a known one.</summary>
     /// <param name="bump">What the operator adds.</param>
@@ -122,7 +122,7 @@ internal sealed partial class HistoryBreaks(
     }
 
     [LoggerMessage(LogLevel.Warning,
-        "History break not made, so revisions of lost writes may be used again until the next start: {Reason}")]
+        "History break failed, so the revisions of lost writes may be reused until the next start: {Reason}")]
     private partial void LogNoBreak(string? reason);
 
     [LoggerMessage(LogLevel.Information,

@@ -14,8 +14,9 @@ namespace Regatta.Server.Sites;
 internal sealed class SiteLease(TableCatalogue catalogue, TimeProvider time)
 {
     /// <summary>What to do about <see cref="HasMissedWitnesses"/>.</summary>
-    public const string Missed = "other sites have witnesses that this one does not know. Promote one of them with `--force "
-        + "--bump-revision`, or give up what only they have: `regatta site promote --force --without-witnesses`";
+    public const string Missed =
+        "other sites have witnesses that this one does not know. Promote one of those sites with `--force --bump-revision`, "
+            + "or discard the writes that only they have: `regatta site promote --force --without-witnesses`";
 
     /// <summary>How long a grant counts, from before its request. Two round trips of two seconds fit into it.</summary>
     public static readonly TimeSpan Duration = TimeSpan.FromSeconds(6);

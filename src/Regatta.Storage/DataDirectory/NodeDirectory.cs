@@ -152,7 +152,7 @@ public sealed class NodeDirectory : IDisposable
     {
         string root = Path.GetFullPath(path);
         if (!File.Exists(IdentityPath(root)))
-            throw new StorageRefusedException($"{root} is no data directory: it has no file node.json.");
+            throw new StorageRefusedException($"{root} is not a data directory: it has no file node.json.");
         IDisposable held = Acquire(root);
         try
         {
@@ -329,7 +329,8 @@ public sealed class NodeDirectory : IDisposable
                 $"{IdentityPath(root)} is missing, but {root} holds a node's data: restore node.json from a copy, "
                     + "or give the node an empty data directory.");
         if (other is not null)
-            throw new StorageRefusedException($"{root} is no data directory and not empty (it holds {other}): choose an empty directory.");
+            throw new StorageRefusedException(
+                $"{root} is not a data directory and not empty (it holds {other}): choose an empty directory.");
         DurableFile.Replace(IdentityPath(root), NodeIdentityFile.Encode(identity));
         return identity;
     }

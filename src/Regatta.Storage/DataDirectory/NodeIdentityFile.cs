@@ -86,7 +86,7 @@ internal static class NodeIdentityFile
         !root.TryGetProperty("succeeds", out JsonElement epoch) ? null
         : epoch.GetString()?.Split(' ') is [var number, var site, var by]
             ? new SiteEpoch(long.Parse(number, CultureInfo.InvariantCulture), Guid.Parse(site), Guid.Parse(by))
-            : throw new FormatException("succeeds is no epoch");
+            : throw new FormatException("the field 'succeeds' is not an epoch");
 
     private static string Text(SiteEpoch epoch) => string.Create(CultureInfo.InvariantCulture, $"{epoch.Number} {epoch.Site} {epoch.By}");
 
@@ -141,6 +141,6 @@ internal static class NodeIdentityFile
     private static StorageCorruptionException Damaged(string path, Exception? cause)
     {
         const string Advice = "is damaged or was edited by hand: restore it from a copy, or give the node an empty data directory";
-        return cause is null ? new($"{path} {Advice}.") : new($"{path} {Advice} ({cause.Message}).", cause);
+        return cause is null ? new($"{path} {Advice}.") : new($"{path} {Advice}.", cause);
     }
 }

@@ -113,7 +113,7 @@ internal sealed class Durability
         long free = FreeSpace.BytesAvailable(_database.Directory);
         return free < roomOfAFlush
             ? $"probably no space left: {free} bytes are free on its disk, and its LOG file there may say more."
-            : "its LOG file there says which.";
+            : "see the file LOG in that directory.";
     }
 
     /// <summary>RocksDB reports the cause of a background failure only to the next write, so this writes an empty batch.</summary>

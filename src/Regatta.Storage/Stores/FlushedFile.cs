@@ -36,6 +36,6 @@ internal static class FlushedFile
         bool same = found.Index != flushed.Index || found == flushed;
         if (!reached || !same || found.Incarnation != flushed.Incarnation)
             throw RocksError.Corrupt(
-                directory, $"the files hold {found}, but {flushed} had been flushed: a MANIFEST or table file has lost what was in it");
+                directory, $"the files hold {found}, but {flushed} had been flushed: a MANIFEST or table file has lost data");
     }
 }

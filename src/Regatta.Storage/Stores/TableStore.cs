@@ -240,7 +240,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
     public void Write(ITableBatch batch, in AppliedState next)
     {
         if (batch is not TableBatch own || own.Database != _database)
-            throw new ArgumentException("This batch is not of this store.", nameof(batch));
+            throw new ArgumentException("The batch belongs to another store.", nameof(batch));
         own.ThrowIfDisposed();
         using DatabaseLease lease = _database.Lease();
         lock (_writing)

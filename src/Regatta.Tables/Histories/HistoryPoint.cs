@@ -29,7 +29,7 @@ internal readonly record struct HistoryPoint(long Term, long Index, long Revisio
     {
         long[] numbers = PeerMessages.DecodeNumbers(message);
         if (numbers.Length != Fields || numbers[2] < 0)
-            throw new InvalidDataException("A message between nodes is malformed: it names no point of a history.");
+            throw new InvalidDataException("A message between nodes is malformed: invalid history position.");
         Span<byte> chain = stackalloc byte[ChainHash.Bytes];
         BinaryPrimitives.WriteInt64LittleEndian(chain, numbers[3]);
         BinaryPrimitives.WriteInt64LittleEndian(chain[sizeof(long)..], numbers[4]);

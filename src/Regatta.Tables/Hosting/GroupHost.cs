@@ -193,7 +193,7 @@ public sealed class GroupHost : IGroupHost
         CancellationToken cancellationToken) => BuiltSnapshot.OfAsync(
             _directory.ScratchPath, incarnation, revision, epoch,
             pages.Select(page => DiskShortage is { } shortage
-                ? throw new IOException($"there is no room for the table's files: {shortage}")
+                ? throw new IOException($"not enough disk space for the table's files: {shortage}")
                 : page),
             _environment, cancellationToken);
 

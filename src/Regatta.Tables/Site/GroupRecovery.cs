@@ -97,7 +97,7 @@ internal sealed partial class GroupRecovery(
                 .ConfigureAwait(false);
             // The lost disk may have voted in the new term.
             if (fetched.Applied.Term > leadership.Term)
-                return $"the table has got another leader than node {peer.NodeId} in term {leadership.Term}";
+                return $"node {peer.NodeId}, the leader in term {leadership.Term}, no longer leads the table";
             GroupMembers? groupMembers = await MembersRequest.AskAsync(
                 peer, spec.GroupId, fetched.Applied.Index, members, cancellationToken).ConfigureAwait(false);
             await SnapshotInstall.RunAsync(directory.States(spec.GroupId), log,
@@ -125,10 +125,11 @@ internal sealed partial class GroupRecovery(
         long[] silent = [.. answers.Where(static answer => !answer.HasCome).Select(static answer => answer.NodeId)];
         if (silent.Length > 0)
             return $"waiting for {(silent.Length == 1 ? "node" : "nodes")} {string.Join(", ", silent)}: all other nodes must answer, "
-                + "because any of them may hold a vote of the lost disk";
+                + "because this node may have voted for any of them before it lost its disk";
         int withDisk = answers.Count(static answer => answer.Term is not null);
         int least = SiteBootstrap.Majority(answers.Length);
-        return withDisk < least ? $"only {withDisk} of the {answers.Length} other nodes have their data; {least} must" : null;
+        return withDisk < least ? $"only {withDisk} of the {answers.Length} other nodes have their data; "
+            + $"at least {least} are needed" : null;
     }
 
     private async Task<TermAnswer> TermAsync(IPeer peer, long group, CancellationToken cancellationToken)

@@ -14,5 +14,5 @@ internal sealed record NodeChange(int Id, string Address)
     /// <exception cref="InvalidDataException">It is no such request.</exception>
     public static NodeChange Decode(ReadOnlyMemory<byte> request) => request.Span is [Format, var id, ..]
         ? new NodeChange(id, Encoding.UTF8.GetString(request.Span[2..]))
-        : throw new InvalidDataException("A message between nodes is malformed: it does not tell of a change of the site's nodes.");
+        : throw new InvalidDataException("A message between nodes is malformed: invalid membership change.");
 }

@@ -52,8 +52,7 @@ internal sealed partial class SiteBootstrap(
             else
             {
                 progress.Say(newHistory is null
-                    ? $"waiting for the nodes of the site that it joins: "
-                        + $"they connect after `regatta node add {directory.Identity.NodeId}=HOST:PORT` there"
+                    ? $"waiting for the site's nodes to connect: run `regatta node add {directory.Identity.NodeId}=HOST:PORT` at that site"
                     : $"waiting for other nodes to create the site: its disk is empty, and no other node belongs to a site yet. "
                         + $"Start the other nodes; node {members.Ids[0]} creates the site when {Majority(others)} of {others} others "
                         + $"answer it ({known.Length} of {others} answer this node)");

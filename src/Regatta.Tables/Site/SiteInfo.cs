@@ -30,7 +30,7 @@ internal sealed record SiteInfo(Guid History, Guid Store, ImmutableArray<Guid> F
     {
         ReadOnlySpan<byte> bytes = message.Span;
         if (bytes.Length < IdsAt + (2 * IdBytes) || bytes[0] != Format || (bytes.Length - IdsAt) % IdBytes != 0)
-            throw new InvalidDataException("A message between nodes is malformed: it does not tell of a site.");
+            throw new InvalidDataException("A message between nodes is malformed: invalid site description.");
         Guid[] ids = new Guid[(bytes.Length - IdsAt) / IdBytes];
         for (int i = 0; i < ids.Length; i++)
             ids[i] = new Guid(bytes.Slice(IdsAt + (i * IdBytes), IdBytes));

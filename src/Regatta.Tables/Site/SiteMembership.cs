@@ -143,7 +143,7 @@ public sealed class SiteMembership : ISiteMembership
             return (list with { Nodes = list.Nodes.Replace(known, known with { Address = address }) }, null);
         if (list.Former.Contains(id))
             return (list, new Refusal(
-                $"node {id} was removed, and its disk may return: use an id that no node of the site has had, such as {Free(list)}"));
+                $"node {id} was removed, and ids cannot be reused: use a new id, such as {Free(list)}"));
         if (list.Nodes.Length == MostNodes)
             return (list, new Refusal($"a site has at most {MostNodes} nodes"));
         return (list with { Nodes = [.. list.Nodes, new ListedNode(id, address, null)] }, Unfinished(list));
@@ -155,7 +155,7 @@ public sealed class SiteMembership : ISiteMembership
             return (list, list.Former.Contains(id)
                 ? null
                 : new Refusal(
-                    $"node {id} is no node of this site; its nodes are {string.Join(", ", list.Nodes.Select(static node => node.Id))}"));
+                    $"node {id} is not a node of this site; its nodes are {string.Join(", ", list.Nodes.Select(static node => node.Id))}"));
         NodeList next = list with { Nodes = list.Nodes.Remove(node), Former = list.Former.With(id) };
         // A node that never came can be given up at any time.
         return (next, node.Store is null ? null
@@ -168,7 +168,7 @@ public sealed class SiteMembership : ISiteMembership
     {
         _dismissed.TrySetResult();
         _context.FailStop.Trigger(
-            $"This node was removed from its site, as node {toldBy} says. The other nodes have all data: "
+            $"This node was removed from its site, according to node {toldBy}. The other nodes have all data: "
                 + "this node's data directory can be deleted.");
     }
 
@@ -211,9 +211,9 @@ public sealed class SiteMembership : ISiteMembership
         TableGroup catalogue, Func<NodeList, (NodeList Next, Refusal? Refusal)> change, CancellationToken cancellationToken)
     {
         if (_network is null)
-            return new Refusal("this node cannot have others");
+            return new Refusal("this node runs without a Raft network, so nodes cannot be added or removed");
         if (!_context.Options.Engine.ChangesMembers)
-            return new Refusal($"with the option raft.engine {_context.Options.Engine} a site keeps its first nodes");
+            return new Refusal($"raft.engine {_context.Options.Engine} does not support adding or removing nodes");
         await Turn.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
         {
@@ -293,7 +293,7 @@ public sealed class SiteMembership : ISiteMembership
         int connected = next.Nodes.Count(node => IsConnected(node.Id));
         return connected >= SiteBootstrap.Majority(next.Nodes.Length) ? null
             : new Refusal(
-                $"only {connected} of the remaining {next.Nodes.Length} nodes can be reached, which is no majority: "
+                $"only {connected} of the remaining {next.Nodes.Length} nodes can be reached, which is not a majority: "
                     + $"{string.Join("; ", _network!.Unreachable)}");
     }
 

@@ -171,7 +171,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
     public Task<ReadOnlyMemory<byte>> AskAsync(long nodeId, ReadOnlyMemory<byte> question, CancellationToken cancellationToken) =>
         Members.Ids.Contains(nodeId) && Members.Peer(nodeId) is { } peer
             ? peer.CallAsync(0, PeerMethod.Node, question, cancellationToken)
-            : Task.FromException<ReadOnlyMemory<byte>>(new IOException($"Node {nodeId} is no other node of this site."));
+            : Task.FromException<ReadOnlyMemory<byte>>(new IOException($"Node {nodeId} is not a peer in this site."));
 
     public string AddressOf(long nodeId) => _peers.Members.GetValueOrDefault(nodeId) ?? "";
 

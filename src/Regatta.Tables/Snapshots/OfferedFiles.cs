@@ -27,8 +27,8 @@ public sealed class OfferedFiles(SnapshotManifest manifest, Func<int, long, int,
                 ReadOnlyMemory<byte> bytes = await read(part.File, part.Offset, part.Count, cancellationToken).ConfigureAwait(false);
                 if (bytes.Length != part.Count)
                     throw new InvalidDataException(
-                        $"{part.Count} bytes of file '{manifest.Files[part.File].Name}' from {part.Offset} on were asked for, "
-                            + $"and {bytes.Length} came.");
+                        $"Requested {part.Count} bytes of file '{manifest.Files[part.File].Name}' at offset {part.Offset}, "
+                            + $"but received {bytes.Length}.");
                 byte[] reply = SnapshotReadReply.New(part.Count);
                 bytes.CopyTo(SnapshotReadReply.Bytes(reply));
                 SnapshotReadReply.Seal(reply);

@@ -89,7 +89,8 @@ internal sealed class ServedSnapshot(Guid id, long group, UInt128 staged, string
         SnapshotFile file = files[request.File];
         if (request.Offset > file.Bytes - request.Count)
             throw new InvalidDataException(
-                $"File {file.Name} of snapshot {id} has {file.Bytes} bytes; {request.Count} from {request.Offset} on were asked for.");
+                $"File {file.Name} of snapshot {id} has {file.Bytes} bytes, "
+                    + $"but {request.Count} were requested at offset {request.Offset}.");
     }
 
     /// <summary>

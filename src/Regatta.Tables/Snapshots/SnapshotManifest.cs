@@ -76,7 +76,7 @@ public sealed record SnapshotManifest(Guid Id, AppliedState Applied, long Leader
             if (!names.Add(file.Name))
                 throw reader.Malformed($"file '{file.Name}' is there twice");
             if (file.Bytes > long.MaxValue - total)
-                throw reader.Malformed("its files are longer than a number can say");
+                throw reader.Malformed("the total size of its files overflows");
             total += file.Bytes;
             files.Add(file);
         }

@@ -87,7 +87,7 @@ internal sealed partial class SnapshotSource
                     SnapshotOpenStatus.Ready, manifest with { LeaderTerm = Math.Max(manifest.LeaderTerm, origin.Term()) }).Encode();
             if (isNew)
                 throw new InvalidOperationException(
-                    $"Group {group}: a checkpoint holds {manifest.Applied}, and more was applied when it was begun.");
+                    $"Group {group}: the checkpoint holds {manifest.Applied}, which is older than the state that it was taken from.");
         }
     }
 

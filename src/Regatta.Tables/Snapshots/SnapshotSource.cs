@@ -91,7 +91,7 @@ internal sealed partial class SnapshotSource(
         lock (_gate)
         {
             if (!_open.TryGetValue(id, out ServedSnapshot? snapshot))
-                throw new SnapshotUnavailableException(SnapshotRefusal.Gone, "the copy is deleted already; start again");
+                throw new SnapshotUnavailableException(SnapshotRefusal.Gone, "the node has already deleted the snapshot; start again");
             snapshot.Reading++;
             return new Kept(this, snapshot);
         }

@@ -44,7 +44,7 @@ internal sealed class TableCopy : ITableFiles
                 return bytes;
         }
 
-        throw new SnapshotUnavailableException(SnapshotRefusal.Gone, "the copy is deleted; start again");
+        throw new SnapshotUnavailableException(SnapshotRefusal.Gone, "the node has already deleted the snapshot; start again");
     }
 
     public async ValueTask DisposeAsync()

@@ -27,7 +27,7 @@ internal sealed class KeyReverts(
         Call call, ByteString table, ReadOnlyMemory<byte> key, EarlierState? state, long? plannedAt)
     {
         if (state is EarlierState.OfTable)
-            throw ServerError.Invalid("a key is reverted to a revision or a time, not to another table").ToException();
+            throw ServerError.Invalid("a single key cannot be reverted to another table; give a revision or a time").ToException();
         // The session makes later steps fail if the table is recreated, and its revisions mean something else.
         call.Session ??= SessionToken.Empty;
         Query.Paged query = new(new RangeQuery(KeyRange.Single(key), Limit: 0, KeysOnly: false, CountOnly: false), At: 0);
@@ -38,7 +38,8 @@ internal sealed class KeyReverts(
         await history.ThrowIfReadOnlyAsync(call, table);
         if ((state as EarlierState.AtRevision)?.Revision > revision
             || (state as EarlierState.AtTime)?.Milliseconds / 1000 > time.GetUtcNow().ToUnixTimeSeconds())
-            throw new ServerException(ErrorKind.FutureRevision, $"that is in the future: the table is at revision {revision}; {Choose}");
+            throw new ServerException(ErrorKind.FutureRevision,
+                $"that revision or time is in the future: the table is at revision {revision}; {Choose}");
         if (state is EarlierState.AtRevision at && tables.Get(table).Group.Reader is { Break.Previous: > 0 } reader
             && reader.MayHaveGivenUp(at.Revision))
             throw ServerError.GivenUp(at.Revision, reader.Break).ToException();

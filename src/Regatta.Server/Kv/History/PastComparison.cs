@@ -90,7 +90,7 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
                 catch (RevisionCompactedException e)
                 {
                     throw ServerError.Precondition(
-                        $"the table's content at revision {revision} is not known any more: {e.Message}; "
+                        $"the table's content at revision {revision} is no longer available: {e.Message}; "
                             + "restore a backup under another name, and revert to that table").ToException();
                 }
 

@@ -223,7 +223,7 @@ internal sealed class TableHistory(
             table.Group.Reader.Times is [var first, ..]
                 ? $"the changelog begins at {first.Time.UtcDateTime:yyyy-MM-dd'T'HH:mm:ss'Z'}; restore a backup under another name, "
                     + "and revert to that table"
-                : "the changelog has no change that is known to be so old: name a revision instead of a time").ToException();
+                : "the changelog has no timestamp that old; name a revision instead of a time").ToException();
     }
 
     /// <summary>Nodes note a revision about once a minute. This goes on from there to the last write whose own time is not later.</summary>

@@ -152,7 +152,7 @@ internal sealed partial class Lessor(
         return _tables.AddOrUpdate(group.GroupId, fresh, (_, present) => present.Term >= term ? present : fresh);
     }
 
-    [LoggerMessage(LogLevel.Error, "The leases of table {Table} cannot be ended. The node tries again")]
+    [LoggerMessage(LogLevel.Error, "Lease expiry failed for table {Table}. The node tries again")]
     private partial void LogFailed(Exception e, string table);
 
     [LoggerMessage(LogLevel.Debug, "Lease {Lease:x} of table {Table} has ended")]

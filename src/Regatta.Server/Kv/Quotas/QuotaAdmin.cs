@@ -48,7 +48,7 @@ internal sealed class QuotaAdmin(
             throw Negative.ToException();
         if (rate.Who.Length is 0 or > LongestName || rate.Who.Any(char.IsControl)
             || rate.Who.StartsWith(AccessRule.GroupPrefix, StringComparison.Ordinal))
-            throw ServerError.Invalid("who must be the name of an identity, or * for each identity that has no rate").ToException();
+            throw ServerError.Invalid("who must be the name of an identity, or * for the default rate").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         return await ChangeAsync(QuotaRecords.Change(rate), deadline);
     }

@@ -22,8 +22,8 @@ internal sealed class LocalReads(
 {
     private static readonly ServerError NotKept = new(
         ErrorKind.Compacted,
-        "this revision of the table cannot be read, or not any more: only tables with a port for etcd's clients (etcd.listen) "
-        + "keep earlier revisions, and only as long as their changelog");
+        "this revision cannot be read: it was compacted, or the table is not in etcd.listen, which reads at a revision require; "
+            + "`regatta kv history KEY -o json` prints the earlier values that the changelog still has");
 
     private readonly int _pageBytes = (int)options.PageBytes;
 

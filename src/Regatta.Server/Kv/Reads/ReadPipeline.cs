@@ -189,7 +189,7 @@ internal sealed class ReadPipeline(
 
         return await NextChange.TryUntilAsync(IsKnown, time, deadline.Token)
             ? tables.Find(table)
-            : throw deadline.NotArrived($"this node does not know the table, and {why}");
+            : throw deadline.NotArrived($"the table has not arrived at this node, and {why}");
     }
 
     /// <returns>What the read requires, given this site's role. Only a global read is forwarded.</returns>

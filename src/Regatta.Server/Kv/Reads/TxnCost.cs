@@ -14,8 +14,8 @@ internal sealed class TxnCost(ReadScheduler scheduler, ServerOptions options)
 
     private static readonly ServerError TooLarge = new ServerError(
         ErrorKind.TooLarge,
-        "the transaction's compares and ranges read more than a transaction that writes may read: about 100,000 small records, or 64 MiB; "
-        + "nothing was written: use smaller ranges, or read them first and compare the revisions of the keys that matter")
+        "the transaction reads too much: one that writes may scan about 100,000 small records, or 64 MiB; nothing was written: "
+            + "use smaller ranges, or read them first and compare the revisions of the keys that matter")
         .With("part", "reads");
 
     private readonly Limits _limits = options.Limits;

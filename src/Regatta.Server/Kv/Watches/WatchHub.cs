@@ -143,7 +143,8 @@ internal sealed class WatchHub(
         _ when (end is WatchEnd.OtherRing || (watch.Source != watch.Table && watch.IsLeaving))
             && tables.Snapshot.Find(watch.Table.Name) is { } table => new(
                 watch.Id,
-                new ServerError(ErrorKind.Compacted, $"the watch comes from another ring than this site serves now; {ReadAgain}"),
+                new ServerError(ErrorKind.Compacted,
+                    $"the watch began in another ring, which may have a different release than this site; {ReadAgain}"),
                 Math.Max(1, alias.Newest(table).Revision)),
         WatchEnd.Compacted { Oldest: var oldest } =>
             new(watch.Id, new ServerError(ErrorKind.Compacted, $"the changes up to revision {oldest - 1} were compacted; {ReadAgain}"),
@@ -156,7 +157,8 @@ internal sealed class WatchHub(
             new(watch.Id, ServerError.Unavailable(
                 "the table was replaced by a snapshot on this node; start the watch again at the same revision")),
         _ when watch is { IsAhead: true, LastSent: 0 } =>
-            new(watch.Id, ServerError.Unavailable("the table was removed before it had the revision; start the watch again to find it")),
+            new(watch.Id, ServerError.Unavailable(
+                "the table was removed from this node before it reached the start revision; start the watch again")),
         _ => new(watch.Id, ServerError.TableNotFound),
     };
 
@@ -191,8 +193,8 @@ internal sealed class WatchHub(
             ? ServerError.Unavailable(
                 $"the table was created again as {known}, and this node does not know it yet; start the watch again at the same revision")
             : ServerError.Precondition(
-                $"the watched table had the incarnation {known}, but here it is {here}: it was created again, "
-                + $"given up in a recovery, or belongs to another leader site; {ReadAgain}");
+                $"the watched table had the incarnation {known}, but here it is {here}: it was recreated, discarded in a recovery, "
+                    + $"or belongs to another leader site; {ReadAgain}");
 
     /// <summary>Null: it is not available.</summary>
     private static ChainHash? ChainAt(ServedTable table, long revision)

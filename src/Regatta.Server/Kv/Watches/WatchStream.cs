@@ -284,7 +284,7 @@ internal sealed class WatchStream(
                 Close(watch.Id, byServer: true, watch);
                 return hub.Ended(watch, end);
             default:
-                throw new InvalidOperationException($"{item.GetType().Name} is no message");
+                throw new InvalidOperationException($"Unexpected watch item {item.GetType().Name}.");
         }
     }
 

@@ -69,7 +69,8 @@ internal sealed class LocalWrites(
         {
             throw new ServerException(
                 ErrorKind.Unknown,
-                $"the transaction was applied at revision {answer.Revision}, but what it reads at earlier revisions is gone: {e.Message}",
+                $"the transaction was applied at revision {answer.Revision}, but the earlier revisions that it reads were compacted: "
+                    + e.Message,
                 WriteOutcome.Applied);
         }
     }

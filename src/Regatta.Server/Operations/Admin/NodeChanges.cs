@@ -17,7 +17,7 @@ internal sealed class NodeChanges(
     Authorizer access, ServedTables tables, ISiteMembership membership, SiteLeadership leadership, CallDeadlines deadlines,
     ServerOptions options, Func<IEnumerable<KeyValuePair<long, string>>, string?> exposedPort)
 {
-    private const string FateUnknown = "the change may still be made; `regatta node list` shows it, and it can be repeated";
+    private const string FateUnknown = "the change may still be made; check with `regatta node list`, or repeat the command";
 
     /// <exception cref="ServerException">
     /// It was refused, and nothing was changed. After <see cref="ErrorKind.DeadlineExceeded"/> the change may still be made.
@@ -95,8 +95,8 @@ internal sealed class NodeChanges(
         SiteMember? hidden = membership.Nodes.Select(static node => new SiteMember(node.Id, node.Address))
             .FirstOrDefault(node => node.NodeId != added.NodeId && IsHiddenFrom(node, added));
         return hidden is null ? null
-            : $"node {hidden.NodeId} has the address {hidden.Address}, to which node {added.NodeId} at {added.Address} could not connect: "
-                + $"restart it with raft.initial-members={hidden.NodeId}=HOST:PORT, and with raft.address, where it listens";
+            : $"node {hidden.NodeId} has the address {hidden.Address}, which node {added.NodeId} at {added.Address} cannot reach: "
+                + $"restart it with raft.initial-members={hidden.NodeId}=HOST:PORT and a matching raft.address";
     }
 
     /// <summary>Another machine cannot connect there.</summary>

@@ -115,7 +115,7 @@ internal sealed class TableMaintenance(
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
-            throw deadline.Expired($"node {nodeId} may still become the leader; check the cluster's status");
+            throw deadline.Expired($"node {nodeId} may still become the leader; check with `regatta table list --raft`");
         }
     }
 
@@ -163,7 +163,7 @@ internal sealed class TableMaintenance(
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
-            throw deadline.Expired("the command may have been accepted; Following shows the state");
+            throw deadline.Expired("the table may still be adopted; check with `regatta status`");
         }
     }
 

@@ -20,10 +20,11 @@ internal sealed class CopyLimit
         {
             if (_clients.Count(other => other == client) >= MostOfClient)
                 throw new ServerException(
-                    ErrorKind.ResourceExhausted, $"you have {MostOfClient} copies of tables open on this node, which is the limit");
+                    ErrorKind.ResourceExhausted,
+                    $"you have {MostOfClient} table backups running on this node, which is the limit; wait for one to finish");
             if (_clients.Count >= Most)
                 throw new ServerException(
-                    ErrorKind.ResourceExhausted, $"{Most} copies of tables are open on this node, which is the limit; try again later");
+                    ErrorKind.ResourceExhausted, $"{Most} table backups are running on this node, which is the limit; try again later");
             _clients.Add(client);
         }
 

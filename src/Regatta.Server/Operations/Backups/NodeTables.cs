@@ -59,7 +59,7 @@ internal sealed class NodeTables(
         long epoch = table.Group.Reader.Epoch.Number;
         long revision = table.Group.Reader.Revision;
         if (table.Group.Reader.IsErased)
-            throw new IOException($"table '{table.Name}' was taken from this site");
+            throw new IOException($"table '{table.Name}' was erased here, because this site may no longer have it");
         long purged = groups.Purges.PurgedThrough(table.Group.GroupId) ?? 0;
         ITableFiles copy = await groups.CopyAsync(table.Group.GroupId, revision, cancellationToken);
         TableFiles files = CopyMessages.Write(copy.Manifest, epoch);

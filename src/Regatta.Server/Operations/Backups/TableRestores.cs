@@ -28,7 +28,7 @@ internal sealed partial class TableRestores(
 
     private static readonly ServerError Exists =
         new(ErrorKind.AlreadyExists,
-            "a table of that name exists, and nothing was changed: restore under another name, or ask for its replacement");
+            "a table of that name exists, and nothing was changed: restore under another name (--as), or use --replace");
 
     /// <summary>Completes when the table can be used on this node.</summary>
     /// <param name="read">Reads a part of a file: its position in the list, the offset and the number of bytes.</param>
@@ -44,7 +44,8 @@ internal sealed partial class TableRestores(
     {
         call.AuditDetail = table.DryRun ? "dry run" : null;
         Admit(call, table.Name);
-        SnapshotManifest manifest = CopyMessages.Read(table.Files ?? throw ServerError.Invalid("the copy has no files").ToException());
+        SnapshotManifest manifest = CopyMessages.Read(table.Files ?? throw ServerError.Invalid(
+            "the table's backup has no files").ToException());
         return await InstallAsync(table, manifest, read, cancellationToken);
     }
 

@@ -24,8 +24,9 @@ internal sealed class NodeCheck(
     ReaderFeedback feedback, StartCheck start, LeaseRenewal renewal, WitnessChanges witnesses, NodeRemnants remnants,
     BackupSchedule? backups = null)
 {
-    private const string LostDisks = "a site with other data expects its leader site at this address. If this site has lost its disks, "
-        + "stop it and promote another site. Otherwise rebuild that site, or correct its replication.leader-address";
+    private const string LostDisks =
+        "a site with other data (another history id) is trying to follow this one. If this site has lost its disks, "
+            + "stop it and promote another site. Otherwise rebuild that site, or correct its replication.leader-address";
 
     // The same as in the alert RegattaCertificateExpires.
     private static readonly TimeSpan CertificateNotice = TimeSpan.FromDays(7);
@@ -83,6 +84,6 @@ internal sealed class NodeCheck(
         static one => Findings.Of(
             one.History.Epoch > 0 ? Kind.SurplusWrites : Kind.LostWrites,
             $"table '{one.History.Table}': revisions {one.History.FirstRevision} to {one.History.LastRevision} were "
-                + (one.History.Epoch > 0 ? "given up when another site was promoted" : "lost when older data directories were restored"),
+                + (one.History.Epoch > 0 ? "discarded when another site was promoted" : "lost when older data directories were restored"),
             $"kept in {one.Directory}"));
 }

@@ -73,13 +73,13 @@ internal sealed class NodeStatus(
 
     /// <summary>A warning for each token or rule that should no longer be valid. Not for callers with few rights.</summary>
     public IEnumerable<string> PendingRevocations() => control.Policy.PendingRevocations.Select(static what =>
-        $"{what} was revoked at a former leader site, and is still valid, because no administrator would remain: "
-        + "revoke it again, or grant it again");
+        $"{what} was revoked at a former leader site, but is still valid here, because no administrator would remain without it; "
+            + "add an administrator and revoke it again, or grant it again to keep it");
 
     private static string GivenUp(string directory, ReplacedHistory history) => string.Create(
         CultureInfo.InvariantCulture,
-        $"table '{history.Table}': revisions {history.FirstRevision} to {history.LastRevision} were given up at {history.At:u}, "
-            + $"because another site leads and does not have them; `regatta site surplus` shows them; "
+        $"table '{history.Table}': revisions {history.FirstRevision} to {history.LastRevision} were discarded at {history.At:u}, "
+            + $"because the new leader site does not have them; `regatta site surplus` shows them; "
             + $"delete {directory} when you no longer need them, to clear this message");
 
     private static string Lost(string directory, ReplacedHistory history) =>

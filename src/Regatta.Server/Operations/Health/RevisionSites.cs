@@ -54,7 +54,7 @@ internal sealed class RevisionSites(
         if (requested > (ulong)table.Revision)
             return $"this node has the table only up to revision {table.Revision}; check the number, or ask at the leader site";
         return table.MayHaveGivenUp((long)requested)
-            ? $"revision {requested} may have been given up in a recovery; ask about {table.Break.Revision} or a later one"
+            ? $"revision {requested} may have been discarded in a recovery; ask about {table.Break.Revision} or a later one"
             : null;
     }
 
@@ -87,7 +87,7 @@ internal sealed class RevisionSites(
         catch (ServerException e) when (e.Error.Kind == ErrorKind.Unavailable)
         {
             throw new ServerException(
-                ErrorKind.Unavailable, "the leader site has not confirmed that it still leads, and a promotion may give up the revision");
+                ErrorKind.Unavailable, "the leader site has not confirmed that it still leads, and a promotion may discard the revision");
         }
 
         // The watermark may be from a new leader site.
@@ -128,7 +128,8 @@ internal sealed class RevisionSites(
         bool hasIt = site.Leads || site.Positions.Any(position => position.Table == table && position.Incarnation != 0);
         return hasIt || identities.Any(identity => control.Policy.MayHave(identity, table))
             ? null
-            : new RevisionAtSite { Id = site.Id, Name = site.Name, Presence = Presence.Excluded, Reason = "it may not have the table" };
+            : new RevisionAtSite { Id = site.Id, Name = site.Name, Presence = Presence.Excluded, Reason =
+                "the site is not allowed to have the table" };
     }
 
     /// <summary>Every site stores all rings, but its readers see only one.</summary>

@@ -39,12 +39,12 @@ internal sealed partial class ImportLoads(
         if (first.Revision > catalogue.BreakAbove(0) + RevisionClock.Skew)
         {
             throw ServerError.Precondition(
-                $"revision {first.Revision} is ahead of the clock to which revisions jump at a recovery, so some could be used twice: "
+                $"revision {first.Revision} is too high: a recovery derives new revisions from the clock, and could reuse it; "
                     + "check this node's clock, or copy the keys without their revisions").ToException();
         }
 
         if (first is { Revision: 1 } and ({ More: true } or { Keys.Count: > 0 }))
-            throw ServerError.Invalid("a state at revision 1 has no keys").ToException();
+            throw ServerError.Invalid("an import at revision 1 must have no keys").ToException();
         NewTable table = new(
             first.Table, first.Revision, new TableImport(first.Source, Finished: 0),
             (restore, group) => FillAsync(restore, group, PagesAsync(first, next, cancellationToken), cancellationToken),

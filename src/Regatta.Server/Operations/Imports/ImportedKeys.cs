@@ -16,7 +16,9 @@ internal static class ImportedKeys
     {
         KeyValue kv = Checked(key, limits);
         if (kv.Version < 1 || kv.CreateRevision < 2 || kv.CreateRevision > kv.ModRevision || kv.ModRevision > revision)
-            throw Invalid($"a key has version {kv.Version} and revisions {kv.CreateRevision} and {kv.ModRevision} at revision {revision}");
+            throw Invalid(
+                $"a key has inconsistent metadata: version {kv.Version}, "
+                    + $"create_revision {kv.CreateRevision} and mod_revision {kv.ModRevision}, in an import at revision {revision}");
         RecordHeader header = new(kv.CreateRevision, kv.ModRevision, kv.Version) { Lease = kv.Lease };
         return new LoadedRecord(new KeyRecord(kv.Key.Memory, header, kv.Value.Memory), key.LeaseTtlSeconds);
     }
@@ -34,7 +36,8 @@ internal static class ImportedKeys
             if (kv.ModRevision == first + revisions.Count)
                 revisions.Add(ImmutableArray.CreateBuilder<TxnOp>(1));
             else if (kv.ModRevision != first + revisions.Count - 1)
-                throw Invalid($"revision {kv.ModRevision} follows revision {first + revisions.Count - 1}");
+                throw Invalid(
+                    $"revisions must be consecutive, but revision {kv.ModRevision} follows revision {first + revisions.Count - 1}");
             revisions[^1].Add(kv.Version == 0
                 ? new TxnOp.DeleteRange(KeyRange.Single(kv.Key.Memory), WantPrevious: false, WantCount: false)
                 : new TxnOp.Put(kv.Key.Memory, kv.Value.Memory, WantPrevious: false)
@@ -51,7 +54,7 @@ internal static class ImportedKeys
     {
         null or { Key.IsEmpty: true } => throw Invalid("a key is empty"),
         { Lease: var lease } when (lease == 0 ? key.LeaseTtlSeconds != 0 : !IsTtl(key.LeaseTtlSeconds)) =>
-            throw Invalid($"lease {lease:x} has a time to live of {key.LeaseTtlSeconds} seconds"),
+            throw Invalid($"lease {lease:x} has a time to live of {key.LeaseTtlSeconds} seconds, which is out of range"),
         { Key.Length: var bytes } when bytes > limits.KeyBytes => throw TooLarge(
             $"a key has {bytes} bytes, the limit is {limits.KeyBytes}: give the table a port in etcd.listen, or raise etcd.max-key-bytes"),
         { Value.Length: var bytes } when bytes > limits.ValueBytes =>

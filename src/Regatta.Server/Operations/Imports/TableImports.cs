@@ -64,7 +64,8 @@ internal sealed partial class TableImports(
         for (ImportApplyRequest part = first; part.More && bytes <= MostBatchBytes; bytes += part.CalculateSize())
             changes.AddRange((part = await next(cancellationToken)).Changes);
         if (bytes > MostBatchBytes)
-            throw new ServerException(ErrorKind.OutOfRange, $"the changes of one step have more than {MostBatchBytes >> 20} MiB");
+            throw new ServerException(ErrorKind.OutOfRange,
+                $"one batch of changes has more than {MostBatchBytes >> 20} MiB; send fewer revisions at a time");
 
         using CallDeadline deadline = deadlines.Start(call);
         (_, ServedTable table, ImportStatus status) = await FindAsync(first.Table, first.Incarnation, deadline);
@@ -74,7 +75,7 @@ internal sealed partial class TableImports(
             return status;
         // Such batches may use the reserve of a disk, because a follower site cannot refuse them.
         if (groups.DiskShortage is { } shortage)
-            throw new ServerException(ErrorKind.DiskFull, $"the import cannot continue until there is room: {shortage}");
+            throw new ServerException(ErrorKind.DiskFull, $"the import cannot continue until disk space is freed: {shortage}");
         ProposalOutcome outcome = await leadership.ConfirmAsync(table.Group.ProposeAsync(batch, deadline.Token), deadline);
         if (outcome.Result is not ReplicatedResult result)
             throw Failures.Proposal(outcome, deadline);
@@ -86,7 +87,7 @@ internal sealed partial class TableImports(
     {
         Admit(call, request.Table, isAudited: true);
         if (request.Leases.Count > MostLeases || request.Leases.Any(static lease => lease.Id == 0 || !ImportedKeys.IsTtl(lease.TtlSeconds)))
-            throw ServerError.Invalid($"there may be {MostLeases} leases, each with an id and ttl_seconds").ToException();
+            throw ServerError.Invalid($"send at most {MostLeases} leases, each with an id and a valid ttl_seconds").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         (CatalogueTable entry, ServedTable table, ImportStatus status) = await FindAsync(request.Table, request.Incarnation, deadline);
         if (status.FinishedRevision > 0)
@@ -163,7 +164,8 @@ internal sealed partial class TableImports(
             throw ServerError.Unavailable($"table '{name}' has changed while the call ran; try again").ToException();
         status.FinishedRevision = entry.Import?.Finished ?? 0;
         if (entry.IsImporting && (reader.Break != default || !leadership.IsNew(table)))
-            status.Obstacle = $"a change of the leader site or a recovery has taken a revision of table '{name}': restart the import";
+            status.Obstacle =
+                $"after a promotion or a recovery, the revisions of table '{name}' no longer match the source: restart the import";
         return new Found(entry, table, status);
     }
 

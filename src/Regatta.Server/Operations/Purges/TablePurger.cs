@@ -102,7 +102,7 @@ internal sealed partial class TablePurger(
     private string? Objection(ServedTable table, long through) => table.Group.Reader.Revision switch
     {
         > 0 when !leadership.IsCurrent(table) => "the table predates the current leader site, and may have surplus writes",
-        > 0 when through == 0 => "the site may not have the table, but has not erased it yet",
+        > 0 when through == 0 => "the site is no longer allowed to have the table, but has not erased it yet",
         var revision when revision < through => $"the table has not reached revision {through}",
         _ => table.Group.Withheld is null ? null : "the table has not been compared with its Raft leader",
     };

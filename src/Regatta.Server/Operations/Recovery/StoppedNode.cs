@@ -145,7 +145,7 @@ public sealed class StoppedNode : IDisposable
             if (await groups.DetachAsync(group) is { } state)
             {
                 bool isErased = groups.Read(group, static store => ((ITableReader)store).IsErased);
-                return new DiskTable(group.Name, state.Revision, isErased ? "it was taken from this site" : null)
+                return new DiskTable(group.Name, state.Revision, isErased ? "it was erased, because this site may no longer have it" : null)
                 {
                     HasDiverged = groups.HasDiverged(group.GroupId),
                     Epoch = groups.Read(group, static store => store.Epoch.Number),

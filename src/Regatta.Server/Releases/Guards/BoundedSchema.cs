@@ -3,6 +3,7 @@ using System.Text.Json;
 using System.Text.RegularExpressions;
 using System.Text.Unicode;
 using Json.Schema;
+using Regatta.Protocol;
 
 namespace Regatta.Server.Releases.Guards;
 
@@ -48,7 +49,7 @@ internal sealed class BoundedSchema
         }
         catch (Exception e) when (IsBadInput(e))
         {
-            throw new FormatException(e.Message, e);
+            throw new FormatException(JsonErrors.Describe(e), e);
         }
     }
 
@@ -66,11 +67,12 @@ internal sealed class BoundedSchema
             using JsonDocument json = JsonDocument.Parse(value.Span.StartsWith(mark) ? value[mark.Length..] : value, Syntax);
             if (Evaluate(json, EvaluationOptions.Default).IsValid)
                 return null;
-            return value.Length > MostExplainedBytes ? "it is too large to show where" : Explain(Evaluate(json, Explaining));
+            return value.Length > MostExplainedBytes ? "the value is too large to locate the "
+                + "mismatch" : Explain(Evaluate(json, Explaining));
         }
         catch (JsonException e)
         {
-            return $"it is not valid JSON: {e.Message}";
+            return $"it is not valid JSON: {JsonErrors.Describe(e)}";
         }
         catch (TimeoutException)
         {

@@ -45,7 +45,8 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
         if (decision.Plan.Checks.Count == 0 && !HasPassed && !IsLast && !current.IsPartial)
             yield return OfProof(current.Proof);
         if (IsFirst && !HasPassed && MinReaders > 0 && !current.IsPartial && KeySpan.Outside(current.ReadRanges, kept.Suspects) is [_, ..])
-            yield return Dated(Kind.Proof, Unknown, "a change has failed before, and the readers that its key had then are still missing");
+            yield return Dated(Kind.Proof, Unknown,
+                "a change to one of these keys has failed before, and that key's readers have not come back since");
 
         if (decision.Plan.Checks.Count == 0 || !wasSilent[false].Any())
             yield break;
@@ -108,7 +109,8 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
         string detail = $"{feedback.Accepted} accepted, {all.Length} rejected" + (all is [var first, ..] ? Quote(first.Rejection) : "");
         return all.Length > _limits.MaxRejections ? Dated(Kind.Applications, ifRejected, detail)
             : kept.Denied.TryGetValue(ring.Name, out Rejection? denied) && all.All(one => one.Rejection.Application != denied.Application)
-                ? Dated(Kind.Applications, ifDenied, $"{detail}; one tried to reject, but lacks the right `reject`{Quote(denied)}")
+                ? Dated(Kind.Applications, ifDenied,
+                    $"{detail}; an application tried to reject, but lacks the right `reject`{Quote(denied)}")
             : Dated(Kind.Applications, Pass, detail);
 
         static string Quote(Rejection rejection) => $" ({rejection.Application}: {rejection.Reason})";
@@ -152,7 +154,7 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
         if (current.Proof.Unanswered > 0)
             unproven ??= "applications";
         string turnover = heard.Values.Any(static one => one.LeftEarly > Math.Max(one.Before, 1))
-            ? "; new ones keep leaving within the bake time: they crash, or reconnect too often"
+            ? "; new readers keep leaving within the bake time: they crash, or reconnect too often"
             : "";
         return lost is not null && !HasPassed ? Dated(Kind.Readers, Fail, $"{lost} were lost{turnover}")
             : missing is not null ? Dated(Kind.Readers, Unknown, $"{missing} are missing{turnover}")

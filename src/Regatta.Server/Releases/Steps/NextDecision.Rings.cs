@@ -87,7 +87,7 @@ internal sealed partial class NextDecision
     {
         Decision.Kept = Decision.CopyKept();
         if (Decision.Kept.Readers.All(static group => group.Missing == 0))
-            throw Refusal("is not paused, and no missing readers hold it");
+            throw Refusal("is not paused, and is not waiting for missing readers");
         RequireSecondPerson("resume it without its readers");
         foreach (ExpectedReaders group in Decision.Kept.Readers)
             (group.Excused, group.Missing) = (group.Excused + group.Missing, 0);
@@ -127,6 +127,6 @@ internal sealed partial class NextDecision
         // A caller without a name could be anyone.
         bool mayBeAuthor = _actor.Name == Current.Author || _actor.Name is "" || Current.Author is "";
         if (Decision.Plan.SecondPerson && Current.RollbackTo == 0 && mayBeAuthor)
-            throw Refusal($"was started by '{Current.Author}', and its plan has second-person; ask someone else to {act}");
+            throw Refusal($"was started by '{Current.Author}', and its plan requires a second person; ask someone else to {act}");
     }
 }

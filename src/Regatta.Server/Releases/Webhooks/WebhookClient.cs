@@ -63,9 +63,17 @@ internal sealed partial class WebhookClient(HttpClient http, ServerOptions optio
         catch (Exception e) when (!cancellationToken.IsCancellationRequested)
         {
             // Any error that escaped would restart the controller, and so the bake. Its message can quote the URL or the response.
-            return $"the receiver cannot be reached: {(e as HttpRequestException)?.HttpRequestError.ToString() ?? e.GetType().Name}";
+            return $"the receiver cannot be reached: {CauseOf(e)}";
         }
     }
+
+    private static string CauseOf(Exception e) => (e as HttpRequestException)?.HttpRequestError switch
+    {
+        HttpRequestError.NameResolutionError => "unknown host",
+        HttpRequestError.ConnectionError => "the connection failed",
+        HttpRequestError.SecureConnectionError => "the TLS handshake failed",
+        _ => "no valid HTTP response",
+    };
 
     [LoggerMessage(LogLevel.Warning, "Webhook delivery of table {Table} failed at event {Sequence}; the node tries again: {Reason}")]
     private partial void LogFailed(string table, long sequence, string reason);

@@ -17,7 +17,7 @@ internal sealed class CatalogueGate(
     Func<PullStatus?> status, TableCatalogue catalogue, SiteLeadership leadership, SiteRpc rpc, ServerOptions options, TimeProvider time,
     ILogger<CatalogueGate> logger)
 {
-    private const string Stopped = "this site takes no new data while it cannot follow the catalogue, which has the access rules";
+    private const string Stopped = "replication is paused until this site can replicate the catalogue, which holds the access rules";
 
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan ShortestInterval = TimeSpan.FromMilliseconds(10);

@@ -79,6 +79,7 @@ internal sealed partial class RevokingSnapshots(
     }
 
     [LoggerMessage(LogLevel.Warning,
-        "Revocations lost in a recovery: {Count}. The leader site takes none from this site; check `regatta access list` there")]
+        "Revocations lost in a recovery: {Count}. The leader site does not accept them from this site; check `regatta access list` there, "
+            + "and revoke again")]
     private partial void LogIgnored(uint count);
 }

@@ -117,7 +117,8 @@ internal sealed class SiteFollower
         if (_catalogue.FollowsGoRegatta)
             return new ServerError(ErrorKind.FailedPrecondition, "the leader site runs Go Regatta, which has no history ids");
         if (_leadership.Role == SiteRole.Recovered)
-            return ServerError.Precondition("this site was recovered, and is to lead: there is nothing to adopt; see `regatta status`");
+            return ServerError.Precondition(
+                "this site was recovered, and is becoming the leader site: there is nothing to adopt; see `regatta status`");
         if (Gate.Refusal is { } refusal)
             return refusal;
         if (_followed.Value is null)

@@ -60,7 +60,7 @@ internal sealed partial class TableEraser(
     private partial void LogErased(string table);
 
     [LoggerMessage(LogLevel.Warning,
-        "Table {Table} is no longer served, but stays on disk: it may have writes that the new leader site lacks. To erase it, give it "
-        + "back to this site until it has caught up")]
+        "Table {Table} is no longer served, but stays on disk: it may have writes that the new leader site lacks. To erase it, "
+            + "allow this site to have the table until it has caught up, then exclude it again")]
     private partial void LogKept(string table);
 }

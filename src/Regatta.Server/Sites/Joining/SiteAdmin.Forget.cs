@@ -75,7 +75,7 @@ internal sealed partial class SiteAdmin
         if (others.Any(other => other.HasName(name)))
             return $"another site has '{name}' in its certificate, too: use --force to lock out both";
         if (!named.All(Diagnosis.IsSilent))
-            return $"site '{name}' still reports: stop it first, or use --force if it is in the wrong hands";
+            return $"site '{name}' still reports: stop it first, or use --force if it is compromised";
         return latest.Now.TotalMilliseconds < Diagnosis.SilentMilliseconds
             ? "this node has just started, and cannot tell yet whether the site is gone: try again in a few seconds"
             : null;

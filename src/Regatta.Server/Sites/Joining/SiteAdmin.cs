@@ -48,7 +48,7 @@ internal sealed partial class SiteAdmin(
         ChangeAsync(call, $"unset '{pattern}'", isDryRun, (policy, sites, change) =>
         {
             if (!policy.Placements.ContainsKey(pattern))
-                throw ServerError.NotFound("nothing is set for these sites; `regatta limit list site-tables` shows what is").ToException();
+                throw ServerError.NotFound("no limit is set for these sites; see `regatta limit list site-tables`").ToException();
             AccessPolicy after = policy with { Placements = policy.Placements.Remove(pattern) };
             Plan(call, policy, after, sites, change);
             if (after.LimitOf(Caller.OfSiteName(pattern)) is null)
@@ -62,7 +62,9 @@ internal sealed partial class SiteAdmin(
     private static void ThrowIfLimited(Call call, AccessPolicy after)
     {
         if (after.LimitOf(call) is not null)
-            throw ServerError.Precondition("afterwards your certificate could not undo this: use a client's certificate").ToException();
+            throw ServerError.Precondition(
+                "this would limit the site certificate that you are using, so you could not undo this: "
+                    + "use a client certificate").ToException();
     }
 
     private async Task<SiteChange> ChangeAsync(

@@ -17,7 +17,8 @@ internal sealed partial class AccessAdmin
         }
 
         if (kept.Length > 0)
-            yield return "no site may be promoted now: grant follow,forward,promote to this site, and to one that you trust as much";
+            yield return "no site may be promoted now: grant follow,forward,promote to this site, "
+                + "and to a follower site that you fully trust";
     }
 
     /// <summary>The rules that the known sites need if these changes add the first rule; otherwise none.</summary>

@@ -21,7 +21,7 @@ internal sealed partial class AccessAdmin
     {
         access.AuthorizeAccessChange(call, isDryRun ? "the rules of a backup (dry run)" : "the rules of a backup");
         if (copy is not { Rules.Count: > 0 })
-            throw ServerError.Invalid("the copy has no access rules").ToException();
+            throw ServerError.Invalid("the backup has no access rules").ToException();
         using (CallDeadline deadline = deadlines.Start(call))
             await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         if (!Policy().IsOpen)

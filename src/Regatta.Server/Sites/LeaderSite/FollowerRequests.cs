@@ -97,7 +97,8 @@ internal sealed class FollowerRequests(
         served.ThrowIfClosed();
         return request.HistoryId == CommandMessages.Id(catalogue.History)
             ? Task.FromResult(inventory.Local(access.TablesOf(call)))
-            : throw ServerError.Precondition($"this site has the history {catalogue.History:N}").ToException();
+            : throw ServerError.Precondition(
+                $"the calling site follows different data: this site's history id is {catalogue.History:N}").ToException();
     }
 
     public Task<VoteResponse> VoteAsync(Call call, VoteRequest request) => ReadableAsync(() =>
@@ -155,7 +156,8 @@ internal sealed class FollowerRequests(
     private void ThrowUnlessOwnHistory(ByteString history)
     {
         if (CommandMessages.Id(history) != catalogue.History)
-            throw ServerError.Precondition($"this site has the history {catalogue.History:N}").ToException();
+            throw ServerError.Precondition(
+                $"the calling site follows different data: this site's history id is {catalogue.History:N}").ToException();
     }
 
     /// <summary>Answers a request whose ids may be malformed.</summary>

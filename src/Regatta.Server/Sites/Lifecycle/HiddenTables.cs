@@ -27,7 +27,8 @@ internal sealed partial class HiddenTables(
         new(ErrorKind.Aborted, "a table of that name was created meanwhile, and nothing was changed: restore again");
 
     private static readonly ServerError Cancelled = new(
-        ErrorKind.Aborted, "a plan, hotfix, rollback or another attempt for this table came first, and nothing was changed: try again");
+        ErrorKind.Aborted,
+        "the restore was cancelled by a new plan, a hotfix, a rollback or another restore of this table; nothing was changed: try again");
 
     /// <summary>One restore at a time, so that nodes that lag can still get their snapshots.</summary>
     private SemaphoreSlim Turn { get; } = new(1);
@@ -211,7 +212,7 @@ internal sealed partial class HiddenTables(
                 if (outcome.Result is NotLeadingResult)
                     throw ServerError.NotLeaderSite.ToException();
                 if (outcome.Failure is not (GroupFailure.None or GroupFailure.NoLeader or GroupFailure.Unknown))
-                    throw new IOException($"the table could not get its name: {outcome.Reason}");
+                    throw new IOException($"the restored table could not be added to the catalogue: {outcome.Reason}");
                 // The name has changed hands, so look again; or somebody has ended the restore.
                 if (outcome.Failure == GroupFailure.None && !catalogue.Read().Restores.Contains(restore))
                     throw Cancelled.ToException(WriteOutcome.NotApplied);
@@ -261,7 +262,6 @@ internal sealed partial class HiddenTables(
     private partial void LogGivenUp(string table, long groupId);
 
     [LoggerMessage(LogLevel.Warning,
-        "What was restored of table {Table} (group {GroupId}) could not be deleted. The next restore at this node, or its next start, "
-            + "tries again")]
+        "Cleanup of the incomplete restore of table {Table} (group {GroupId}) failed. The node tries again at the next restore or start")]
     private partial void LogNotGivenUp(Exception cause, string table, long groupId);
 }

@@ -287,7 +287,7 @@ internal sealed partial class TableReconciler(
             isExcluded[false], faults
                 .Concat(_notOpened.Select(table => KeyValuePair.Create(table.Name, _limit.NotOpened(table.Name))))
                 .Concat(withheld.Select(static table => KeyValuePair.Create(table.Name, ServerError.Unavailable(
-                    $"table '{table.Name}' is not served by this node until its site has a majority: it has no usable state of it"))))
+                    $"table '{table.Name}' is not served by this node until its site has a majority: the node has no usable copy"))))
                 .ToDictionary(StringComparer.Ordinal))
         { Revision = state.Revision, Placement = _placement, Excluded = [.. isExcluded[true]] });
     }

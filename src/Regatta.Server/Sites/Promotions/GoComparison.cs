@@ -34,7 +34,7 @@ internal sealed class GoComparison(GoLeaderSite leader, TimeProvider time)
             cancellationToken);
         return ours == theirs
             ? new PlannedTable { Name = table.Name, Revision = (ulong)revision, EqualKeys = ours.Keys }
-            : throw Differs(table, $"at revision {revision} its {ours.Keys} keys here are not the {theirs.Keys} keys and values there");
+            : throw Differs(table, $"at revision {revision} the content differs ({ours.Keys} keys here, {theirs.Keys} there)");
     }
 
     private static ServerException Differs(ServedTable table, string how) => ServerError.Precondition(

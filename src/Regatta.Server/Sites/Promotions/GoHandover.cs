@@ -73,8 +73,8 @@ internal sealed class GoHandover(
         catch (Exception e) when (e is LeaderSiteException or IOException or InvalidDataException or TableClosedException)
         {
             throw ServerError.Precondition(
-                $"{e.Message.TrimEnd('.')}; {NotPromoted}. Try again when `regatta table list` shows no reason. "
-                    + "If the leader site is lost, use --force instead: writes that only it has are given up").ToException();
+                $"{e.Message.TrimEnd('.')}; {NotPromoted}. Try again when `regatta status` shows no replication problem. "
+                    + "If the leader site is lost, use --force, which discards its unreplicated writes").ToException();
         }
     }
 

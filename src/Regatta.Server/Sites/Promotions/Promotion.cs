@@ -38,7 +38,7 @@ internal sealed partial class Promotion(
     private static readonly TimeSpan Settling = TimeSpan.FromSeconds(2);
 
     private static readonly ServerError NoAddress = ServerError.Precondition(
-        "other sites could not follow this one, because it has no address for them: set replication.address on its nodes, "
+        "this site cannot lead, because other sites have no address to reach it: set replication.address on its nodes, "
             + "and replication.advertise-address if it is 0.0.0.0");
 
     private static readonly ServerError Replaced = new(ErrorKind.Aborted, "another site was promoted meanwhile, and this one follows it");
@@ -271,9 +271,8 @@ internal sealed partial class Promotion(
             string subject = lagging.Name == LeaderSiteTables.Catalogue ? "this site" : $"table '{lagging.Name}'";
             string reason = lagging.Following.Reason.Length > 0 ? $": {lagging.Following.Reason}" : "";
             throw ServerError.Precondition(
-                $"{subject} is not up to date with the leader site{reason}. "
-                    + "Wait until `regatta status` shows no lag. If the leader site is lost, use --force: "
-                    + "writes that only it has are given up").ToException();
+                $"{subject} is not up to date with the leader site{reason}. Wait until `regatta status` shows no lag. "
+                    + "If the leader site is lost, use --force, which discards its unreplicated writes").ToException();
         }
     }
 
@@ -300,8 +299,8 @@ internal sealed partial class Promotion(
             catch (LeaderSiteException e)
             {
                 throw ServerError.Precondition(
-                    $"{e.Message}. `regatta status` shows which site leads. If that site is lost, use --force: "
-                        + "writes that only it has are given up").ToException();
+                    $"{e.Message}. `regatta status` shows which site leads. If that site is lost, use --force, "
+                        + "which discards its unreplicated writes").ToException();
             }
         }
     }

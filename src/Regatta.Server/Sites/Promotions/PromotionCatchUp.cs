@@ -47,7 +47,8 @@ internal sealed partial class PromotionCatchUp(
     public void ThrowIfLimited()
     {
         if (served.Snapshot.Placement is { } limit)
-            throw ServerError.Precondition($"a leader site needs all tables, and {limit}; {NotPromoted}. Promote another").ToException();
+            throw ServerError.Precondition(
+                $"a leader site needs all tables, and {limit}; {NotPromoted}. Promote another site").ToException();
     }
 
     /// <summary>Completes when this node has everything that its site has.</summary>
@@ -124,8 +125,8 @@ internal sealed partial class PromotionCatchUp(
                 && (table.BestRevision < planned.BestRevision || table.Missing.Length > 0))
             {
                 throw ServerError.Precondition(
-                    $"no site that answers now has revision {planned.BestRevision} of '{planned.Name}', as the plan said; {NotPromoted}. "
-                        + "Repeat the command for a new plan").ToException();
+                    $"the plan expected revision {planned.BestRevision} of '{planned.Name}', but no reachable site has it now; "
+                        + $"{NotPromoted}. Repeat the command for a new plan").ToException();
             }
         }
     }
@@ -176,10 +177,9 @@ internal sealed partial class PromotionCatchUp(
                 {
                     // No repetition helps, and the next site usually has the same history.
                     throw ServerError.Precondition(
-                        $"site {node.Site} has another history of '{name}': one of the two was restored from older copies; "
-                            + $"{NotPromoted}. Only one history can stay. Either let {node.Site} lead and give up what only this site has, "
-                            + "or give up all that this site lacks: "
-                            + $"--skip-sites {string.Join(',', others.Select(static one => one.Site).Distinct())}").ToException();
+                        $"site {node.Site} has another history of '{name}': one of the two sites was restored from older copies; "
+                            + $"{NotPromoted}. To keep that site's writes, promote {node.Site}. To keep this site's writes instead, "
+                            + $"add --skip-sites {string.Join(',', others.Select(static one => one.Site).Distinct())}").ToException();
                 }
 
                 if (status.State is PullState.LeaderBehind or PullState.Refused || pulling.IsCompleted
@@ -203,7 +203,7 @@ internal sealed partial class PromotionCatchUp(
         }
     }
 
-    [LoggerMessage(LogLevel.Warning, "Forced promotion takes nothing from site {Site}: {Reason}")]
+    [LoggerMessage(LogLevel.Warning, "Forced promotion copies no data from site {Site}: {Reason}")]
     private partial void LogLeftOut(string site, string reason);
 
     [LoggerMessage(LogLevel.Information, "Table {Table} catches up from revision {Revision} to {Best} of site {Site}, for a promotion")]

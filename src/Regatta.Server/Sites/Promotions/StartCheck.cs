@@ -84,8 +84,8 @@ internal sealed partial class StartCheck(
     }
 
     private static Answer Refusal(SiteNodeRecord node, string objection) => new(
-        $"holding writes, because site {node.Name} may have been promoted: {objection}. To lead all the same, run "
-            + $"`regatta site promote --force --skip-sites {node.Name}`",
+        $"holding writes, because site {node.Name} may have been promoted: {objection}. To accept writes anyway, "
+            + $"run `regatta site promote --force --skip-sites {node.Name}`",
         IsAhead: false);
 
     private bool HasRefused(SiteNodeRecord node) => refusals.Addresses.Contains(node.Address);

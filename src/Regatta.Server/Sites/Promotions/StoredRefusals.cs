@@ -29,6 +29,7 @@ internal sealed partial class StoredRefusals(NodeDirectory directory, ILogger<St
         }
     }
 
-    [LoggerMessage(LogLevel.Warning, "Refusals of other sites not stored, so a restart would not know the latest: {Reason}")]
+    [LoggerMessage(LogLevel.Warning,
+        "List of the sites that refuse this one could not be stored, so it may be outdated after a restart: {Reason}")]
     private partial void LogNotStored(string reason);
 }

@@ -29,8 +29,9 @@ internal sealed class Readiness(
         if (served.IsProvisional)
             return ["the node is starting: " + progress.WaitsFor, "meanwhile it answers serializable reads, with unknown staleness"];
         TableSnapshot tables = served.Snapshot;
-        string[] disk =
-            withDisk && groups.DiskShortage is { } shortage ? [$"writes that add data are refused until there is room: {shortage}"] : [];
+        string[] disk = withDisk && groups.DiskShortage is { } shortage
+            ? [$"writes that add data are refused until disk space is freed: {shortage}"]
+            : [];
         return
         [
             .. disk, .. arrivals.Waiting(), .. follower.Waiting is { } need ? [need] : Array.Empty<string>(),

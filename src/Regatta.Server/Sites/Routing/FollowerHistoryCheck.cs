@@ -26,7 +26,7 @@ internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler 
         if (table.Incarnation.Number > theirs.Incarnation)
             return;
         if (table.Incarnation.Number < theirs.Incarnation)
-            throw Refused($"the leader site has an earlier table of that name than this site: {RolledBack}");
+            throw Refused($"the leader site has an older incarnation of the table than this site: {RolledBack}");
         ITableReader reader = table.Group.Reader;
         // This node may lag.
         if (reader.Revision < theirs.Revision)
@@ -36,7 +36,7 @@ internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler 
         ChainRead ours = reader.ReadChain(theirs.Revision);
         if (ours.Found && ours.Chain != theirs.Chain)
             throw Refused(
-                $"the leader site's table has other changes up to revision {theirs.Revision} than this site's: {RolledBack}, "
+                $"the leader site's changes up to revision {theirs.Revision} differ from this site's: {RolledBack}, "
                     + "and was written to since");
     }
 

@@ -42,7 +42,7 @@ internal sealed class GoWrites(
         catch (TableClosedException)
         {
             throw new ServerException(
-                ErrorKind.Unknown, $"{applied}; this node is stopping, or the table was deleted, before the write has arrived",
+                ErrorKind.Unknown, $"{applied}, but did not arrive here: this node is stopping, or the table was deleted",
                 WriteOutcome.Applied);
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)

@@ -103,7 +103,7 @@ internal sealed class Sessions(
                 return catalogue.IsAfterDeletion(name.ToStringUtf8(), seen.Revision) ? seen.Revision : 0;
             if (table.Incarnation.Number != seen.Number)
             {
-                string fate = table.Incarnation.Number > seen.Number ? "deleted and created again" : "given up in a recovery";
+                string fate = table.Incarnation.Number > seen.Number ? "deleted and created again" : "discarded in a recovery";
                 throw Refused(call, name, table, $"the table that the session has seen was {fate}");
             }
 
@@ -117,8 +117,8 @@ internal sealed class Sessions(
         {
             throw Refused(
                 call, name, here,
-                $"the session has seen the table in the history {other:N}, but here it has the history {_history:N}: "
-                + "this is another leader site, or it was created again");
+                $"the session has seen the table with history id {other:N}, but here it has {_history:N}: this is another leader site, "
+                    + "or it was created again");
         }
 
         return found?.Revision ?? 0;
@@ -131,7 +131,7 @@ internal sealed class Sessions(
         using CallDeadline deadline = deadlines.Start(call);
         await Freshness.RevisionAsync(seen.Revision, group, deadline);
         if (!IsUnbroken(group.Reader, lowest, seen.Revision))
-            throw Refused(call, name, table, "some of the merged tokens are from before a recovery, which may have given up their writes");
+            throw Refused(call, name, table, "some of the merged tokens are from before a recovery, which may have discarded their writes");
         call.Session = call.Session!.Instead(name.Span, seen);
     }
 
@@ -198,7 +198,7 @@ internal sealed class Sessions(
             return;
         ITableReader reader = (choice?.Source ?? table).Group.Reader;
         string? why = reader.MayHaveGivenUp(revision)
-            ? $"revision {revision} may have been given up in a recovery: the table continues at revision {reader.Break.Revision}"
+            ? $"revision {revision} may have been discarded in a recovery: the table continues at revision {reader.Break.Revision}"
             : choice?.IsForeign(revision) == true ? $"revision {revision} is from another ring, and this site may serve a different release"
             : null;
         if (why is null)

@@ -59,7 +59,7 @@ internal sealed class Voter(
         }
         catch (Exception e) when (e is InvalidJsonException or InvalidProtocolBufferException)
         {
-            throw new InvalidDataException($"{path} is damaged: {e.Message} {Remedy}", e);
+            throw new InvalidDataException($"{path} is damaged. {Remedy}", e);
         }
     }
 

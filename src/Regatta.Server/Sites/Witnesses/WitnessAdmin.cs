@@ -43,7 +43,7 @@ internal sealed class WitnessAdmin(
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
             throw deadline.Expired(changes.Waiting is { } waiting
-                ? $"the change goes on, and waits for {waiting}; `regatta status` shows it"
+                ? $"the change continues in the background, and waits for {waiting}; check with `regatta status`"
                 : "not all witnesses have answered; repeat the command");
         }
     }
@@ -147,7 +147,7 @@ internal sealed class WitnessAdmin(
         {
             throw Refusal(catalogue.AllSiteNodes().Any(node => node.Name == unfit)
                 ? $"site '{unfit}' cannot be a witness: that needs the right 'promote', and an address (replication.address)"
-                : $"there is no site '{unfit}' that another site knows: see `regatta site list`, and use the ID of a site without a name");
+                : $"there is no site '{unfit}': use a name from `regatta site list`, or the ID if the site has no name");
         }
 
         if (!named.Any(node => node.Site == leadership.Site))

@@ -1,0 +1,26 @@
+using System.Text.Json;
+
+namespace Regatta.Protocol;
+
+/// <summary>Describes JSON errors for users. .NET's own messages give advice about parser options, and count lines from 0.</summary>
+internal static class JsonErrors
+{
+    private static readonly (string Part, string Meaning)[] Known =
+    [
+        ("trailing comma", "trailing comma"),
+        ("maximum configured depth", "nesting too deep"),
+        ("Duplicate propert", "duplicate field name"),
+        ("end of data", "unexpected end"),
+        ("end of the JSON payload", "unexpected end"),
+        ("any JSON tokens", "unexpected end"),
+    ];
+
+    /// <returns>What is wrong and where, with columns in bytes. For an error that is not about syntax: its own message.</returns>
+    public static string Describe(Exception error)
+    {
+        if (error is not JsonException json)
+            return error.Message;
+        string what = Array.Find(Known, known => json.Message.Contains(known.Part, StringComparison.Ordinal)).Meaning ?? "syntax error";
+        return json.LineNumber is { } line ? $"{what} at line {line + 1}, column {json.BytePositionInLine + 1}" : what;
+    }
+}
