@@ -28,7 +28,7 @@ internal sealed class EtcdForwardedService(EtcdServices services, FollowerReques
         }
         catch (ServerException e) when (HasEtcdText(e.Error) && tables.Find(request.Table) is not null)
         {
-            // In the reply, so that sites of every version pass on the text that etcd's clients compare.
+            // Return the error inside the reply, so that the follower site can pass on the exact text that etcd's clients compare.
             await call.EndAsync(e.Error);
             Status status = EtcdErrors.StatusOf(e.Error);
             reply = new()
@@ -45,7 +45,7 @@ internal sealed class EtcdForwardedService(EtcdServices services, FollowerReques
         return reply;
     }
 
-    // A missing table is the call's own status, as for regatta.v1.
+    // A missing table is reported as a gRPC status instead, as in regatta.v1.
     private static bool HasEtcdText(ServerError error) => error.Kind == ErrorKind.InvalidArgument
         || (error.Kind != ErrorKind.TableNotFound && EtcdErrors.Table.GetValueOrDefault(error.Kind) is not null);
 

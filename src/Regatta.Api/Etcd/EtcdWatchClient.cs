@@ -102,7 +102,7 @@ internal sealed class EtcdWatchClient(
             watch = _open.GetValueOrDefault(message.Id);
         if (watch is null)
             return;
-        // etcd's clients open a new stream then, and go on where they were.
+        // Fail the whole stream: on UNAVAILABLE, etcd's clients reconnect and resume their watches.
         if (message is WatchMessage.Ended { Error: { General: ErrorKind.Unavailable } lost })
             throw lost.ToException();
         if (message is WatchMessage.Changes { Encodings: { } shared } changes && watch.TakesAll)
@@ -277,7 +277,7 @@ internal sealed class EtcdWatchClient(
 
         public bool IsCreated { get; set; }
 
-        /// <summary>It has no filters, wants no parts, and nothing is collected.</summary>
+        /// <summary>Whether events can be sent unchanged: the watch has no filters, no fragments and no buffered events.</summary>
         public bool TakesAll => _events.Count == 0 && _wantsPuts && _wantsDeletes && !request.Fragment;
 
         /// <returns>False: there are too many.</returns>

@@ -35,7 +35,7 @@ internal sealed class ConnectProtocol : IJsonProtocol
 
     public ServerError? Objection(HttpContext http, bool isStream)
     {
-        // Browsers ask before they send this type to another site, and are refused.
+        // Protects against cross-site requests: these content types need a CORS preflight, which this server refuses.
         string type = isStream ? StreamType : HttpBodies.Json;
         return http.Request.ContentType?.Split(';')[0].Trim() == type ? null : ServerError.Invalid($"content-type must be {type}");
     }

@@ -62,7 +62,9 @@ internal sealed class EtcdGatewayProtocol : IJsonProtocol
     public IEnumerable<string> PathsOf(IMethod method) =>
         Paths.GetValueOrDefault(method.FullName, []).SelectMany(static path => new[] { "/v3/" + path, "/v3beta/" + path });
 
-    /// <summary>Clients send any content type, so browsers do not ask first. But they send Origin with every POST.</summary>
+    /// <summary>
+    /// Refuses browsers by their Origin header. The gateway accepts any content type, so there would be no CORS preflight.
+    /// </summary>
     public ServerError? Objection(HttpContext http, bool isStream) => http.Request.Headers.Origin.Count > 0 ? FromBrowser : null;
 
     public IEnumerable<ReadOnlyMemory<byte>> Split(byte[] body)

@@ -67,7 +67,7 @@ internal sealed class EtcdHttpApi(
 
     private static Task CallAsync(HttpContext http, JsonApi json)
     {
-        // Bytes are in base64 here.
+        // Allow a larger body, because JSON encodes bytes in base64.
         if (http.Features.Get<IHttpMaxRequestBodySizeFeature>() is { } body)
             body.MaxRequestBodySize *= 2;
         return json.ServeAsync(http);
@@ -82,7 +82,7 @@ internal sealed class EtcdHttpApi(
 
     private static int StatusOf(string? problem) => problem is null ? StatusCodes.Status200OK : StatusCodes.Status503ServiceUnavailable;
 
-    /// <param name="needsLeader">False: only what a restart could mend.</param>
+    /// <param name="needsLeader">False: a liveness check, which fails only while the node stops.</param>
     /// <returns>Null: none.</returns>
     private string? Problem(string table, bool needsLeader) => readiness.IsStopping ? ServerError.Stopping.Message
         : !needsLeader ? null

@@ -12,7 +12,7 @@ internal static class HttpBodies
     public const string Json = "application/json";
     public const string Text = "text/plain; charset=utf-8";
 
-    /// <summary>Of JSON. The most deeply nested transaction that can be parsed has fewer, and so has its reply.</summary>
+    /// <summary>Maximum JSON nesting depth. Enough for the most deeply nested transaction that can be parsed, and for its reply.</summary>
     public const int MostLevels = 256;
 
     private const int StatusClientClosed = 499;

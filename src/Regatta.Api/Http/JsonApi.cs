@@ -25,10 +25,12 @@ namespace Regatta.Api.Http;
 internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer access, bool needsName, long maxRequestBytes, TimeProvider time)
     : ServiceBinderBase, IServicePort
 {
-    /// <summary>In the body of one stream. Each takes a hundred times the memory of its shortest text.</summary>
+    /// <summary>
+    /// Maximum number of requests in one stream's body. A parsed request can need a hundred times the memory of its JSON.
+    /// </summary>
     private const int MostRequests = 10_000;
 
-    /// <summary>A double holds every integer of so many digits.</summary>
+    /// <summary>A double represents every integer of up to this many digits exactly.</summary>
     private const int ExactDigits = 15;
 
     private readonly Dictionary<string, RequestDelegate> _methods = new(StringComparer.Ordinal);
@@ -83,7 +85,7 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
             guarded.RunAsync(async () => await replies.WriteAsync(await handler!(new SentRequests<TRequest>(sent), call)), call));
     }
 
-    /// <summary>All requests come first, then the replies: HTTP/1.1 has no more.</summary>
+    /// <summary>Reads all requests before it sends replies, because HTTP/1.1 is not full duplex.</summary>
     public override void AddMethod<TRequest, TResponse>(
         Method<TRequest, TResponse> method, DuplexStreamingServerMethod<TRequest, TResponse>? handler)
     {

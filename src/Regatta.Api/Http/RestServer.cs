@@ -46,7 +46,7 @@ internal static class RestServer
         WebApplication application = WebServer.NewBuilder(address, tls, HttpProtocols.Http1, connections, loggers, limits =>
         {
             limits.RequestHeadersTimeout = readTimeout;
-            // Bytes are in base64 there.
+            // Allow a larger body, because JSON encodes bytes in base64.
             limits.MaxRequestBodySize = connections.Limits.RequestBytes * 2;
         }).Build();
         application.MapGet("/healthz", (RequestDelegate)(context => Answer(context, StatusCodes.Status200OK, "ok\n")));

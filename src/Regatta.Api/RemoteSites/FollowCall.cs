@@ -55,7 +55,7 @@ internal sealed partial class FollowCall : IDisposable
                 if (update.Failure is { } failure)
                     throw Failed(failure);
                 int size = update.CalculateSize();
-                // Tables may wait for the catalogue during their turns.
+                // The catalogue is exempt, to avoid a deadlock: tables may wait for it while they hold a turn.
                 bool takesTurn = size >= CreditBudget.LargeBytes && from.Table.ToStringUtf8() != LeaderSiteTables.Catalogue;
                 using (takesTurn ? await budget.TakeTurnAsync(_time, cancellationToken) : null)
                     yield return PullMessages.Item(update);
@@ -123,7 +123,7 @@ internal sealed partial class FollowCall : IDisposable
         if (message.Watermarks is not { } delta)
             return;
         _watermarks.Apply(delta);
-        // G5: an answer counts only for probes that were made before the one that it echoes was sent.
+        // An answer is valid only for the probe that it echoes and for earlier ones (guarantee G5).
         foreach ((_, TaskCompletionSource<ProbeResponse?> answer) in _probes.Where(probe => probe.Key <= delta.Probe))
         {
             if (delta.Failure is { } failure)
@@ -144,7 +144,7 @@ internal sealed partial class FollowCall : IDisposable
     private void End(RpcException cause)
     {
         _ended.TrySetResult(cause);
-        // First: a subscription or probe that the loops below miss finds that it cannot be sent.
+        // Close the queue first, so that a subscription or probe that the loops below miss fails when it is sent.
         _requests.Writer.TryComplete();
         foreach (ChannelWriter<TableUpdate> updates in _subscriptions.Values)
             updates.TryComplete();

@@ -22,7 +22,9 @@ internal sealed class GrpcForwarder(LeaderSiteCalls calls, ServerOptions setting
 {
     private const int LeastRanges = 4;
 
-    /// <summary>The size of an answer is known only when it is in memory. So this allows for the largest, with its copies.</summary>
+    /// <summary>
+    /// Limits concurrent forwarded range reads. A reply's size is not known in advance, so this assumes the largest, with its copies.
+    /// </summary>
     private SemaphoreSlim Ranges { get; } = new((int)Math.Max(LeastRanges, settings.HeapBytes / 4 / settings.ReplicationMaxReceiveBytes));
 
     public async Task<WriteResult> WriteAsync(ForwardedCall call, TableCommand command, CallDeadline deadline)

@@ -84,7 +84,7 @@ internal sealed partial class GrpcRemoteSites(
         catch (LeaderSiteException e)
             when (e.InnerException is RpcException { StatusCode: StatusCode.NotFound or StatusCode.PermissionDenied })
         {
-            // A table that this site may not follow is none that it could continue.
+            // Treat a table that this site may not replicate as missing.
             throw new LeaderSiteException(LeaderSiteFailure.NoTable, e.Message, e);
         }
     }

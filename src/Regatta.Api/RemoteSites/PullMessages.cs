@@ -42,7 +42,9 @@ internal static class PullMessages
         }
     }
 
-    /// <summary>Empties an update. An enumerator holds its last item, and a stream its last message, until the next one comes.</summary>
+    /// <summary>
+    /// Drops an update's commands to free memory: enumerators and streams keep their last item until the next one arrives.
+    /// </summary>
     public static PulledItem WithoutCommands(TableUpdate update)
     {
         (update.Commands, update.State.CommandsResponse) = (ByteString.Empty, new ReplicateCommandsResponse());

@@ -11,7 +11,7 @@ namespace Regatta.Api.Transport;
 /// </summary>
 internal sealed class BatchedOutput(PipeReader input, PipeWriter output) : IDuplexPipe
 {
-    /// <summary>The most that a record can have.</summary>
+    /// <summary>Maximum payload of a TLS record.</summary>
     private const int RecordBytes = 16 << 10;
 
     public PipeReader Input => input;

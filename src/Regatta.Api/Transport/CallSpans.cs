@@ -17,17 +17,17 @@ internal static class CallSpans
 
     private static readonly ActivitySource Source = new(SourceName);
 
-    /// <summary>Somebody listens. Otherwise calls must cost nothing more.</summary>
+    /// <summary>Whether tracing is on. If it is off, calls must have no tracing overhead.</summary>
     public static bool AreWanted => Source.HasListeners();
 
     /// <summary>
-    /// Begins the span of a call. Call it in an asynchronous method, whose end takes it from <see cref="Activity.Current"/>.
+    /// Begins the span of a call. Call it from an async method, so that <see cref="Activity.Current"/> is reset when that returns.
     /// </summary>
     /// <returns>Null: the call is not traced.</returns>
     public static Activity? Start(object request, ServerCallContext call)
     {
         HttpContext http = HttpCall.Of(call);
-        // The web server's own, which nobody records.
+        // Drop the web server's own activity, which is not recorded.
         Activity.Current = null;
         _ = ActivityContext.TryParse(
             http.Request.Headers.TraceParent, http.Request.Headers.TraceState, isRemote: true, out ActivityContext client);

@@ -96,7 +96,7 @@ internal static class GrpcServer
 
     public static void AddMetadata(IHeaderDictionary headers, Metadata metadata)
     {
-        // Its enumerator would be allocated.
+        // Not foreach, which would allocate an enumerator.
         for (int i = 0; i < metadata.Count; i++)
             headers.Append(metadata[i].Key, metadata[i].IsBinary ? Convert.ToBase64String(metadata[i].ValueBytes) : metadata[i].Value);
     }

@@ -32,7 +32,7 @@ internal sealed class LingeringClose(IDuplexPipe socket) : PipeReader, IDuplexPi
             context.Transport = socket;
         }
 
-        // Only if the node stops or needs the connection's place: no client can make it wait by breaking the protocol.
+        // Linger only if the node asked for the close, so that a client cannot hold a socket by violating the protocol.
         if (context.Features.Get<IConnectionLifetimeNotificationFeature>() is { ConnectionClosedRequested.IsCancellationRequested: true })
             await Task.Delay(ClientConnection.CloseTime, time, context.ConnectionClosed)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -51,6 +51,6 @@ internal sealed class LingeringClose(IDuplexPipe socket) : PipeReader, IDuplexPi
 
     public override void Complete(Exception? exception = null)
     {
-        // The socket would take the next bytes that arrive for the end of the connection. It completes its reader itself when it is closed.
+        // Do nothing, or the next incoming bytes would end the connection. The socket completes its reader when it is closed.
     }
 }

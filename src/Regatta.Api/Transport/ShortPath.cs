@@ -128,7 +128,7 @@ internal sealed class ShortPath(ClientConnections connections)
 
     private sealed class ShortCall(HttpContext http, string method, DateTime deadline) : HttpCall(http, method, deadline)
     {
-        // As the library has it, for the audit log.
+        // In the same format as the gRPC library's, for the audit log.
         protected override string PeerCore => Http.Connection.RemoteIpAddress is { AddressFamily: AddressFamily.InterNetworkV6 } address
             ? $"ipv6:[{address}]:{Http.Connection.RemotePort}"
             : $"ipv4:{Http.Connection.RemoteIpAddress}:{Http.Connection.RemotePort}";

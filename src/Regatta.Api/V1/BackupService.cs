@@ -36,7 +36,7 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
             using RemoteFiles files = new(requestStream, responseStream, time);
             long incarnation = await restores.RestoreAsync(call, table, files.ReadAsync, token);
             await call.EndAsync(error: null);
-            // A stop of the node must not cancel this: the client would learn that nothing was written.
+            // A stop of the node must not cancel this reply: the client would wrongly be told that nothing was written.
             await responseStream.WriteAsync(
                 new RestoreResponse { Restored = new RestoredTable { Incarnation = (ulong)incarnation, Revision = table.Files.Revision } },
                 context.CancellationToken);
@@ -74,7 +74,7 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
             {
                 if (_isBroken)
                     throw new IOException("the client took too long to send a part of a file");
-                // An answer that comes after a cancelled question would be taken for that to the next one.
+                // Stays set if this read is cancelled: its late answer would be mistaken for the answer to the next read.
                 _isBroken = true;
                 await replies.WriteAsync(
                     new RestoreResponse { Part = new FilePart { File = (uint)file, Offset = (ulong)offset, Count = (uint)count } }, token);

@@ -31,7 +31,7 @@ internal sealed partial class GrpcPorts(
     RelayedCalls relayed, LeaderSiteCalls leaderSite, InvitationsService invitations, TimeProvider time, ReleaseService releases,
     TablesService tables, ILoggerFactory loggers) : IHostedService
 {
-    // With the time for closing, less than the ten seconds that a stop may take.
+    // How long running calls may take to finish. Together with closing the ports, a stop stays below ten seconds.
     private static readonly TimeSpan DrainTime = TimeSpan.FromSeconds(6);
 
     private readonly List<IPortServer> _servers = [];

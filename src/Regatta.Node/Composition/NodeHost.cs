@@ -178,7 +178,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
             parts.Create<KvApi>(ports.V1, needsName, _hosts).Handler(), parts.Get<Authorizer>());
     }
 
-    // The configuration counts at the first start only. An operator who changes it later expects something else.
+    // The configured members apply only at the first start. Refuse options that contradict the stored ones, instead of ignoring them.
     private void ThrowUnlessItFits(NodeIdentity identity)
     {
         if (SecurityRules.ProblemsWith(options, identity.Nodes).FirstOrDefault() is { } exposed)

@@ -7,7 +7,7 @@ public static class MemoryBudgets
     private const long FullBytes = 768L << 20;
     private const long MiB = 1 << 20;
 
-    // The program itself does not shrink. Write buffers make room for it, because a small site needs its cache more.
+    // The program's fixed memory use. It is taken from the write buffers, because a small node needs its cache more.
     private const long FixedBytes = 48 * MiB;
 
     // Room for the largest request and page of a leader site with default limits.

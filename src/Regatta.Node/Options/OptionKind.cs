@@ -25,7 +25,7 @@ internal static class OptionKinds
 
     public static readonly OptionKind<bool> Flag = new("flag", ReadFlag, value => value ? "true" : "false");
 
-    /// <summary>Empty: as another option says.</summary>
+    /// <summary>A flag that may be empty. It then inherits its value from another option.</summary>
     public static readonly OptionKind<bool?> OptionalFlag = new(
         "flag", ReadOptionalFlag, value => value switch { true => "true", false => "false", null => "" });
 

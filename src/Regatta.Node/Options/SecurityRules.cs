@@ -46,7 +46,9 @@ internal static class SecurityRules
                 : $"{key} must be set together with {certificate}";
     }
 
-    /// <summary>Who needs a certificate, which nothing could check, and the option that asks for it.</summary>
+    /// <summary>
+    /// The callers that must present a certificate although no CA is set to verify it, each with the option that requires it.
+    /// </summary>
     private static IEnumerable<(string Who, string Option)> Unknown(NodeOptions options)
     {
         TlsOptions tls = options.Tls;

@@ -93,7 +93,9 @@ internal sealed partial class TablesStart(
         check.EndIfNeedless();
     }
 
-    /// <summary>As <see cref="ISiteMembership.LastGroup"/> wants it.</summary>
+    /// <summary>
+    /// The highest group id in the catalogue; null until all its tables are open. See <see cref="ISiteMembership.LastGroup"/>.
+    /// </summary>
     private long? LastGroup()
     {
         try

@@ -39,7 +39,7 @@ internal sealed partial class AccessControl(
     /// <exception cref="InvalidDataException">They cannot be read.</exception>
     public void Load()
     {
-        // With the lock held, so that the newest view is published last.
+        // Read under the lock, so that an older policy cannot overwrite a newer one.
         lock (_gate)
         {
             SiteEpoch epoch = catalogue.Epoch;

@@ -68,8 +68,8 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
             : Unidentified(caller, "see its tables, nodes and sites");
 
     /// <summary>
-    /// Why somebody must not change the rules to these; null: they may. Who changes rules can change them afterwards, too: so a mistyped
-    /// name locks nobody out.
+    /// Refuses new rules under which the caller would not be an administrator, so that a mistyped name locks nobody out. Null: they are
+    /// safe.
     /// </summary>
     public static ServerError? LockOut(ImmutableArray<AccessRule> rules, Caller caller) =>
         rules.Any(rule => rule.IsFullAdmin && rule.Concerns(caller))

@@ -202,7 +202,7 @@ internal sealed partial class AccessRecords : JsonSerializerContext
         Rules =
         {
             policy.Rules.Select(static rule => Encoding.UTF8.GetString(Encode(rule))),
-            // Among the rules: placements are restored together with the rights that they limit.
+            // Placements are stored with the rules, so that a restore never brings back rights without their limits.
             policy.Placements.Values.Where(_ => !policy.IsOpen).Select(static one => Encoding.UTF8.GetString(Put(one).Value.Span)).Order(),
         },
         Tokens = { policy.Tokens },

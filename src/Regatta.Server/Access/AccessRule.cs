@@ -16,7 +16,7 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
 
     public const string AllTables = "*";
 
-    /// <summary>Also those who do not identify themselves.</summary>
+    /// <summary>Matches every caller, including anonymous ones.</summary>
     public const string Everybody = "*";
 
     private static readonly (AccessRights Right, string Text)[] Names =
@@ -26,7 +26,7 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
         (AccessRights.Follow, "follow"), (AccessRights.Forward, "forward"), (AccessRights.Promote, "promote"),
     ];
 
-    /// <summary>Allows everything: somebody must.</summary>
+    /// <summary>Grants admin on all tables. Unless there are no rules, at least one must do so.</summary>
     public bool IsFullAdmin => Rights.HasFlag(AccessRights.Admin) && Tables == AllTables && Prefix.IsEmpty;
 
     /// <summary>Rights as `regatta access grant` takes them.</summary>
@@ -52,7 +52,7 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
         (Rights.HasFlag(access.Right) || (Rights.HasFlag(AccessRights.Admin) && !access.IsOfSite))
         && CoversTable(access.Table) && CoversKeys(access.Keys);
 
-    /// <summary>Why this is no valid rule; null: it is one.</summary>
+    /// <summary>Why the rule is invalid; null: it is valid.</summary>
     public string? Problem()
     {
         if (Who.Length == 0 || Who == GroupPrefix || Who.Any(char.IsControl))
@@ -88,7 +88,7 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
             return true;
         if (!keys.Start.Span.StartsWith(prefix))
             return false;
-        // An interval may end where the prefix ends: "a" to "b" for the prefix "a". Behind 0xFF nothing comes.
+        // An interval may end where the prefix ends: "a" to "b" for the prefix "a". A prefix of only 0xFF bytes has no end.
         ReadOnlySpan<byte> end = KeyRange.WithPrefix(Prefix.Memory).End.Span;
         return keys.Kind switch
         {

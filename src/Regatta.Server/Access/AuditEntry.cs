@@ -28,7 +28,7 @@ internal sealed record AuditEntry(
     /// <summary>Keeps only the first line of the message. Further lines may quote keys and values.</summary>
     public AuditEntry With(ServerError error) => this with { Result = error.General.ToString(), Reason = error.Message.Split('\n')[0] };
 
-    /// <summary>With the beginnings of texts that callers have chosen: they may be as long as a request.</summary>
+    /// <summary>A copy with the caller-supplied texts truncated, because they may be as long as a request.</summary>
     public AuditEntry Short() =>
         this with { Who = Cut(Who)!, Site = Cut(Site), Table = Cut(Table)!, Reason = Cut(Reason), Access = Cut(Access) };
 

@@ -13,7 +13,9 @@ internal sealed partial class AuditLog : IAsyncDisposable
     private const long MaxBytes = 64L << 20;
     private const int MaxWaiting = 10_000;
 
-    /// <summary>Lines a second. A client that may do nothing must not push the lines of others out of the file.</summary>
+    /// <summary>
+    /// Maximum number of refusals logged per second, so that an unauthorized client cannot rotate other lines out of the file.
+    /// </summary>
     private const int MostRefused = 10;
 
     private const int MostRoutines = 10_000;
@@ -130,7 +132,7 @@ internal sealed partial class AuditLog : IAsyncDisposable
                 if (!_hasFailed)
                     LogFailed(_path, e);
                 _hasFailed = true;
-                // What was not written is lost, but not the service.
+                // Drop the unwritten lines and release their callers, so that the node keeps serving.
                 while (_entries.Reader.TryRead(out (AuditEntry Entry, TaskCompletionSource? Written) lost))
                     lost.Written?.SetResult();
             }

@@ -27,10 +27,10 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     /// <summary>There are neither rules nor an audit log, so a call needs no check.</summary>
     private bool IsIdle => audit is null && control.Policy.AllowsAll;
 
-    /// <summary>Who calls, also while there are no rules.</summary>
+    /// <summary>The caller's identity, from its token or its certificate. Also works while there are no rules.</summary>
     public Caller CallerOf(Call call) => !call.IsFromSite && call.BearerToken is { } token ? control.OwnerOf(token) : call.Identity;
 
-    /// <summary>Checks a name and a password, for clients that know no other way. The password is a token of that name.</summary>
+    /// <summary>Checks a user name and password, for etcd's clients. The password must be one of that user's tokens.</summary>
     /// <exception cref="ServerException">They do not match. The refusal is recorded.</exception>
     public void Authenticate(Call call, string name, string password)
     {
@@ -83,7 +83,7 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
         throw refusal.ToException();
     }
 
-    /// <summary>The same for a page, which is no call; null: it may be shown.</summary>
+    /// <summary>As <see cref="AuthorizeListing"/>, for an HTTP page. Returns the refusal; null: the page may be shown.</summary>
     /// <param name="certified">Whom the client's certificate names.</param>
     public ServerError? ObjectionToListing(string? token, Caller certified) =>
         control.Policy.ObjectionToListing(token is null ? certified : control.OwnerOf(token));
@@ -199,7 +199,7 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     {
         if (Refusal(call, required, subject) is { } refusal)
         {
-            // The refusal is the call's line.
+            // The refusal is in the audit log already, so the call needs no second line.
             call.Audit = null;
             throw refusal.ToException();
         }

@@ -33,7 +33,7 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
     /// <summary>To have a right on at least some keys of a table: every rule covers an empty range.</summary>
     public static RequiredAccess Any(AccessRights right, string table) => new(right, table, KeyRange.Interval(default, default));
 
-    /// <summary>What a command needs. It reads whatever its answer can reveal.</summary>
+    /// <summary>The rights that a command needs, including the right to read whatever its reply can reveal.</summary>
     public static IEnumerable<RequiredAccess> Of(string table, TableCommand command) => command switch
     {
         PutCommand put => Write(table, KeyRange.Single(put.Key), put.WantPrevious),
@@ -66,7 +66,7 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
             AccessRights.Reject => "reject releases of",
             _ => AccessRule.Text(Right),
         };
-        // A name may be as long as a request, and this becomes a header.
+        // Truncate the name: it may be as long as a request, and error messages are sent in a header.
         string table = Table.Length > TableName.MaxLength ? Table[..TableName.MaxLength] + "..." : Table;
         return Table == AccessRule.AllTables ? $"{right} all tables"
             : Right is AccessRights.Admin or AccessRights.Follow or AccessRights.Release or AccessRights.Reject ? $"{right} table '{table}'"

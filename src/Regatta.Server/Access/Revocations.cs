@@ -12,7 +12,7 @@ namespace Regatta.Server.Access;
 /// </summary>
 internal static class Revocations
 {
-    // They must fit into one request. The newest ones are those that the leader site may lack.
+    // Maximum number of revocations, so that they fit into one request. The leader site is most likely to lack the newest ones.
     private const int Most = 10_000;
 
     /// <summary>The revocations in a catalogue's changelog, whether or not the leader site has them.</summary>
@@ -27,7 +27,7 @@ internal static class Revocations
     public static TxnOp[] Repeat(IEnumerable<Revocation> revocations, ITableReader catalogue, AccessPolicy policy)
     {
         Revoked[] open = [.. revocations.Select(one => Find(one, catalogue)).OfType<Revoked>().DistinctBy(static one => one.Key)];
-        // All administrators stay or none: which one should stay is a decision for people.
+        // If no administrator would remain, mark all their revocations as pending: an operator must decide who stays.
         bool locksOut = LocksOut(open, policy);
         bool Waits(Revoked one) => locksOut && IsOfAdministrator(one.Record, policy);
         return [.. open.Where(one => !(Waits(one) && one.Record.IsRevocationPending)).Select(one => Waits(one) ? one.Mark() : one.Apply())];
@@ -73,7 +73,10 @@ internal static class Revocations
     private static AccessRights Implied(AccessRights rights) =>
         rights.HasFlag(AccessRights.Admin) ? rights | AccessRights.Read | AccessRights.Write : rights;
 
-    /// <summary>An administrator who has tokens counts as removed with the last one: nobody knows whether it has a certificate.</summary>
+    /// <summary>
+    /// Whether the revocations would leave no administrator. One who loses the last token counts as removed, because it is unknown whether
+    /// they have a certificate.
+    /// </summary>
     private static bool LocksOut(Revoked[] open, AccessPolicy policy) => !policy.Rules.Any(rule => rule.IsFullAdmin
         && !open.Any(one => one.Record is RuleRecord revoked && revoked.Rule == rule && !one.Remaining.HasFlag(AccessRights.Admin))
         && (open.Count(one => one.Record is TokenRecord && one.Record.Who == rule.Who) is var lost

@@ -76,7 +76,9 @@ internal abstract class Call
 
     public abstract IReplyMemory Memory { get; }
 
-    /// <summary>The caller expects etcd's rules also of a plain put: a table starts at revision 1, and the put takes the next.</summary>
+    /// <summary>
+    /// The call has etcd's revision semantics, even for a plain put: an empty table is at revision 1, and the first put gets revision 2.
+    /// </summary>
     public bool HasEtcdRules { get; set; }
 
     /// <summary>The call was authorized as a whole, so the reads and writes that are its steps need no rights of their own.</summary>

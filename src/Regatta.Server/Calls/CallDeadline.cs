@@ -16,7 +16,7 @@ internal sealed class CallDeadline : IDisposable
     private static readonly TimeSpan LargestMargin = TimeSpan.FromMilliseconds(500);
     private static readonly TimeSpan LongestTimer = TimeSpan.FromMilliseconds(uint.MaxValue - 1);
 
-    // More than any timer fires early.
+    // Upper bound on how early a timer can fire.
     private static readonly TimeSpan TimerError = TimeSpan.FromMilliseconds(50);
 
     private readonly CallDeadlines _pool;

@@ -23,7 +23,7 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
     /// <summary>Why a token or certificate does not identify the caller; null: none was sent, or it does.</summary>
     public string? Problem { get; private init; }
 
-    /// <summary>It has a certificate that is also for servers, as the nodes of a site do.</summary>
+    /// <summary>Its certificate also allows server authentication, as the certificates of nodes do.</summary>
     public bool IsServer { get; private init; }
 
     public bool IsKnown => Name.Length > 0 || !Groups.IsEmpty;
@@ -31,7 +31,7 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
     /// <summary>Sent a token that identifies nobody.</summary>
     public static Caller Refused(string problem) => Unknown with { Problem = problem };
 
-    /// <summary>Somebody who has proven these names, which others have chosen.</summary>
+    /// <summary>An authenticated caller. The names come from a CA or an identity provider, so control characters are refused.</summary>
     public static Caller Of(string name, ImmutableArray<string> groups) =>
         name.Any(char.IsControl) || groups.Any(static group => group.Any(char.IsControl))
             ? Refused("your name or a group of yours has control characters: use another certificate or token")

@@ -52,7 +52,7 @@ internal static class Validation
         {
             PutCommand put => Explain(violation, place: null, KeyRange.Single(put.Key), put.Value.Length, limits),
             DeleteRangeCommand delete => Explain(violation, place: null, delete.Range, 0, limits),
-            // A put with a lease: its caller has sent no transaction.
+            // A put with a lease runs as a transaction. The client sent a plain put, so the error names no position.
             TxnCommand { IsEtcd: true, Compares: [], Success: [var only], Failure: [] } => Explain(violation, place: null, only, limits),
             _ => Locate((TxnCommand)command, violation, limits) ?? ErrorOf(violation),
         };

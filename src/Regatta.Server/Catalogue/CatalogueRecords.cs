@@ -34,7 +34,7 @@ internal sealed record TableImport(string Source, long Finished);
 /// <param name="Revision">The last revision that the deleting node knew.</param>
 internal sealed record DeletedRecord(int Format, long Revision);
 
-/// <summary>The catalogue's note that a leader site was lost, with tables and revisions that nobody knows any more.</summary>
+/// <summary>Records in the catalogue that a leader site was lost. It may have had tables and revisions that this site never saw.</summary>
 /// <param name="Format">Version of this record; 1.</param>
 /// <param name="ClockOffset">The sum of the operators' <c>--bump-revision</c>; see <see cref="Core.HistoryBreak.Above"/>.</param>
 /// <param name="Bump">That of the latest recovery alone.</param>

@@ -35,7 +35,7 @@ internal sealed class ListedGroup(ITableGroup group, TableCatalogue catalogue) :
     public async ValueTask<ProposalOutcome> ProposeAsync(TableCommand command, CancellationToken cancellationToken)
     {
         ProposalOutcome outcome = await group.ProposeAsync(command, cancellationToken);
-        // Unknown, because readers may have seen the write before the drop.
+        // Report an unknown outcome, because readers may have seen the write before the table was dropped.
         return outcome.Result is not null && Reader.IsRetiring && await ConfirmAsync(cancellationToken) is { Succeeded: false } failed
             ? new ProposalOutcome(Result: null, GroupFailure.Unknown, failed.Reason)
             : outcome;
@@ -77,7 +77,7 @@ internal sealed class ListedGroup(ITableGroup group, TableCatalogue catalogue) :
         }
         catch (TableClosedException)
         {
-            // The exception would tell a writer that nothing was written.
+            // Do not rethrow: the exception would wrongly tell a writer that nothing was written.
             return new BarrierOutcome(GroupFailure.Stopped, "this node is stopping");
         }
     }

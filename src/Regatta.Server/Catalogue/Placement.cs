@@ -9,7 +9,7 @@ internal sealed record Placement(string Sites, ImmutableArray<string> Tables)
 {
     private const int MostPatterns = 100;
 
-    // An error message becomes a header.
+    // Maximum number of table patterns in an error message, which must fit into a header.
     private const int MostShown = 10;
 
     public bool IsForgotten => Tables.IsEmpty;

@@ -99,7 +99,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     {
         if (Group.Reader.Get(CatalogueKeys.Deleted(name), withValue: true) is { Found: true } deleted)
             return CatalogueRecords.DecodeDeleted(deleted.Value.Span).Revision;
-        // A lost leader site may have had one.
+        // After a recovery, the lost leader site may have had a table of that name.
         return Recovery is not null ? 0 : null;
     }
 
@@ -271,7 +271,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// <returns>Whether there were only new changes.</returns>
     public async Task<bool> WaitForChangeAsync(CataloguePlace seen, CancellationToken cancellationToken)
     {
-        // One wait for all looks: cancelling it throws exceptions, which are slow.
+        // Reuse one wait for all iterations: cancelling it throws exceptions, which are slow.
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         Task advanced = Group.WaitForRevisionAsync(seen.Revision + 1, ending.Token).AsTask();
         while (await Task.WhenAny(advanced, Task.Delay(time.Align(LookAgain), time, CancellationToken.None)) != advanced)
@@ -337,7 +337,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
 
     private ParsedSiteNodes Parsed()
     {
-        // The state first: a list that is newer than its label is only read once more. A snapshot can change the state at one revision.
+        // Read the cache key before the list: a list that is newer than its key only causes one extra read. The key includes the chain
+        // hash, because a snapshot can change the content without changing the revision.
         (long Revision, ChainHash) state = Group.Reader.Revision is var revision && revision > 0
             ? (revision, Group.Reader.ReadChain(revision).Chain)
             : default;

@@ -30,14 +30,14 @@ internal sealed class HotKeys(TimeProvider time)
     private Counts _now = new(time.GetTimestamp());
     private Counts? _before;
 
-    /// <summary>Counts a write if its turn has come.</summary>
+    /// <summary>Counts a write if it is sampled.</summary>
     public void Count(ByteString table, TableCommand command)
     {
         if (IsSampled() && Key(command) is { } key)
             Add(table, key, isWrite: true);
     }
 
-    /// <summary>Counts a read if its turn has come.</summary>
+    /// <summary>Counts a read if it is sampled.</summary>
     public void Count(ByteString table, Query query)
     {
         if (IsSampled() && Key(query) is { } key)
@@ -109,7 +109,7 @@ internal sealed class HotKeys(TimeProvider time)
     {
         if (time.GetElapsedTime(_now.Since) < Period)
             return;
-        // After a pause the former period says nothing any more.
+        // After a long idle time, the previous period is too old to report.
         _before = time.GetElapsedTime(_now.Since) < 2 * Period ? _now : null;
         _now = new Counts(time.GetTimestamp());
     }
@@ -161,7 +161,7 @@ internal sealed class HotKeys(TimeProvider time)
                 count.Reads++;
         }
 
-        /// <summary>Takes one call from every key. It has one more than there are now, so that this costs little on average.</summary>
+        /// <summary>The decrement step of Misra-Gries: subtracts one call from every key, and drops the keys that reach zero.</summary>
         private void Thin()
         {
             foreach (((ByteString, ByteString) key, (int reads, int writes)) in _keys.ToArray())

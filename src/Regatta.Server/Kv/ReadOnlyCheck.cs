@@ -31,7 +31,7 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
         }
         catch (TableClosedException)
         {
-            // This exception would tell the client that nothing was written.
+            // Swallowed, because it would wrongly tell the client that nothing was written.
         }
 
         throw new ServerException(ErrorKind.Unknown, $"table '{draft.Name}' is being deleted: {Failures.FateUnknown}");

@@ -6,13 +6,13 @@ namespace Regatta.Server.Options;
 /// <summary>The options of the etcd-compatible API: its ports, read consistency and transaction limit. Immutable.</summary>
 public sealed record EtcdOptions
 {
-    /// <summary>Empty: nothing.</summary>
+    /// <summary>The ports of the etcd API; empty: it is disabled.</summary>
     public ImmutableArray<EtcdPort> Ports { get; init; } = [];
 
     /// <summary>Reads are up to date within their site only, and need no other one.</summary>
     public bool ReadsSite { get; init; }
 
-    /// <summary>For clients that require a leader, a follower site whose table is stale has none.</summary>
+    /// <summary>A follower site whose table is stale reports "no leader" to clients that require one.</summary>
     public bool NeedsLeaderSite { get; init; }
 
     /// <summary>Maximum number of compares in a transaction, and of operations in each branch.</summary>

@@ -14,7 +14,7 @@ public sealed record JoinOptions
     /// <summary>Path of the join CA's key.</summary>
     public string AuthorityKey { get; init; } = "";
 
-    /// <summary>Of the certificates that this node issues.</summary>
+    /// <summary>Lifetime of the certificates that this node issues.</summary>
     public TimeSpan CertificateLifetime { get; init; } = TimeSpan.FromDays(365);
 
     internal bool HasToken => Token.Length > 0 || TokenFile.Length > 0;

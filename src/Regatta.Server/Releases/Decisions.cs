@@ -78,7 +78,7 @@ internal sealed partial class Decisions(
         {
             foreach (RingTarget target in next.Decision.Rings)
             {
-                // It may be the only table that knows of an abort or a hotfix.
+                // Never skip a damaged ring: it may have the only record of an abort or a hotfix.
                 if (served.Snapshot.Faults.TryGetValue(StagedName.RingOf(table.Name, target.Name), out ServerError? fault))
                     throw ServerError.Unavailable($"{fault.Message}; use another node, or delete that table").ToException();
                 if (staged.FindRing(table, target) is { } ring)

@@ -26,7 +26,7 @@ internal sealed class DraftReview(
 
     private IEnumerable<ReadRange> ReadRanges => FeedbackSums.Sum(FirstRing).ReadRanges;
 
-    /// <summary>What the release keeps from its start.</summary>
+    /// <summary>The baseline that is stored with the release when it starts: silent sites, and which keys had readers.</summary>
     public KeptEvidence Evidence()
     {
         ByteString[] suspects = [.. Failed.Keys.Except(KeySpan.Outside(Failed.ReadThen, Failed.Keys))];

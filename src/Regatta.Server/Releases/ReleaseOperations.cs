@@ -269,7 +269,7 @@ internal sealed class ReleaseOperations(
             async Task TakeAsync(NextDecision next)
             {
                 await step(table, next, deadline);
-                // Before the commit, whose outcome may remain unknown.
+                // Set this before the commit, whose outcome may remain unknown.
                 call.AuditDetail = AuditDetail(next.Events.FirstOrDefault(), next.Decision);
             }
         });

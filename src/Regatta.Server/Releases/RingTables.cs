@@ -46,7 +46,7 @@ internal sealed partial class RingTables(
             {
                 while (NextTask(table, deadline) is not null)
                 {
-                    // The tables first: a ring that exists by now was planned in a decision that the barrier then shows.
+                    // Catch up on the rings before the decision, so that the decision includes the plan of every ring that exists.
                     await decisions.CatchUpOnRingsAsync(table, deadline);
                     await decisions.RecoverAsync(table, deadline);
                     await (NextTask(table, deadline)?.Invoke() ?? Task.CompletedTask);

@@ -20,7 +20,7 @@ internal sealed partial class AnnouncementStore(NodeDirectory directory, ILogger
     /// <summary>Null: there was none.</summary>
     public Meeting? Stored { get; private set; } = Read(directory.AnnouncementPath);
 
-    /// <summary>The event that an announcement is, once it is believed.</summary>
+    /// <summary>Converts a verified announcement to an event for <see cref="SiteState"/>.</summary>
     public static SiteEvent.Hear EventOf(Meeting announcement) => new(
         CommandMessages.Read(announcement.Epoch),
         [.. announcement.LeaderAddresses.Select(static text => SiteAddress.TryRead(text, out Uri? url) ? url : null).OfType<Uri>()]);

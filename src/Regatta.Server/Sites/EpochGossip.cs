@@ -139,7 +139,7 @@ internal sealed partial class EpochGossip(
             _unrecorded = null;
         else if (!leadership.Leads && !sites.LeaderAddresses.IsEmpty)
             await AskToRegisterAsync(cancellationToken);
-        // Alone, a site needs no addresses.
+        // The leader site records its own address only when there is another site.
         else if (leadership.Leads && known.Any(node => node.Site != leadership.Site))
             await RegisterSelfAsync(cancellationToken);
 
@@ -184,7 +184,7 @@ internal sealed partial class EpochGossip(
     /// <exception cref="InvalidDataException">The id of its site is malformed.</exception>
     public async Task RegisterAsync(SiteNode node, Caller? identity, CancellationToken cancellationToken)
     {
-        // Sites follow these addresses. So a site that may not lead must not put its own in the place of one that may.
+        // Sites connect to these addresses. So a site without the right promote must not overwrite the address of a site that has it.
         Guid site = CommandMessages.Id(node.Site);
         // This node first: a site that knows any other one also knows where the leader site is.
         await RegisterSelfAsync(cancellationToken);

@@ -20,7 +20,7 @@ internal sealed partial class HistoryBreaks(
     private static readonly ServerError TooHigh = ServerError.Invalid(
         $"bump_revision must be at most {LargestBump}, and revisions must stay below {HistoryBreak.HighestRequested}");
 
-    // The same bump again would count as a repeated command.
+    // Suggests a higher bump, because the same value would be ignored as a retry of the last command.
     private ServerError NotTrusted => ServerError.Precondition(
         "the follower site has revisions that the leader site lacks, and is not trusted to make the leader site skip them. "
             + $"If you trust it, run `regatta site promote --force --bump-revision {catalogue.Bump + 1}` at the leader site");
@@ -34,7 +34,7 @@ internal sealed partial class HistoryBreaks(
             ? revision
             : throw TooHigh.ToException();
 
-    /// <summary>Only the clock puts a recovery above revisions that nobody knows, unless the operator does so with a bump.</summary>
+    /// <summary>Without a bump, a recovery relies on the clock to jump above all lost revisions. So it needs a plausible clock.</summary>
     /// <exception cref="ServerException">This node's clock is certainly wrong.</exception>
     public void ThrowIfClockIsWrong(ulong bump)
     {
@@ -72,7 +72,7 @@ internal sealed partial class HistoryBreaks(
     /// <returns>False: some table has no break yet, and the next start has to repeat this.</returns>
     public async Task<bool> BreakAllAsync(CancellationToken cancellationToken)
     {
-        // Tables may have been lost, too.
+        // Record the recovery in the catalogue, because whole tables may have been lost, too.
         bool isDone = await RepeatAsync(
             () => leadership.Leads, () => catalogue.Group.ProposeAsync(catalogue.NoteRecovery(bump: 0), cancellationToken));
         foreach (ServedTable table in served.Snapshot.Tables)

@@ -158,7 +158,7 @@ internal sealed partial class SiteLeadership
         }
         catch (Exception e) when (e is OperationCanceledException or TableClosedException)
         {
-            // The exception would tell the writer that nothing was written.
+            // Do not rethrow: the exception would wrongly tell the writer that nothing was written.
             return e is TableClosedException && _lease.WasValid;
         }
     }

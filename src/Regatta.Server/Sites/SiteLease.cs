@@ -33,7 +33,7 @@ internal sealed class SiteLease(TableCatalogue catalogue, TimeProvider time)
     {
         get
         {
-            // The place first: a record that is newer than its label is only read once more.
+            // Read the cache key before the record: a record that is newer than its key only causes one extra read.
             CataloguePlace place = catalogue.Place;
             if (_parsed is not { } parsed || parsed.Place != place)
                 _parsed = parsed = new Parsed(place, catalogue.Read(Read));

@@ -16,7 +16,7 @@ namespace Regatta.Server.Sites;
 internal sealed class SitePlacements(
     AccessControl control, PromotionRights rights, SiteLeadership leadership, EpochGossip gossip, ServerOptions options)
 {
-    // Of a site that is not trusted. This leaves room for nodes that were replaced.
+    // Maximum number of node records of an untrusted site. Leaves room for nodes that were replaced.
     private const int MostRecords = 32;
 
     private volatile Index _index = new([]);
@@ -98,8 +98,8 @@ internal sealed class SitePlacements(
         IsTrusted(site) || Current().ById[id].Select(static node => node.SiteName).Concat(names).All(name => IsOwnName(site, name));
 
     /// <summary>
-    /// A site has the names in its certificate. If none of them is a known site's, and it is not limited, it may also take a name that no
-    /// other certificate has.
+    /// Whether a site may use this name. It may use those in its certificate. A site without limits may also use another name, if neither
+    /// that nor its certificate's names belong to a known site.
     /// </summary>
     public bool IsOwnName(Caller site, string name) => site.HasName(name)
         || (control.Policy.LimitOf(site) is null && !site.Groups.Append(site.Name).Append(name).Any(Current().Certified.Contains));

@@ -94,7 +94,7 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
             return false;
         if (Own.Number == 0)
             return Leads;
-        // A forced epoch would make a part of a table count as all of it.
+        // A forced epoch must wait until the table has arrived, or a partial table would count as complete.
         return table.Epoch <= Own && (IsNew(table) ? Own.Site == Site : Own.By == Site && (table.HasArrived || !Own.IsForced));
     }
 
@@ -112,7 +112,7 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
         return new(Math.Max(Math.Max(Latest.Number, inTables) + 1, second), Site, Site);
     }
 
-    /// <summary>The event that it is for this site when its catalogue reaches an epoch.</summary>
+    /// <summary>The event to report when this site's catalogue reaches an epoch.</summary>
     public SiteEvent EventOf(SiteEpoch applied) =>
         applied.By != Site ? new SiteEvent.PullCatalogue(applied)
         : applied.IsForced ? new SiteEvent.Promote(applied)

@@ -3,7 +3,7 @@ namespace Regatta.Tables.Disks;
 /// <summary>How scarce a node's free disk space is. Determines which writes the node accepts.</summary>
 public enum DiskLevel : byte
 {
-    /// <summary>Everything.</summary>
+    /// <summary>All writes are accepted.</summary>
     Normal = 0,
 
     /// <summary>
@@ -12,7 +12,7 @@ public enum DiskLevel : byte
     /// </summary>
     Low = 1,
 
-    /// <summary>The reserve is nearly used up: not even deletes.</summary>
+    /// <summary>The reserve is nearly used up: even deletes are refused.</summary>
     Full = 2,
 }
 

@@ -21,7 +21,7 @@ namespace Regatta.Tables.Hosting;
 /// </summary>
 public sealed class GroupHost : IGroupHost
 {
-    /// <summary>Of the only timer of an idle node: for disk reports, and for what has no signal.</summary>
+    /// <summary>Interval of an idle node's only timer, which sends disk reports and polls for changes that raise no signal.</summary>
     private static readonly TimeSpan TickInterval = TimeSpan.FromSeconds(1);
 
     private readonly CancellationTokenSource _stopping = new();

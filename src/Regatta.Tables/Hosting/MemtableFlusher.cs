@@ -15,7 +15,9 @@ internal sealed class MemtableFlusher(StorageEnvironment environment, GroupSet g
     /// <summary>Smaller flushes free almost no memory, because a table in use keeps its smallest buffers.</summary>
     private const long LeastBytes = 128 << 10;
 
-    /// <summary>A flush may wait for a group that stops, and that group for its applier.</summary>
+    /// <summary>
+    /// Limits the applier's pause, to avoid a deadlock: a flush may wait for a stopping group, which waits for its applier.
+    /// </summary>
     private static readonly TimeSpan LongestPause = TimeSpan.FromSeconds(1);
 
     private readonly Lock _gate = new();

@@ -73,7 +73,7 @@ internal sealed partial class GroupRecovery(
     /// <returns>Null when it is done, else what is missing.</returns>
     private async Task<string?> TryAsync(GroupSpec spec, CancellationToken cancellationToken)
     {
-        // A disk with which a node has joined the site has promised nothing before.
+        // A node that was added with this disk has no earlier votes or acknowledgements to honour.
         _hasJoined = _hasJoined
             || await HasJoinedAsync(spec.GroupId == SiteMembership.CatalogueGroup, cancellationToken).ConfigureAwait(false);
         TermAnswer[] answers = await Task.WhenAll(members.Others.Select(peer => TermAsync(peer, spec.GroupId, cancellationToken)))
@@ -86,8 +86,8 @@ internal sealed partial class GroupRecovery(
             if (await LeadershipAsync(peer, spec.GroupId, cancellationToken).ConfigureAwait(false) is not { } confirmed
                 || confirmed.Term < least)
                 continue;
-            // That was what it had committed before it was confirmed. Until then it may have counted an acknowledgement of the former disk:
-            // what was committed by it is in the next answer.
+            // Ask again. Until it was confirmed, the leader may have committed entries with an acknowledgement from the lost disk, and only
+            // the second answer includes them.
             if (await LeadershipAsync(peer, spec.GroupId, cancellationToken).ConfigureAwait(false) is not { } leadership
                 || leadership.Term != confirmed.Term)
                 continue;

@@ -52,7 +52,7 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
         $"more than {MostKeys} keys have changed, or more than {options.MaxRequestBytes >> 20} MiB (limits.max-request-bytes) differ, "
             + "which is too much for one revision: restore a backup instead");
 
-    /// <summary>Each holds what it has found.</summary>
+    /// <summary>Limits concurrent comparisons, because each keeps its differences in memory.</summary>
     private SemaphoreSlim Turns { get; } = new(2);
 
     /// <exception cref="ServerException">The changelog does not reach back so far, or too much has changed.</exception>
@@ -112,7 +112,9 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
             },
             token);
 
-    /// <summary>What is only shown may be larger by the present values.</summary>
+    /// <summary>
+    /// Maximum size of the differences. It is higher for a preview, which also has the current values and is never written.
+    /// </summary>
     private long MostHeld(Compared compared) => compared == Compared.PresentValues ? 8 * options.MaxRequestBytes : options.MaxRequestBytes;
 
     private async Task<PastDifference> InTurnAsync(Func<Task<PastDifference>> compare, CancellationToken token)

@@ -226,7 +226,10 @@ internal sealed class TableHistory(
                 : "the changelog has no timestamp that old; name a revision instead of a time").ToException();
     }
 
-    /// <summary>Nodes note a revision about once a minute. This goes on from there to the last write whose own time is not later.</summary>
+    /// <summary>
+    /// Nodes record the time of a revision only about once a minute. This scans the changelog from that revision to the last write at or
+    /// before the given time.
+    /// </summary>
     private async Task<long> RefineAsync(ITableReader table, long revision, long milliseconds, CancellationToken token)
     {
         IChangeReader changes = table.OpenChanges(Math.Max(revision + 1, table.ReadChain(table.Revision).Oldest), ChangeParts.Effects);

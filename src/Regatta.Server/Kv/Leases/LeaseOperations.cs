@@ -93,7 +93,7 @@ internal sealed class LeaseOperations(
                 return new LeaseRenewals(here.Header(), [.. left.Select(static one => (long)Math.Ceiling(one.TotalSeconds))]);
             },
             (forwarded, deadline) => leaderSite.RenewLeasesAsync(forwarded, ids, deadline));
-        // The holder counts from when it has the answer.
+        // Subtract the duration of the call, because the client counts the TTL from when it receives the reply.
         long passed = call.IsFromSite ? 0 : (long)time.GetElapsedTime(asked).TotalSeconds;
         return renewed with { Ttls = [.. renewed.Ttls.Select(ttl => ttl == 0 ? 0 : Math.Max(1, ttl - passed))] };
     }

@@ -25,10 +25,10 @@ internal sealed partial class Lessor(
 
     private static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(200);
 
-    /// <summary>After a longer pause of this process, what holders of leases have sent meanwhile is still to be read.</summary>
+    /// <summary>If the process was paused for longer than this, renewals that were sent in time may still be unread.</summary>
     private static readonly TimeSpan LongestPause = TimeSpan.FromSeconds(1);
 
-    /// <summary>A holder counts from when it has the answer.</summary>
+    /// <summary>Extra time before a lease expires, because the client counts the TTL from when it receives the reply.</summary>
     private static readonly TimeSpan Slack = TimeSpan.FromSeconds(1);
 
     private readonly ConcurrentDictionary<long, TableTimes> _tables = new();
@@ -70,7 +70,7 @@ internal sealed partial class Lessor(
         long asked = time.GetTimestamp();
         if (await OfAsync(table, cancellationToken) is not { } times)
             return null;
-        // Another node may lead by now, and count from an earlier time than this one would promise.
+        // Confirm the leadership: a new leader would not know of this renewal, and could expire the lease earlier than promised.
         if (!(await table.Group.ReadBarrierAsync(cancellationToken)).Succeeded || times.Term != table.Group.Term)
             return null;
         times.Follow(table.Group.Reader);
@@ -169,7 +169,7 @@ internal sealed partial class Lessor(
 
         public long Term => term;
 
-        /// <summary>Takes over which leases there are. New ones begin now.</summary>
+        /// <summary>Synchronizes the timers with the table's leases. The timers of new leases start now.</summary>
         public void Follow(ITableReader reader)
         {
             lock (_gate)
@@ -200,7 +200,8 @@ internal sealed partial class Lessor(
             {
                 if (!_leases.TryGetValue(id, out LeaseTime lease) || lease.IsEnding)
                     return TimeSpan.Zero;
-                // So every holder learns of a history break, and a lease whose revocation was given up ends.
+                // Leases from before a history break cannot be renewed. So their holders notice the break, and a lease whose revocation was
+                // lost expires.
                 if (renewed is not null && lease.Granted == TableLease.BeforeBreak)
                     return TimeSpan.Zero;
                 if (renewed is { } began && began > lease.Began)
@@ -211,7 +212,7 @@ internal sealed partial class Lessor(
             }
         }
 
-        /// <summary>Gives all leases this time back.</summary>
+        /// <summary>Extends all leases by this time.</summary>
         public void Extend(TimeSpan lost)
         {
             lock (_gate)
@@ -221,7 +222,7 @@ internal sealed partial class Lessor(
             }
         }
 
-        /// <summary>Leases whose time is over for so long. They cannot be renewed any more.</summary>
+        /// <summary>Returns the leases that expired at least <paramref name="slack"/> ago, and blocks their renewal.</summary>
         public (long Id, long Granted)[] TakeEnded(TimeSpan slack)
         {
             lock (_gate)
@@ -235,7 +236,7 @@ internal sealed partial class Lessor(
             }
         }
 
-        /// <summary>The lease could not be ended.</summary>
+        /// <summary>Undoes <see cref="TakeEnded"/> for a lease whose revocation has failed.</summary>
         public void GiveBack(long id)
         {
             lock (_gate)

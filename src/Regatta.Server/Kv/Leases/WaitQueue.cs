@@ -58,7 +58,7 @@ internal sealed class WaitQueue(
         {
             if (present is not null && !present.Value.Span.SequenceEqual(value.Span))
                 await ProclaimAsync(call, table, place, value);
-            // A key that was there before is looked at now, to learn whether it may be deleted.
+            // If the caller's key already existed, check its position at once: a key that holds the lock must not be deleted on failure.
             await (present is null
                 ? _here.InTurnAsync(table, name, place.CreateRevision, UntilFirstAsync, call.Cancellation)
                 : UntilFirstAsync());
@@ -163,7 +163,8 @@ internal sealed class WaitQueue(
         }
         catch (ServerException e) when (e.Error.General is ErrorKind.Unknown or ErrorKind.DeadlineExceeded)
         {
-            // The key may still be deleted, also after a repeated call has got the lock with it. So no error may invite a repetition.
+            // The delete may still be applied, even after a retry has acquired the lock. So report an unknown outcome, which is not
+            // retried.
             throw new ServerException(ErrorKind.ProposalLost, Failures.FateUnknown);
         }
         catch (ServerException)

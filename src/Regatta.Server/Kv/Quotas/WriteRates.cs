@@ -37,7 +37,7 @@ internal sealed class WriteRates(TimeProvider time)
 
     private static double Seconds(long amount, long perSecond) => perSecond == 0 ? 0 : (double)amount / perSecond;
 
-    /// <summary>An identity provider can issue any number of names.</summary>
+    /// <summary>Removes empty buckets. This bounds memory, because an identity provider can issue any number of names.</summary>
     private void Sweep(double now)
     {
         _swept = now;

@@ -32,7 +32,7 @@ internal sealed class Acknowledgements(
         await WaitAsync(
             ring, request.Revision, deadline, $"this node does not have revision {request.Revision}; check the number, or try again");
 
-        // In doubt a rejection counts, and an acceptance does not.
+        // Ignore answers about a discarded revision. If that is uncertain, count a rejection but not an acceptance.
         if (ring.Group.Reader.HasGivenUp(request.Revision) ?? !request.Rejected)
             return new AcknowledgeResponse();
 

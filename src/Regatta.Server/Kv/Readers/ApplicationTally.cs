@@ -43,7 +43,7 @@ internal sealed class ApplicationTally
     private readonly Dictionary<string, Answer> _rejections = [];
     private readonly Dictionary<string, Answer> _others = [];
 
-    // These outlast a release: who was well with the content before it, and who has accepted anything on which connection.
+    // Kept across releases: which applications accepted the previous content, and which application uses which connection.
     private readonly Dictionary<string, bool> _well = [];
     private readonly Dictionary<string, string> _names = [];
 
@@ -55,10 +55,10 @@ internal sealed class ApplicationTally
         _others.Clear();
     }
 
-    /// <summary>Takes an answer about other content than a release in progress.</summary>
+    /// <summary>Records an answer that is not about the release in progress.</summary>
     public void AddEarlier(Answer answer)
     {
-        // Nobody says when an application ends. Those that still run are learned again from their next answers.
+        // Applications never deregister, so clear the maps when they are full. Running applications reappear with their next answers.
         if (Math.Max(_well.Count, _names.Count) >= MostApplications)
         {
             _well.Clear();

@@ -74,7 +74,9 @@ internal sealed class Reader(TimeSpan came, CancellationToken disconnected)
 
     public void RestartBake(TimeSpan now) => Received = Received is null ? null : now;
 
-    /// <summary>Takes the time since its last wait as its habit. Not during a release, when that may be the time of a restart.</summary>
+    /// <summary>
+    /// Records the time since its last long poll as its usual pause. Not for use during a release, when the gap may be a restart.
+    /// </summary>
     public void LearnRest(TimeSpan now)
     {
         if (IsWatcher && Watches == 0)

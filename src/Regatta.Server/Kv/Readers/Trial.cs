@@ -3,7 +3,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Server.Kv.Readers;
 
-/// <summary>The terms on which a node counts the readers of one release. Immutable.</summary>
+/// <summary>The criteria by which a node counts the readers of one release. Immutable.</summary>
 /// <param name="changed">The release's keys, in order.</param>
 /// <param name="effective">Those that no later hotfix overrides.</param>
 /// <param name="ring">The ring of the node's site.</param>
@@ -17,10 +17,12 @@ internal sealed class Trial(ByteString[] changed, ByteString[] effective, Releas
     // Bounds the size of reports. A prime, so that similar ranges get different groups.
     private const int MostGroups = 1021;
 
-    /// <summary>How long a reader must live with the release.</summary>
+    /// <summary>How long a reader must keep running after it has received the release.</summary>
     public TimeSpan Bake { get; } = TimeSpan.FromMilliseconds((long)Math.Max(ring.BakeMs, ShortestBakeMs));
 
-    /// <summary>How long a watcher may be away: a quarter of the longest bake time. A new one has stayed after half of that.</summary>
+    /// <summary>
+    /// How long a watcher may be disconnected: a quarter of the longest bake time. A new watcher counts as stable after half of this.
+    /// </summary>
     public TimeSpan Grace { get; } =
         TimeSpan.FromMilliseconds((long)Math.Clamp(plan.Rings.Max(static one => one.BakeMs) / 4, ShortestGraceMs, LongestGraceMs));
 

@@ -19,7 +19,7 @@ internal sealed class ReadPipeline(
     SiteLeadership leadership, Freshness freshness, CatchUp catchUp, Traffic traffic, RingReads rings, CallDeadlines deadlines,
     ReaderFeedback feedback, TimeProvider time)
 {
-    // Changes that are on their way arrive sooner than an answer of the leader site; waiting longer is not worth it.
+    // How long a read waits for replication before it is forwarded. Changes in flight arrive sooner than a reply of the leader site.
     private static readonly TimeSpan ForwardAfter = TimeSpan.FromMilliseconds(100);
 
     /// <summary>Answers a query; of a paged one, the first page. A local read of one key completes on the caller's thread.</summary>

@@ -130,7 +130,7 @@ internal sealed class RingReads(
 
     private async Task ConfirmPlanAsync(Call call, ServedTable table, Recency read)
     {
-        // The smallest bound makes a follower site ask the leader site.
+        // A staleness bound of 1 ms forces a follower site to ask the leader site.
         Recency plan = read.Consistency != ReadConsistency.Global ? read with { MinRevision = 0 }
             : leadership.Accepts(table) ? new Recency(ReadConsistency.Site)
             : new Recency(ReadConsistency.Local, MaxStalenessMs: 1);

@@ -15,7 +15,7 @@ internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options
 {
     public const string TooSlow = "the range could not be read completely in time; read a smaller range or set a later deadline";
 
-    /// <summary>Answers are not cut, so a larger one is refused.</summary>
+    /// <summary>Maximum size of a reply. These reads have no pages, so a larger one is refused.</summary>
     private long MostAnswerBytes => Math.Min(1 << 30, options.HeapBytes / 8);
 
     private ServerError AnswerTooLarge =>
@@ -55,7 +55,9 @@ internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options
             OpenPast(table, revision).Dispose();
     }
 
-    /// <summary>Answers a transaction's reads at earlier revisions, which it has left out: these answers do not change any more.</summary>
+    /// <summary>
+    /// Fills in a transaction's reads at earlier revisions. They can run after the commit, because their results never change.
+    /// </summary>
     public async ValueTask<TxnResult> CompleteAsync(ServedTable table, TxnCommand txn, TxnResult result, CallDeadline deadline) =>
         PastRevisions(txn).Any()
             ? result with { Responses = await CompleteAsync(txn, result.Succeeded, result.Responses, table, deadline) }

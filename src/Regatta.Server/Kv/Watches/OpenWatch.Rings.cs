@@ -12,7 +12,7 @@ internal sealed partial class OpenWatch
     /// <summary>The highest revision that the client has been told, or has named itself.</summary>
     private long _told;
 
-    /// <summary>The same without the last item, which may have to be repeated.</summary>
+    /// <summary>The value of <see cref="_told"/> before the last item, which may have to be sent again.</summary>
     private long _toldBefore;
 
     /// <summary>The client waits for a progress notification.</summary>

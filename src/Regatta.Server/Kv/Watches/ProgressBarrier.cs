@@ -23,7 +23,7 @@ internal sealed class ProgressBarrier
 
     public bool IsReached => _lagging.Count == 0;
 
-    /// <returns>Null: no revision is true of all these watches.</returns>
+    /// <returns>Null: there is no single revision that can be reported for all these watches.</returns>
     public static ProgressBarrier? Begin(OpenWatch[] watches)
     {
         if (watches is not [var first, ..])

@@ -184,7 +184,7 @@ internal sealed class WatchHub(
         return known.History == catalogue.History && known.Number > CatalogueKeys.NumberOf(catalogue.Epoch.Number, open.Revision);
     }
 
-    /// <summary>A catalogue has all tables of earlier epochs that it will ever get.</summary>
+    /// <summary>Whether the table can never arrive: it is from an earlier epoch, and the catalogue gets no more tables of those.</summary>
     private bool IsLost(Incarnation missing) =>
         CatalogueKeys.EpochOf(missing.Number) < catalogue.Epoch.Number && tables.Snapshot.Revision == catalogue.Group.Reader.Revision;
 

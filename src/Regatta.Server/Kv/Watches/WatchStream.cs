@@ -72,7 +72,7 @@ internal sealed class WatchStream(
                 case WatchCommand.Progress when TryAskForProgress(request.Id):
                     break;
                 case WatchCommand.StreamProgress:
-                    // No watch is created meanwhile: the answer would not be true of it.
+                    // Read no further requests until this is answered: the reported revision might not hold for a new watch.
                     TaskCompletionSource answered = new(TaskCreationOptions.RunContinuationsAsynchronously);
                     _work.Writer.TryWrite(new Work(null, null, answered));
                     await answered.Task.WaitAsync(cancellationToken);

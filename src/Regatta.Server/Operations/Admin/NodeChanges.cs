@@ -99,7 +99,7 @@ internal sealed class NodeChanges(
                 + $"restart it with raft.initial-members={hidden.NodeId}=HOST:PORT and a matching raft.address";
     }
 
-    /// <summary>Another machine cannot connect there.</summary>
+    /// <summary>Whether <paramref name="other"/> cannot connect to the address of <paramref name="node"/>.</summary>
     private static bool IsHiddenFrom(SiteMember node, SiteMember other) =>
         node.AddressProblem() is not null || (IsLoopback(node.Address) && !IsLoopback(other.Address));
 

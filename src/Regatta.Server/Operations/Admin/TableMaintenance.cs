@@ -30,10 +30,10 @@ internal sealed class TableMaintenance(
 {
     private const int WritesPerPage = 1000;
 
-    // An order to adopt is void when the table gets another leader, so it is repeated.
+    // How often the adopt request is repeated. It is lost when the table's Raft leader changes.
     private static readonly TimeSpan OrderInterval = TimeSpan.FromMilliseconds(200);
 
-    // A former state can be opened once at a time.
+    // Serializes reads of quarantined states, which only one reader can have open.
     private SemaphoreSlim Turn { get; } = new(1);
 
     /// <summary>The header of the table's newest revision. The caller checks access.</summary>

@@ -56,7 +56,7 @@ internal static class CopyMessages
             ? BinaryPrimitives.ReadUInt128BigEndian(bytes.Span)
             : throw new InvalidDataException("a hash of the copy must have 16 bytes");
 
-    // So that the sum of all files is a number, too.
+    // Bounds each file's size, so that the sum cannot overflow.
     private static long Size(ulong bytes) =>
         bytes <= MostBytes ? (long)bytes : throw new InvalidDataException($"the copy has a file of {bytes} bytes, which is too large");
 

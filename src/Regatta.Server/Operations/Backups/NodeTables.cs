@@ -33,7 +33,7 @@ internal sealed class NodeTables(
     public CatalogueCopy ReadCatalogue()
     {
         served.ThrowUnlessListed();
-        // Before the content: a copy must not claim an epoch that it lacks.
+        // Read the epoch before the content, so that the backup never claims a later epoch than it has.
         long epoch = catalogue.Group.Reader.Epoch.Number;
         CatalogueState state = catalogue.Read();
         using ITableView view = catalogue.Group.Reader.OpenView();
@@ -54,7 +54,7 @@ internal sealed class NodeTables(
     /// <summary>Copies a table, and records its staleness. Call it after a read barrier.</summary>
     public async Task<(ITableFiles Copy, TableFiles Files)> OpenAsync(ServedTable table, CancellationToken cancellationToken)
     {
-        // Before the revision is read: the copy has at least what the bound promises.
+        // Read the staleness before the revision, so that the copy is at least as fresh as reported.
         TimeSpan? staleness = freshness.StalenessAtBarrier(table);
         long epoch = table.Group.Reader.Epoch.Number;
         long revision = table.Group.Reader.Revision;
@@ -72,7 +72,7 @@ internal sealed class NodeTables(
 
     public async Task<ICopiedTable?> CopyAsync(string table, CancellationToken cancellationToken)
     {
-        // Null would mean that it was deleted, and the backup would count as complete.
+        // Throw instead of returning null: null means that the table was deleted, and the backup would count as complete.
         if (served.Snapshot.Placement?.Exclusion(table) is { } exclusion)
             throw new BackupException(exclusion.Message);
         if (served.Snapshot.Faults.TryGetValue(table, out ServerError? fault))

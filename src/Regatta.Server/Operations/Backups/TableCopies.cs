@@ -73,7 +73,7 @@ internal sealed class TableCopies(
         await _limit.RunAsync(ClientOf(call), () => SendArchiveAsync(call, name, reauthorize, send));
     }
 
-    /// <summary>Its name, or else its address without the port: one client can open many connections.</summary>
+    /// <summary>Identifies a client by its name, or else by its address without the port, because it can open many connections.</summary>
     private string ClientOf(Call call) =>
         access.CallerOf(call) is { Name: { Length: > 0 } name } ? name : call.Peer[..(call.Peer.LastIndexOf(':') + 1)];
 

@@ -120,7 +120,10 @@ internal sealed class RevisionSites(
         return reply;
     }
 
-    /// <summary>By the catalogue, so that a silent site that may not have the table holds up no wait.</summary>
+    /// <summary>
+    /// The result for a site that is not allowed to have the table. Uses the catalogue, not reports, so that such a site delays no wait
+    /// even if it is silent.
+    /// </summary>
     private RevisionAtSite? Excluded(SiteReport site, IEnumerable<SiteNodeRecord> nodes, string table)
     {
         IEnumerable<Caller> identities = nodes.Where(static node => node.Who is not null)

@@ -46,7 +46,7 @@ internal sealed class SiteReporter(
         if (addresses.Api.Port == 0)
             return WantedInterval;
 
-        // A new upstream may never send a receipt. The former one is not to blame then.
+        // Name the new upstream without waiting for its receipt. If it never answers, the report must not blame the former one.
         if ((leadership.Upstream.Relay?.Id ?? leadership.Current.Source) is { } upstream && upstream != _upstream)
             (_upstream, _sender.Upstream) = (upstream, CommandMessages.Id(upstream));
         if (MakesReports && (latest.Now + ShortestDelay >= _due || HasNews()))

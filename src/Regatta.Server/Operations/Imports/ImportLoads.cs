@@ -74,7 +74,9 @@ internal sealed partial class ImportLoads(
             : null;
     }
 
-    /// <summary>The state is in the site's present epoch already: an epoch that began later would take a revision.</summary>
+    /// <summary>
+    /// Loads the keys. The table starts in the site's current epoch, because beginning the epoch later would use up a revision.
+    /// </summary>
     private async Task FillAsync(
         CatalogueRestore restore, ITableGroup group, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
         CancellationToken cancellationToken)

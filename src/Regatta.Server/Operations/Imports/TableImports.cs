@@ -157,7 +157,7 @@ internal sealed partial class TableImports(
             return null;
         ServedTable table = await OpenAsync(entry, deadline);
         ITableReader reader = table.Group.Reader;
-        // The revision first: if the import is unfinished and undisturbed afterwards, the revision has come from the other store.
+        // Read the revision before checking the import: if it is still running afterwards, the revision came from the source.
         ImportStatus status = new() { Incarnation = entry.Number, Revision = reader.Revision, Source = entry.Import?.Source ?? "" };
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         if (catalogue.Find(name) != entry)

@@ -44,7 +44,7 @@ internal sealed partial class TablePurger(
             yield return "the table is not open; see `regatta status`";
         else if (excluded is not null || order.Through > 0)
         {
-            // First: a snapshot that is installed meanwhile must not pass both checks.
+            // List the other states first, or a snapshot that is installed between the two checks would escape both.
             string[] others = [.. host.Purges.OtherStates(group)];
             long through = excluded is null ? order.Through : 0;
             if (Objection(found, through) is { } objection)

@@ -161,7 +161,7 @@ public sealed class StoppedNode : IDisposable
         return new DiskTable(group.Name, 0, problem);
     }
 
-    /// <summary>A part of a table that is being fetched or restored must not pass for all of it.</summary>
+    /// <summary>Marks a table that was only partly fetched or restored, so that it is not mistaken for a complete one.</summary>
     private DiskTable Checked(CatalogueTable table, DiskTable found) =>
         found.Problem is null && found.Revision < Math.Max(table.First, _arrivals.Of(table.GroupId).Revision)
             ? found with { Problem = "it had not arrived at this node yet, or its site may not have it" }

@@ -16,7 +16,7 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
     private const uint DefaultMaxLostWatchers = 20;
     private const uint DefaultMinReaders = 1;
 
-    // A single new reader that leaves early may be a person who had a look.
+    // This many new readers must leave early to count as a crash loop. A single one may be a person who looked at a key.
     private const uint ShortestCrashLoop = 2;
 
     private readonly ReleaseThresholds _limits = decision.Plan.Thresholds ?? new ReleaseThresholds();
@@ -58,7 +58,7 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
     /// <summary>A recovery disturbs sites, readers and checks. A rejection still says that the release is bad.</summary>
     public IEnumerable<DatedEvidence> OfInterrupted() => [OfApplications(ifRejected: Fail, ifDenied: Unknown)];
 
-    /// <summary>Nodes report only the rejections of applications that were well before a rollback.</summary>
+    /// <summary>The evidence about a rollback. Only applications that were healthy before it can reject it.</summary>
     public IEnumerable<DatedEvidence> OfRollback() => [OfApplications(ifRejected: HasPassed ? Pass : Unknown, ifDenied: Pass)];
 
     /// <summary>
@@ -92,7 +92,7 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
         static string Listed(string title, string[] names) => names.Length > 0 ? $"; {title}: {ShortText.List(names)}" : "";
     }
 
-    /// <summary>An answer stays true when its site falls silent.</summary>
+    /// <summary>The evidence from applications. Their rejections still count after their site falls silent.</summary>
     private DatedEvidence OfApplications(ReleaseVerdict ifRejected, ReleaseVerdict ifDenied)
     {
         IEnumerable<KeptRejection> reported = sites.SelectMany(

@@ -42,7 +42,7 @@ internal static class Verdicts
             .Select(static one => new Evidence(one.Evidence) { IsPending = one.Made == Never })
             .Where(one => one.Ring == decision.Ring || one.Verdict != ReleaseVerdict.Pass || one.IsPending)];
 
-        // In the last ring, there is nobody left to protect from a rollback.
+        // A rollback always passes the last ring: there is no later ring to protect.
         if (isRollback && decision.IsInLastRing())
             return new Assessment(ReleaseVerdict.Pass, shown, now, kept, IsHeld: false);
         ReleaseVerdict verdict = shown.Any(static one => one.Verdict == ReleaseVerdict.Fail) ? ReleaseVerdict.Fail

@@ -5,7 +5,7 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Releases.Steps;
 
-// Going back, and remembering what was bad.
+// Rolls releases back, and records which changes have failed.
 internal sealed partial class NextDecision
 {
     private const int MostReasonCharacters = 400;
@@ -33,7 +33,7 @@ internal sealed partial class NextDecision
         if (changes.Count == 0)
             return;
         Begin(rollback, changes);
-        // Otherwise they would have the bad content again while they wait for their turn.
+        // Rings that the replaced release had reached get the rollback at once. Otherwise they would return to the bad content meanwhile.
         foreach (RingTarget ring in reached)
             ring.Release = Decision.Release;
     }
@@ -69,7 +69,9 @@ internal sealed partial class NextDecision
             SetHashes(Decision.Failures[0], new ChangeHashes());
     }
 
-    /// <summary>These changes have now passed every ring. What remains of a failed release is then to blame alone.</summary>
+    /// <summary>
+    /// Removes changes that have now passed every ring from the records of failed releases. Only the remaining changes stay suspect.
+    /// </summary>
     private void ForgetFailures(ValueChange[] changes)
     {
         ChangeHashes passed = FailedChanges.Hash(changes);

@@ -53,7 +53,7 @@ internal sealed partial class SharedFeed(ServedTable table, RecentChanges recent
         }
     }
 
-    /// <summary>Looks for what no new revision announces: a compaction, or a snapshot with a lower revision.</summary>
+    /// <summary>Detects changes that do not raise the revision: a compaction, or a snapshot with a lower revision.</summary>
     public void Notice()
     {
         lock (_gate)

@@ -18,7 +18,7 @@ internal sealed class StreamAdmission(TimeProvider time) : IDisposable
 
     private readonly SemaphoreSlim _places = new(Places);
 
-    /// <summary>By identity. A stolen key can neither take all places nor fill the queue.</summary>
+    /// <summary>Limits the slots of each identity, so that a stolen key can neither take all of them nor fill the queue.</summary>
     private readonly ConcurrentDictionary<string, SemaphoreSlim> _shares = new();
 
     /// <summary>Waits for a place, and completes when it is free again.</summary>

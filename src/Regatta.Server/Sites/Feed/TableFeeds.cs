@@ -67,7 +67,7 @@ internal sealed class TableFeeds(
     {
         Action reauthorize = access.AuthorizeStream(call, Needed(name));
         ServedTable table = Find(name, position.FollowedEpoch);
-        // Before the feed reads: a later epoch would make a relay that merely lagged report surplus.
+        // Read the epoch before the changes. With a later epoch, a relay that merely lags would tell the caller to discard writes.
         SiteEpoch? relayed = leadership.Leads ? null : table.Group.Reader.Epoch;
         return (table, Check);
 
@@ -184,7 +184,9 @@ internal sealed class TableFeeds(
         }
     }
 
-    /// <summary>A follower that began after this revision has been sent all changes.</summary>
+    /// <summary>
+    /// Releases the changelog that was kept for a follower that started after this revision, once it has been sent all changes.
+    /// </summary>
     public void Unpin(ServedTable table, long revision) => groups.Pins.Release(table.Group.GroupId, revision);
 
     /// <summary>The follower may have a later state than a node that lags, and must not get an older one.</summary>

@@ -38,8 +38,8 @@ internal sealed partial class RevokingSnapshots(
     }
 
     /// <summary>
-    /// A table that either site has restored or recreated unnoticed goes with the catalogue. If its revisions have ever jumped, they may
-    /// be the higher ones, and the leader site's table of that name must continue above them.
+    /// Asks the leader site for history breaks above this site's revisions. Replacing the catalogue drops the tables that only one of the
+    /// sites has restored or recreated. Their revisions may be the higher ones, and must not be reused.
     /// </summary>
     private async Task AskForBreaksAsync(CancellationToken cancellationToken)
     {
@@ -55,7 +55,7 @@ internal sealed partial class RevokingSnapshots(
             }
             catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.NoTable)
             {
-                // If it is created there later, the time makes its revisions higher.
+                // If the leader site creates the table later, it starts at a higher, clock-based revision.
             }
         }
     }
@@ -71,7 +71,7 @@ internal sealed partial class RevokingSnapshots(
         if (reply.Ignored > 0)
             LogIgnored(reply.Ignored);
 
-        // The first rule has taken all rights from strangers.
+        // Never replace a catalogue with rules by one without: that would open this site to everybody.
         return hasRules && reply.HasNoRules
             ? throw new IOException(
                 "the leader site has no access rules, so this site keeps its own; add rules there with `regatta access grant`")

@@ -19,7 +19,7 @@ namespace Regatta.Server.Sites.FollowerSite;
 /// </summary>
 internal sealed class SiteFollower
 {
-    // A node that does not answer quickly is no better than this one.
+    // A node that needs longer than this to reach the leader site counts as cut off.
     private static readonly TimeSpan ReachTimeout = TimeSpan.FromSeconds(2);
 
     // How often to look for changed addresses of the leader site's nodes, if nothing signals a change.

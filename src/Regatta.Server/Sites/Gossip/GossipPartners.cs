@@ -8,14 +8,16 @@ namespace Regatta.Server.Sites.Gossip;
 internal sealed record GossipPartners(
     IEnumerable<Uri> Upstream, IEnumerable<Uri> Peers, IEnumerable<Uri> Near, IEnumerable<Uri> Promotable, IEnumerable<Uri> Others)
 {
-    /// <summary>While all is well: at most 2.</summary>
+    /// <summary>The partners of a routine round: at most 2.</summary>
     public Uri[] Few() => [.. Upstream.Take(1).Union(Pick(Others.Concat(Peers).Concat(Near), 1))];
 
-    /// <summary>While there may be news: at most 16.</summary>
+    /// <summary>The partners of a round while the leader site may have changed: at most 16.</summary>
     public Uri[] Many() =>
         [.. Pick(Upstream, 2).Union(Pick(Peers, 4)).Union(Pick(Near, 5)).Union(Pick(Promotable, 3)).Union(Pick(Others, 2))];
 
-    /// <summary>Before a leader site accepts writes again: at most 16 more, so that a small fleet is asked completely.</summary>
+    /// <summary>
+    /// The partners to ask before a leader site accepts writes again: <see cref="Many"/> and up to 16 more, which covers a small fleet.
+    /// </summary>
     public Uri[] Most() => [.. Many().Union(Promotable.Shuffle().Union(Others.Shuffle()).Take(16))];
 
     private static IEnumerable<Uri> Pick(IEnumerable<Uri> nodes, int count) => nodes.Shuffle().Take(count);

@@ -17,7 +17,7 @@ internal sealed class GossipRounds(
     LatestReports reports, EpochGossip gossip, SiteLeadership leadership, TableCatalogue catalogue, IRemoteSites sites,
     PromotionRights rights, ServerOptions options, TimeProvider time, ILogger<GossipRounds> logger)
 {
-    // In rounds.
+    // These two are numbers of gossip rounds.
     private const int QuietInterval = 10;
     private const int NewEpochRounds = 10;
 

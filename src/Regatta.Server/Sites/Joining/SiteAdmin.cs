@@ -108,7 +108,7 @@ internal sealed partial class SiteAdmin(
         string[] Covered(Placement? limit) => limit is null ? tables : [.. tables.Where(limit.Covers)];
     }
 
-    /// <summary>The signs of a typing error, and of a limit that would not hold.</summary>
+    /// <summary>Warns of patterns that match nothing, and of limits that cannot be enforced.</summary>
     private IEnumerable<string> Warnings(Placement wanted, AccessPolicy policy, SiteReport[] sites)
     {
         CatalogueState state = catalogue.Read();

@@ -16,7 +16,7 @@ using InviteRequest = Regatta.Protocol.V1Ext.InviteRequest;
 namespace Regatta.Server.Sites.Joining;
 
 /// <summary>
-/// Creates join tokens. A site's tokens, rights and tables are written in one revision, so it never has the first without the last.
+/// Creates join tokens. A site's tokens, rights and tables are written in one revision, so a token is never valid without the limits.
 /// Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0057.</remarks>

@@ -30,7 +30,7 @@ internal sealed class TokenRedemption(
         using (CallDeadline deadline = deadlines.Start(call))
             await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         InvitationRecord invitation = Authorize(call, recordKey, keyHash);
-        // Before the token is spent: this can fail.
+        // Issue the certificate before the token is spent, because issuing can fail.
         RedeemResponse reply = authority.Issue(invitation, key);
         if (invitation.KeyHash != keyHash)
             await admin.ChangeAsync(_ => Bind(Authorize(call, recordKey, keyHash)), call);

@@ -5,7 +5,8 @@ using Regatta.Server.Sites.Witnesses;
 
 namespace Regatta.Server.Sites.LeaderSite;
 
-// Only sites that may be promoted vote, or get votes. Without a lease, the leader site could not take a change of the rules back.
+// Refuses rule changes that would cost the leader site its lease, because it could not undo them without one. Only sites with the right
+// promote can vote, or get votes.
 internal sealed partial class AccessAdmin
 {
     private void ThrowIfLeaseIsAtRisk(AccessPolicy before, TxnOp[] changes)

@@ -176,7 +176,7 @@ internal sealed partial class AccessAdmin(
         while (true)
         {
             await catalogue.Group.BarrierBeforeWriteAsync(deadline);
-            // Before the rules: a change between the two makes the transaction fail.
+            // Read the version before the rules, so that a change in between makes the transaction fail.
             PointRead version = catalogue.Group.Reader.Get(AccessRecords.VersionKey, withValue: false);
             AccessPolicy policy = Policy();
             TxnOp[] wanted = changes(policy);

@@ -32,7 +32,7 @@ internal sealed class FollowerRequests(
     /// <summary>Checks that a forwarded call comes from this history, whatever the call is.</summary>
     public async Task AdmitAsync(Call call, ByteString table)
     {
-        // First: the answer to a session's token tells of the table's history.
+        // Authorize first: the check of the session token reveals the table's history.
         access.Authorize(call, RequiredAccess.Replicate(table.ToStringUtf8()));
         await sessions.BeginAsync(call, table);
     }

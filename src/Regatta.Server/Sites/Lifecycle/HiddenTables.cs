@@ -54,7 +54,7 @@ internal sealed partial class HiddenTables(
             await BarrierAsync(cancellationToken);
             if (await plan() is not { } table)
                 return 0;
-            // Of a restore whose begin had an unknown outcome, or that could not be given up.
+            // Clean up earlier restores whose start had an unknown outcome, or whose cleanup failed.
             await GiveUpFormerAsync(takesOver);
             return await admission.RunAsync(() => RunAsync(table, cancellationToken), cancellationToken);
         }
@@ -93,7 +93,7 @@ internal sealed partial class HiddenTables(
     /// <summary>Gives up the restores that ended with this node's last run, or with a node that has left the site.</summary>
     public async Task GiveUpAtStartAsync(CancellationToken cancellationToken)
     {
-        // A restore that runs already has done it.
+        // If a restore is running, it has done this cleanup already.
         if (!await Turn.WaitAsync(TimeSpan.Zero, cancellationToken))
             return;
         try
@@ -136,7 +136,7 @@ internal sealed partial class HiddenTables(
         }
         catch
         {
-            // No effect if the table has its name.
+            // No effect if the restore has completed.
             await GiveUpAsync(restore);
             throw;
         }
@@ -185,7 +185,7 @@ internal sealed partial class HiddenTables(
             {
                 await BarrierAsync(cancellationToken);
                 CatalogueTable? present = catalogue.Find(restore.Name);
-                // By an earlier attempt, whose outcome was unknown.
+                // An earlier attempt, whose outcome was unknown, has succeeded.
                 if (present?.Number == restore.Number)
                     return;
                 if (await table.ObjectAsync(present) is { } objection)
@@ -213,7 +213,8 @@ internal sealed partial class HiddenTables(
                     throw ServerError.NotLeaderSite.ToException();
                 if (outcome.Failure is not (GroupFailure.None or GroupFailure.NoLeader or GroupFailure.Unknown))
                     throw new IOException($"the restored table could not be added to the catalogue: {outcome.Reason}");
-                // The name has changed hands, so look again; or somebody has ended the restore.
+                // The transaction fails if the restore was cancelled, or if another table has taken the name. In the second case, try
+                // again.
                 if (outcome.Failure == GroupFailure.None && !catalogue.Read().Restores.Contains(restore))
                     throw Cancelled.ToException(WriteOutcome.NotApplied);
                 cancellationToken.ThrowIfCancellationRequested();

@@ -94,7 +94,8 @@ internal sealed partial class TableReconciler(
         {
             while (true)
             {
-                // The calls below may never throw: the wait returns at once after a change, and a cancelled barrier only fails.
+                // Check explicitly, because the calls below might not throw: the wait returns at once after a change, and a cancelled
+                // barrier returns a failure.
                 cancellationToken.ThrowIfCancellationRequested();
                 // A catalogue that was just replaced by a snapshot may lag. Without a barrier, its newest tables would be quarantined as
                 // unknown.

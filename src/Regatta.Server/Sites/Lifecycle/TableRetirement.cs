@@ -15,7 +15,7 @@ internal sealed class TableRetirement(
 {
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(30);
 
-    // A table that a majority has lost never opens, and only its deletion ends that wait.
+    // Limits the wait for a table to open. One that a majority has lost never opens, but must still be deletable.
     private static readonly TimeSpan OpenTimeout = TimeSpan.FromSeconds(2);
 
     /// <summary>

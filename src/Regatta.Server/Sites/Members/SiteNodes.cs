@@ -125,7 +125,7 @@ internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions optio
         }
         catch (Exception e) when (e is IOException or OperationCanceledException)
         {
-            // Requests start in order, so this one arrives after the other. If it is lost, the connection broke, which cancels all.
+            // Cancel the work on the other node. Requests arrive in order, and if this one is lost, the broken connection cancels the work.
             if (e is OperationCanceledException)
                 _ = AskSoonAsync(nodeId, new NodeRequest { Withdrawn = question.Id }, CancellationToken.None);
             string why = e is OperationCanceledException ? "it did not answer within the deadline" : e.Message;

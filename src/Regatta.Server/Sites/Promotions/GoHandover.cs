@@ -24,7 +24,7 @@ internal sealed class GoHandover(
     // Writes that were forwarded before the hold may still reach the leader site in the first round.
     private const int MostRounds = 3;
 
-    /// <summary>For so long no table may change at the leader site.</summary>
+    /// <summary>How long the leader site must have had no writes before the handover.</summary>
     private static readonly TimeSpan Quiet = TimeSpan.FromSeconds(1);
 
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(3);

@@ -32,7 +32,7 @@ internal sealed partial class Promotion(
     HistoryBreaks breaks, PromotionCatchUp catchUp, GoHandover fromGo, SitePlacements placements, GossipRounds rounds,
     Candidacy candidacy, ILogger<Promotion> logger)
 {
-    // Before other nodes are asked again.
+    // Delay before other nodes are asked again.
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(10);
 
     private static readonly TimeSpan Settling = TimeSpan.FromSeconds(2);
@@ -139,8 +139,8 @@ internal sealed partial class Promotion(
             throw ServerError.Precondition($"the leader site cannot serve all tables: {fault.Message}").ToException();
         // This site would erase tables whose last writes the successor still needs.
         if (placements.OwnAsFollower is { } limit)
-            throw ServerError.Precondition($"the leader site would lose tables, because {limit}; see `regatta limit set`").ToException();
-        // Before the epoch: who learns of the successor also learns where it is.
+            throw ServerError.Precondition($"the leader site would lose tables, because {limit}; see `regatta site set`").ToException();
+        // Register the address before the epoch begins, so that every site that learns of the successor can reach it.
         await gossip.RegisterAsync(node, identity, deadline.Token);
         if (successor == leadership.Site || gossip.AddressesOf(successor).IsEmpty)
             throw NoAddress.ToException();
@@ -218,7 +218,7 @@ internal sealed partial class Promotion(
         return await fromGo.RunAsync(request, () => BeginAsync(first, deadline, (long)request.BumpRevision), deadline.Token);
     }
 
-    /// <summary>How this site follows the leader site. Shortly after another change of leaders that takes a moment to settle.</summary>
+    /// <summary>This site's replication status. Waits briefly while tables lag, as they do just after another promotion.</summary>
     private async Task<FollowingResponse> SettledAsync(CancellationToken deadline)
     {
         long started = time.GetTimestamp();
@@ -293,7 +293,7 @@ internal sealed partial class Promotion(
             catch (LeaderSiteException e)
                 when (e.Failure == LeaderSiteFailure.Unreachable && (attempt < nodes || time.GetElapsedTime(started) < Settling))
             {
-                // Perhaps a site that leads no more, and this one has yet to find the next.
+                // The call may have gone to a former leader site. Try again when this node may have found the new one.
                 await Task.Delay(RetryDelay, time, deadline.Token);
             }
             catch (LeaderSiteException e)

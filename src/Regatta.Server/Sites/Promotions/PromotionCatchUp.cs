@@ -59,7 +59,7 @@ internal sealed partial class PromotionCatchUp(
         await reconciler.Passed.UntilAsync(() => reconciler.IsCurrent, time, deadline.Token);
         ThrowIfLimited();
         await Task.WhenAll(served.Snapshot.Tables.Select(table => ThrowWithoutMajorityAsync(table.Group, deadline)));
-        // Such a table would count as missing.
+        // Wait until no table is withheld: the promotion would count it as missing.
         await leaders.Changed.UntilAsync(() => served.Snapshot.Tables.All(static one => one.Group.Withheld is null), time, deadline.Token);
     }
 
@@ -175,7 +175,7 @@ internal sealed partial class PromotionCatchUp(
 
                 if (status.State == PullState.Fenced)
                 {
-                    // No repetition helps, and the next site usually has the same history.
+                    // A retry cannot help. Suggest skipping all these sites, because they usually have the same history.
                     throw ServerError.Precondition(
                         $"site {node.Site} has another history of '{name}': one of the two sites was restored from older copies; "
                             + $"{NotPromoted}. To keep that site's writes, promote {node.Site}. To keep this site's writes instead, "

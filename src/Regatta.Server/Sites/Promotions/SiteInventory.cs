@@ -138,7 +138,7 @@ internal sealed class SiteInventory(
 
     private InventoryTable Row(string name, long number, ITableGroup group, bool hasArrived)
     {
-        // The epoch first: a later one with an earlier revision would name a state that never was.
+        // Read the epoch first: a later epoch with an earlier revision would describe a state that never existed.
         Core.SiteEpoch epoch = group.Reader.Epoch;
         return new InventoryTable
         {

@@ -44,7 +44,7 @@ internal sealed class SiteTrust(ITableView catalogue, bool hasTls, IReadOnlyColl
         if (node.Answer is not { } answer)
             return node;
         SiteNodeRecord? record = At(node.Address);
-        // A limited site could be there: it may be forgotten, or have registered another address.
+        // An unregistered address may belong to a limited site that was forgotten, or that has registered another address.
         if (record is null && !_policy.Placements.IsEmpty)
             return node with { Answer = null, Problem = $"it is not trusted, because no site has registered {node.Address.Authority}" };
         if (record is not null && LimitOf(record) is { } limit)
@@ -61,7 +61,9 @@ internal sealed class SiteTrust(ITableView catalogue, bool hasTls, IReadOnlyColl
 
     private Placement? LimitOf(SiteNodeRecord node) => _policy.LimitOf(SitePlacements.IdentityOf(node));
 
-    /// <summary>A limited site could offer a catalogue that lifts its limit, or content for other tables.</summary>
+    /// <summary>
+    /// Reduces a limited site's answer to its own tables. It could otherwise offer a catalogue that lifts its limit, or forge other tables.
+    /// </summary>
     private InventoryResponse Within(Placement limit, InventoryResponse answer) => new()
     {
         Node = answer.Node,

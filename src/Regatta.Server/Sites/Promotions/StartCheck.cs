@@ -127,7 +127,9 @@ internal sealed partial class StartCheck(
         leadership.Report(new SiteEvent.Judge(doubt));
     }
 
-    /// <summary>If another node of the site accepts writes, the site has not started as a whole, and only an epoch can stop it.</summary>
+    /// <summary>
+    /// Asks the other nodes of this site. If one accepts writes, only this node has restarted, and the check is unnecessary.
+    /// </summary>
     private async Task AskPeersAsync(CancellationToken ending)
     {
         for (; MustAsk; await Task.Delay(Interval, time, ending))
@@ -216,6 +218,6 @@ internal sealed partial class StartCheck(
     [LoggerMessage(LogLevel.Warning, "Leader site starts from old disks: another site has revisions that it lacks")]
     private partial void LogOldDisks();
 
-    /// <param name="Refusal">The doubt that it gives; null: none.</param>
+    /// <param name="Refusal">Why this answer keeps writes on hold; null: it does not.</param>
     private sealed record Answer(string? Refusal, bool IsAhead);
 }

@@ -6,7 +6,8 @@ using Regatta.Storage.Files;
 namespace Regatta.Server.Sites.Promotions;
 
 /// <summary>
-/// The addresses of the nodes whose refusal holds this node's writes. So a restart does not turn a refusal into silence. Not thread-safe.
+/// Stores which nodes have objected to this site leading. After a restart they still block writes, even if they no longer answer. Not
+/// thread-safe.
 /// </summary>
 internal sealed partial class StoredRefusals(NodeDirectory directory, ILogger<StoredRefusals> logger)
 {

@@ -55,7 +55,7 @@ internal sealed class CycleTrace(
     /// <summary>Sends a trace to this node's relay, and to the one that it is about to use.</summary>
     public Task<TraceResponse> ContinueAsync(TraceRequest request, CancellationToken cancellationToken)
     {
-        // In this order: the intent ends after the move.
+        // Read the intended upstream before the current one: the intent is cleared only after the move, so neither is missed.
         Uri?[] next = [_intent, leadership.Upstream.Relay is null ? null : sites.UpstreamNode];
         return FirstCycleAsync(token => next.OfType<Uri>().Distinct().Select(node => AskAsync(node, request, token)), cancellationToken);
     }

@@ -21,7 +21,7 @@ internal sealed class Offers(
 {
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(1);
 
-    /// <summary>A difference in staleness that the levels of a healthy tree do not explain.</summary>
+    /// <summary>Differences in staleness below this are normal between the levels of a healthy relay tree.</summary>
     public TimeSpan Margin { get; } = TimeSpan.FromSeconds(Math.Max(2, 10 * options.ReplicationProbeInterval.TotalSeconds));
 
     private IEnumerable<ServedTable> All => served.Snapshot.Tables.Prepend(gate.Catalogue);

@@ -20,7 +20,7 @@ internal sealed partial class UpstreamSelector(
     private readonly UpstreamChoice _choice = new(offers.Margin);
     private readonly long _started = time.GetTimestamp();
 
-    // Below the margin, so that the offers are at hand when it is reached.
+    // Offers are requested from this staleness on. It is below the margin, so that they have arrived when it is time to switch.
     private readonly TimeSpan _fresh = offers.Margin * 0.75;
 
     private TimeSpan Now => time.GetElapsedTime(_started);
@@ -77,7 +77,10 @@ internal sealed partial class UpstreamSelector(
         return (isUrgent ? AskInterval / 2 : AskInterval) * (1 - (Random.Shared.NextDouble() / 2));
     }
 
-    /// <summary>Below a relay: finds out whether the leader site answers, so that clients do not wait for a firewall that drops.</summary>
+    /// <summary>
+    /// When following a relay: checks whether the leader site is directly reachable, so that clients do not wait on a firewall that drops
+    /// packets.
+    /// </summary>
     private async Task<TimeSpan> CheckReachAsync(CancellationToken cancellationToken)
     {
         if (leadership.Upstream.Relay is null)

@@ -10,7 +10,7 @@ namespace Regatta.Server.Sites.Reports;
 /// <summary>Draws one verdict from the reports of all sites. Pure functions.</summary>
 internal static class Diagnosis
 {
-    // Five reports are missing.
+    // A site counts as silent after five missed reports.
     public const ulong SilentMilliseconds = 10_000;
 
     public static bool IsSilent(SiteReport site) => !site.HasAgeMs || site.AgeMs > SilentMilliseconds;

@@ -34,7 +34,7 @@ internal sealed class DownstreamReports(
         Retain(delta.Reports, report => report.CalculateSize() <= MostReportBytes && MayReplace(report.Id) && IsBelow(report));
         Retain(delta.Renewals, renewal => MayReplace(renewal.Site));
         Retain(delta.Reports, report => consents.Allows(call, report));
-        // The whole report may have the consent that this node's copy lacks.
+        // Ignore renewals whose stored report lacks the site's consent. The sender's full report may have it.
         HashSet<ByteString> unproven = [.. delta.Renewals.Select(static renewal => renewal.Site)
             .Where(site => latest.Find(site) is { } known && !consents.Allows(call, known.Report))];
         Retain(delta.Renewals, renewal => !unproven.Contains(renewal.Site));

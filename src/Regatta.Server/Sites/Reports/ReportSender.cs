@@ -18,7 +18,7 @@ internal sealed class ReportSender(LatestReports latest, Func<ReportBatch, Cance
     private const int BatchBytes = 128 << 10;
     private const int MostBatches = 32;
 
-    // A copy lacks the tables that its holder could not have when it got the edition. That may have changed since.
+    // How often a report is sent in full. A stored copy omits the tables that its holder was not allowed to have, which may change.
     private static readonly TimeSpan EditionLifetime = TimeSpan.FromMinutes(1);
 
     private readonly Dictionary<ByteString, DatedReport> _delivered = [];

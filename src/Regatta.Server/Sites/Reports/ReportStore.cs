@@ -12,7 +12,7 @@ internal sealed class ReportStore
     private const int MostSites = 10_000;
     private const int MostPerName = 1_000;
 
-    // A small report is taken beyond the limit of bytes, so that large ones cannot keep it out.
+    // Small reports are accepted even above the memory limit, so that large ones cannot crowd them out.
     private const int MostBytes = 64 << 20;
     private const int SmallBytes = 8 << 10;
 
@@ -51,7 +51,7 @@ internal sealed class ReportStore
         }
     }
 
-    /// <summary>Tells which reports take the room that another one needs; null: there is room.</summary>
+    /// <summary>Selects the reports that compete with a new one for a limit that is reached; null: there is room.</summary>
     private Func<DatedReport, bool>? Rivals(DatedReport? known, DatedReport added)
     {
         string name = added.Report.Name;

@@ -37,7 +37,7 @@ internal sealed class Sessions(
     /// <summary>The revision in the call's session, whichever incarnation it belongs to; 0: none.</summary>
     public long Claimed(Call call, ByteString name) => call.Session?.Find(_history, name.Span)?.Revision ?? 0;
 
-    /// <summary>Whether the call's session has seen nothing that is newer than a table which a restore has replaced.</summary>
+    /// <summary>Whether a table that a restore has replaced may still serve this session, which must have seen nothing newer.</summary>
     public bool Allows(Call call, ByteString name, ServedTable replaced) => call.Session is not { } session
         || (session.Find(_history, name.Span) is { } seen
             ? seen.Number == replaced.Incarnation.Number && session.FindLowest(_history, name.Span) is null
@@ -70,7 +70,9 @@ internal sealed class Sessions(
             ThrowIfGivenUp(call, name, table, revision);
     }
 
-    /// <summary>The same for each revision that a read depends on: a later one says nothing about an earlier one.</summary>
+    /// <summary>
+    /// Checks each revision that a read depends on: an earlier one may have been discarded although a later one is valid.
+    /// </summary>
     public void ThrowIfGivenUp(Call call, ByteString name, in Recency read)
     {
         ThrowIfGivenUp(call, name, read.SeenRevision);
@@ -85,7 +87,7 @@ internal sealed class Sessions(
             call.Session = session = tables.Snapshot.Tables.Aggregate(session, WithoutNeedlessNote);
         if (!session.HasRoomFor(_history, name.Span))
         {
-            // Merged tokens can be too long for any node to take back. The client keeps those that it has.
+            // Return no token if the merged one is too long for nodes to accept. The client then keeps its old tokens.
             if (session.ToString().Length > SessionToken.MaxLength)
                 call.Session = null;
             throw ServerError.Precondition(
@@ -171,7 +173,7 @@ internal sealed class Sessions(
         ServedTable? table = tables.Find(name);
         if (table?.Incarnation.Number >= number || tables.Closed is not null)
             return table;
-        // A catalogue has all tables of earlier epochs that it will ever get.
+        // Do not wait for a table from an earlier epoch: the catalogue gets no more of those.
         if (CatalogueKeys.EpochOf(number) < catalogue.Epoch.Number && reconciler.IsCurrent)
             return tables.Find(name);
         using CallDeadline deadline = deadlines.Start(call);
@@ -193,7 +195,7 @@ internal sealed class Sessions(
     private void ThrowIfGivenUp(Call call, ByteString name, ServedTable table, long revision)
     {
         RingChoice? choice = alias.Resolve(table);
-        // Only the client's ring can tell, and this node does not have it or does not know which one it is.
+        // Skip the check if it needs the client's ring, and this node lacks that ring or does not know which one it is.
         if (choice is not null && (call.IsFromSite || choice.Awaits(revision)))
             return;
         ITableReader reader = (choice?.Source ?? table).Group.Reader;

@@ -66,7 +66,7 @@ internal sealed class WatermarkCollector(ServedTables tables, SiteLeadership lea
         {
             try
             {
-                // Last: another site may accept writes since a revision that was just applied.
+                // Check Accepts last: a revision that was just applied may have handed the table over to another site.
                 if (await table.Group.LastQuorumContactAsync(limit.Token) is { } timestamp
                     && FreshnessWatermark.Of(table.Group.Reader, timestamp) is { } own && leadership.Accepts(table))
                 {

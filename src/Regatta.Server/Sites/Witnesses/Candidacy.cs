@@ -16,7 +16,7 @@ internal sealed partial class Candidacy(
 {
     private const string NotPromoted = "this site was not promoted";
 
-    // The reservation of a dead candidate must end, and then a lease that the leader site may have got in between.
+    // Long enough for a dead candidate's reservation to expire, and then a lease that the leader site may have got in between.
     public static readonly TimeSpan Patience = 3 * VoterState.Hold;
 
     /// <summary>The names of the witnesses in this node's catalogue; empty: there are none.</summary>

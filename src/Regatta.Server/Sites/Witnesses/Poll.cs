@@ -150,7 +150,7 @@ internal sealed class Poll : IAsyncDisposable
         _ending.Dispose();
     }
 
-    /// <summary>The answer to a query is no lease, so it also counts if it has taken long.</summary>
+    /// <summary>Whether an answer is still valid. A grant expires with the lease; the answer to a query does not.</summary>
     private bool Counts(long asked) => Request.Kind == VoteRequest.Types.Kind.Query || _time.GetElapsedTime(asked) < SiteLease.Duration;
 
     private string ProblemOf(string site, long node, ByteString voter) =>

@@ -29,7 +29,9 @@ internal sealed partial class WitnessChanges(
         (WitnessSet Set, long Written) present, IEnumerable<Witness> sites, CancellationToken cancellationToken) =>
         ProposeAsync(present, new WitnessSet { Sites = { sites }, Former = { present.Set.Sites }, IsChanging = true }, cancellationToken);
 
-    /// <summary>Gives a set its place after another one. The clock keeps a site on older disks from using a version again.</summary>
+    /// <summary>
+    /// Gives the next set a higher version than the present one. It is based on the clock, so that a site on older disks reuses no version.
+    /// </summary>
     public WitnessSet After(WitnessSet present, WitnessSet next) => new(next)
     {
         Epoch = CommandMessages.Of(catalogue.Epoch),
@@ -64,7 +66,8 @@ internal sealed partial class WitnessChanges(
         string[] unaware = [.. poll.Nodes.Select(static node => node.Name).Distinct().Where(site => !Knows(poll.AnswersOf(site)))];
         return unaware.Length > 0 ? $"{string.Join(", ", unaware)} to learn of the witnesses" : null;
 
-        // A promotion begins with a read barrier, so one node speaks for its site. But a node of this site writes without one.
+        // At another site, one node that knows the set is enough, because a promotion begins with a read barrier. At this site all nodes
+        // must know it, because they write without one.
         bool Knows(VoteResponse[] site) => site is [var any, ..]
             && site.Count(node => node.CatalogueVersion == poll.Request.Set.Version)
                 >= (CommandMessages.Id(any.Node.Site) == leadership.Site ? any.SiteNodes.Count : 1);
