@@ -50,7 +50,7 @@ public sealed partial class BackupSet
         while (true)
         {
             IReadOnlyList<string> before = await NamesAsync(token);
-            // In this order: a backup that ceases to be pending is among the others before.
+            // List pending backups first: one that completes in between then appears in the second list.
             IEnumerable<StoredBackup> found = [.. await ListPendingAsync(token), .. await ListSoundAsync(token)];
             // If another process deleted a backup meanwhile, a pending backup that began after our listing may need its files.
             if (!before.Except(await NamesAsync(token)).Any())

@@ -173,7 +173,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     public async Task<RestoredTable> RestoreAsync(
         RestoreCall restore, BackedUpTable table, string name, bool replaces, IProgress<BackupProgress> progress, CancellationToken token)
     {
-        // What can be seen without reading the files is said at once.
+        // Check the sizes first, to report missing and truncated files before reading any.
         Dictionary<string, long> sizes = (await storage.ListAsync(Files, token))
             .ToDictionary(static file => file.Name, static file => file.Bytes);
         if (table.Files.FirstOrDefault(file => sizes.GetValueOrDefault(file.Stored, -1) != file.Bytes) is { } wrong)
@@ -207,7 +207,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         [.. (await storage.ListAsync(Manifests, token)).Select(static file => file.Name)
             .Where(static name => ManifestName().IsMatch(name))];
 
-    /// <summary>Without those of a clock that was wrong: they would stay the newest for a long time.</summary>
+    /// <summary>Leaves out backups that a wrong clock has dated in the future: they would stay the newest for a long time.</summary>
     private IEnumerable<string> Past(IEnumerable<string> names) => names.TakeWhile(IsPast);
 
     private bool IsPast(string name) => string.CompareOrdinal(name, IdOf(time.GetUtcNow() + TimeSpan.FromDays(1))) < 0;
@@ -260,7 +260,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             }
         }
 
-        // Beside backups with this key, another key's id is damage, too.
+        // If other backups here have this key, one with another key id is treated as damaged.
         if (otherKey is not null && sending.Earlier.Count == 0)
             throw new BackupException(
                 $"{otherKey.Message}; all backups in one location must have the same key, or none: use another location", otherKey);

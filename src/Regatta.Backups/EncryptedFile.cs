@@ -48,7 +48,7 @@ internal static class EncryptedFile
         if (!header.AsSpan().StartsWith(Magic))
         {
             string problem = $"{name} is not authenticated: it was made without a key, or is damaged or forged";
-            // So begins a manifest that is not encrypted.
+            // An unencrypted manifest begins with a brace.
             throw header[0] == '{' ? BackupException.OtherKey(problem) : new BackupException(problem);
         }
 

@@ -272,7 +272,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
     /// <param name="Time">Null if the node does not know how stale its data is.</param>
     private readonly record struct Watermark(ulong Revision, DateTimeOffset? Time)
     {
-        /// <summary>Until when a revision was the latest, at least; null: this watermark does not say.</summary>
+        /// <summary>A time before which the revision includes all writes; null: this watermark cannot tell.</summary>
         public DateTimeOffset? TimeOf(ulong revision) => revision >= Revision ? Time : null;
     }
 }

@@ -183,8 +183,8 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
     }
 
     /// <summary>
-    /// Whether the table no longer has what the session has seen. The call had no effect. A session of the client's own starts again;
-    /// callers who brought one must know that what it promises does not hold.
+    /// Whether to restart the session because the table has lost what it has seen. The call had no effect. Only the client's own sessions
+    /// restart: a caller that supplied one must learn that its guarantees are broken.
     /// </summary>
     private bool RestartsSession(in Attempt attempt, RpcException refused)
     {

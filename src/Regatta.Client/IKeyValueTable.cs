@@ -14,7 +14,7 @@ public interface IKeyValueTable
     /// <returns>Null: the key does not exist.</returns>
     Task<TableEntry?> GetAsync(string key, CancellationToken token = default);
 
-    /// <summary>All keys that begin so, in their order, at one revision.</summary>
+    /// <summary>All keys with this prefix, in key order, at one revision.</summary>
     IAsyncEnumerable<TableEntry> ListAsync(string prefix, CancellationToken token = default);
 
     /// <returns>The table's revision with the value.</returns>

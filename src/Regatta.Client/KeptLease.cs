@@ -6,7 +6,7 @@ namespace Regatta.Client;
 /// <summary>A lease that the client renews in the background. Disposing revokes the lease, which deletes its keys. Thread-safe.</summary>
 public sealed class KeptLease : IAsyncDisposable
 {
-    /// <summary>Then two attempts may fail.</summary>
+    /// <summary>With three renewals per TTL, the lease survives a failed one.</summary>
     private const int RenewalsPerTtl = 3;
 
     // Timers cannot wait for more than 49 days.
@@ -22,7 +22,7 @@ public sealed class KeptLease : IAsyncDisposable
     private readonly CancellationTokenSource _lost;
     private readonly Task _renewing;
 
-    /// <param name="asked">When the lease was asked for: it has begun later.</param>
+    /// <param name="asked">Timestamp of the grant request, which is before the lease began.</param>
     internal KeptLease(LeaseCalls leases, string table, LeaseInfo granted, long asked, TimeProvider clock)
     {
         (_leases, _table, Id, _interval, _clock) = (leases, table, granted.Id, TimeOf(granted.TtlSeconds) / RenewalsPerTtl, clock);
@@ -56,7 +56,7 @@ public sealed class KeptLease : IAsyncDisposable
         }
     }
 
-    /// <summary>A timer tells of the loss, so that it is on time whatever a renewal waits for.</summary>
+    /// <summary>Restarts the timer that reports the loss of the lease. A timer fires on time even while a renewal hangs.</summary>
     /// <param name="asked">A timestamp before the lease's last beginning.</param>
     /// <returns>The pause until the next renewal.</returns>
     private TimeSpan Extend(long asked, LeaseInfo lease)
@@ -85,7 +85,7 @@ public sealed class KeptLease : IAsyncDisposable
             }
             catch (RegattaException)
             {
-                // Until it is over, the next attempt may succeed.
+                // Keep trying until the lease expires.
                 pause = AskAgain;
             }
             catch (Exception e) when (e is OperationCanceledException or ObjectDisposedException)

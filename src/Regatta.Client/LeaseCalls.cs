@@ -85,7 +85,7 @@ public sealed class LeaseCalls
             {
                 try
                 {
-                    // It may be repeated: the caller keeps its place, which is the lease's.
+                    // Safe to retry: the place in the queue belongs to the lease, so the caller keeps it.
                     LockResponse held = await _runner.WaitAsync(
                         (invoker, options) => new Leases.LeasesClient(invoker).LockAsync(request, options), waiting.Token);
                     // The session learns the revision, so that no later read is from before the lock.

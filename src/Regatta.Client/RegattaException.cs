@@ -27,7 +27,7 @@ public enum FailureKind
 /// <summary>A call failed. <see cref="Exception.Message"/> says why, <see cref="Hint"/> says what to do.</summary>
 public sealed class RegattaException : Exception
 {
-    /// <summary>For tests whose tables fail; see the properties.</summary>
+    /// <summary>Lets fake tables in an application's tests throw this exception.</summary>
     public RegattaException(FailureKind kind, StatusCode status, string message, string hint = "", Exception? inner = null)
         : base(message, inner)
     {

@@ -72,7 +72,7 @@ public interface ITableReader
     /// <summary>The keys of one lease, in order; empty if there is no such lease.</summary>
     IReadOnlyList<ReadOnlyMemory<byte>> ReadLeaseKeys(long id) => [];
 
-    /// <summary>Grows whenever there is another lease, or one less; 0: there has been none since the store was opened.</summary>
+    /// <summary>Increases whenever a lease is granted or removed; 0: the table has had none since the store was opened.</summary>
     long LeaseChanges => 0;
 
     /// <summary>The counter of the last <see cref="StartCounting"/>; null if there was none since the store was opened.</summary>

@@ -35,7 +35,7 @@ internal sealed class AppendDeadline : IDisposable
         lock (_gate)
         {
             (_isRunning, _began) = (true, _time.GetTimestamp());
-            // The timer that the message before has started rings early enough for this one.
+            // If the previous request's timer is still running, it fires early enough for this one.
             if (!_isArmed)
                 Arm(Patience(_options));
         }
@@ -44,7 +44,7 @@ internal sealed class AppendDeadline : IDisposable
         return _over.Token;
     }
 
-    /// <returns>Whether it may begin again; else it is spent.</returns>
+    /// <returns>Whether this object can be reused.</returns>
     public bool TryEnd()
     {
         _caller.Dispose();
@@ -63,7 +63,7 @@ internal sealed class AppendDeadline : IDisposable
         _over.Dispose();
     }
 
-    /// <summary>For how long a member may be silent and is waited for all the same.</summary>
+    /// <summary>How long to wait for a member that sends nothing at all.</summary>
     public static TimeSpan Patience(GroupOptions options) => options.MaxElectionTimeout;
 
     private void Look()

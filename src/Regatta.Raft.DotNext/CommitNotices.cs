@@ -72,7 +72,7 @@ internal sealed class CommitNotices
                 _isOnTheWay = true;
             }
 
-            // Behind what is queued now: that may be more news.
+            // Run after the work that is already queued, which may add more notices to the batch.
             ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
         }
 
@@ -89,7 +89,7 @@ internal sealed class CommitNotices
                 }
                 catch (Exception e) when (e is PeerUnavailableException or PeerCallException or OperationCanceledException)
                 {
-                    // Heartbeats say it, too.
+                    // The next heartbeat also carries the commit index.
                 }
             }
         }

@@ -52,14 +52,14 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     public long LeaderNodeId => Leader?.NodeId ?? 0;
 
     /// <summary>This node leads and has everything applied that was in its log when it began to.</summary>
-    /// <exception cref="System.Diagnostics.UnreachableException">The group is broken and must be made anew.</exception>
+    /// <exception cref="System.Diagnostics.UnreachableException">The group is broken and must be restarted.</exception>
     public bool Leads => !LeadershipToken.IsCancellationRequested;
 
     protected override ILogger Logger => _logger;
 
     /// <summary>
-    /// Starts the group. The only member of one leads at once, in a term of its own: entries of different lives of a node never share index
-    /// and term. Of several, each begins as a follower in the term that it has stored.
+    /// Starts the group. A single member leads at once in a new term, so that entries from different runs never share index and term. With
+    /// several members, each starts as a follower in its stored term.
     /// </summary>
     public override async Task StartAsync(CancellationToken token = default)
     {
@@ -128,7 +128,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     /// <returns>Whether this node leads now, or did not get there in time.</returns>
     public async Task<bool> CampaignAsync(TimeSpan time, CancellationToken token)
     {
-        // Asked twice: the time-out that it borrows must not be taken for the usual one.
+        // Allow only one campaign at a time: a second would save the shortened timeout as the usual one.
         if (Interlocked.Exchange(ref _campaigns, 1) != 0)
             return Leads;
         long began = _time.GetTimestamp();
@@ -150,12 +150,10 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         }
     }
 
-    /// <summary>When DotNext last began a round, as a time stamp; 0: never.</summary>
+    /// <summary>Timestamp of DotNext's last AppendEntries broadcast; 0: never.</summary>
     public long LastBroadcast => _members.Max(static member => member.AskedAt);
 
-    /// <summary>
-    /// The leader begins a round at once, or as soon as the one that runs is over, instead of with the next heartbeat. Nothing on others.
-    /// </summary>
+    /// <summary>Starts an AppendEntries broadcast now, or right after the running one. Does nothing on a follower.</summary>
     public void Broadcast()
     {
         if (Leader is not { IsRemote: false })
@@ -165,16 +163,14 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     }
 
     /// <summary>
-    /// If this node leads, begins a round when something is not committed yet, when no majority is known to have
-    /// followed lately, or when there was none for long. For the rest <see cref="Heartbeats"/> will do: they tell
-    /// others that there is a leader, and nothing to DotNext.
+    /// On the leader: starts an AppendEntries broadcast if entries are uncommitted, if no quorum has answered recently, or if the last one
+    /// was long ago. Otherwise <see cref="Heartbeats"/> are enough, which bypass DotNext on the leader.
     /// </summary>
     /// <param name="now">A time stamp.</param>
     /// <returns>
-    /// Heartbeats will do: this node leads, and a round that was asked for begins. If it did not, they would only hide
-    /// that another node had better lead.
+    /// True: this node is an idle leader whose broadcasts work. Otherwise heartbeats would only prevent a needed election.
     /// </returns>
-    /// <exception cref="System.Diagnostics.UnreachableException">The group is broken and must be made anew.</exception>
+    /// <exception cref="System.Diagnostics.UnreachableException">The group is broken and must be restarted.</exception>
     public bool Tick(long now)
     {
         long? led = LastQuorumContact();
@@ -185,33 +181,32 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         bool isStuck = wanted > broadcast && _time.GetElapsedTime(wanted, now) >= _options.ElectionTimeout;
         bool isFollowed = led is { } contact && _time.GetElapsedTime(contact, now) < _options.ElectionTimeout;
         bool isQuiet = isFollowed && _entries.Commit == _entries.Last;
-        // Asked for once more: DotNext may miss a call that comes while a round begins.
+        // Repeat a pending request: DotNext may miss one that arrives just as a broadcast begins.
         if (!isQuiet || wanted > broadcast || _time.GetElapsedTime(broadcast, now) >= _options.BroadcastInterval)
             Broadcast();
         return isQuiet && !isStuck;
     }
 
-    /// <summary>Whether a heartbeat is to tell that node that this one leads: nothing else has done so lately.</summary>
+    /// <summary>Whether that node needs a heartbeat, because this leader has sent it nothing recently.</summary>
     /// <param name="now">A time stamp.</param>
     public bool IsDue(long node, long now) => MemberOn(node).IsDue(now);
 
-    /// <summary>Of a member that lacks something, or follows another leader, DotNext hears in a round of its own.</summary>
+    /// <summary>Handles the reply to a heartbeat. A refusal starts a broadcast, from which DotNext learns the member's state.</summary>
     /// <param name="term">In which this node led.</param>
     public void OnHeartbeatReply(long node, long term, HeartbeatReply reply, long sentAt)
     {
         if (reply.Term == term)
             MemberOn(node).Followed.Note(term, sentAt);
         if (reply.Term > term)
-            // A round now would only defend the leadership, which is over.
+            // A higher term ends this leadership, so adopt it instead of broadcasting.
             _ = FollowTermAsync(node, TermBound.Of(reply.Term, term));
         else if (reply is { Term: > 0, IsAccepted: false })
             Broadcast();
     }
 
     /// <summary>
-    /// Returns when a majority has followed this leader in a round that began after the call. DotNext's read barrier waits for such a round
-    /// too, but now and then for none: who asks in the very moment in which a round begins may look at the old side of a valve that has
-    /// just been switched, and is let through at once. What is let through without waiting is asked again.
+    /// Returns when a majority has acknowledged a broadcast that began after the call. DotNext's read barrier has a race: a call that
+    /// arrives just as a broadcast begins may complete without waiting. So a call that completes synchronously is repeated.
     /// </summary>
     /// <exception cref="NotLeaderException">This node does not lead, or does not any more.</exception>
     public ValueTask ConfirmLeadershipAsync(CancellationToken token) => WaitForOneAsync(() =>
@@ -221,12 +216,11 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     });
 
     /// <summary>
-    /// A moment at which this node was certainly the leader, known from the rounds that there were anyway: a majority has answered, in its
-    /// term, what was sent then or later. None of those could have helped another one to be elected before, so what was committed before
-    /// that moment is in the commit index that is read behind this call.
+    /// The latest time at which this node was certainly the leader: a majority has answered, in its term, messages sent then or later. No
+    /// other leader can have been elected earlier, so a commit index that is read after this call covers all earlier commits.
     /// </summary>
     /// <returns>A time stamp; null: this node does not lead, or no majority has answered yet.</returns>
-    /// <exception cref="System.Diagnostics.UnreachableException">The group is broken and must be made anew.</exception>
+    /// <exception cref="System.Diagnostics.UnreachableException">The group is broken and must be restarted.</exception>
     public long? LastQuorumContact()
     {
         long now = _time.GetTimestamp();
@@ -239,7 +233,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         return contact > long.MinValue && Leads ? contact : null;
     }
 
-    /// <summary>Begins to wait, again and again, until there was something to wait for.</summary>
+    /// <summary>Repeats the call until it does not complete synchronously.</summary>
     internal static async ValueTask WaitForOneAsync(Func<ValueTask> wait)
     {
         bool waited = false;
@@ -252,9 +246,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     }
 
     /// <summary>
-    /// Who has heard of no leader for the shortest election time-out votes for another one (Raft dissertation, section 4.2.3). DotNext's
-    /// member does not until the time-out is over that it has drawn itself: then the candidate that stood first, and may be the only one
-    /// with all entries, has to wait for its time-out once more.
+    /// Lets this node vote once the leader has been silent for the minimum election timeout (Raft dissertation, section 4.2.3). DotNext
+    /// would wait for its own random timeout, so the first candidate, perhaps the only one with all entries, would have to stand again.
     /// </summary>
     /// <param name="isAsked">The leader itself wants another one.</param>
     private void ForgetLeader(bool isAsked)
@@ -287,17 +280,15 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         }
         catch (Exception)
         {
-            // Stopping, or the log has failed; else the next answer says it again.
+            // The node is stopping, or the log has failed. Otherwise the next reply repeats the term.
         }
     }
 
-    /// <summary>
-    /// This node takes over a greater term, and nothing else: to DotNext it hears of a candidate whose log is older than any.
-    /// </summary>
+    /// <summary>Adopts a higher term without voting, by passing DotNext a vote request whose log is older than any real one.</summary>
     private ValueTask<Result<bool>> TakeTermAsync(long from, long term, CancellationToken token) =>
         VoteAsync(GroupMember.IdOf(from), term, lastLogIndex: -1, lastLogTerm: -1, 0, token);
 
-    /// <summary>From now on one is due, if none was before.</summary>
+    /// <summary>Records when a broadcast was requested, unless one is pending already.</summary>
     private void RequestBroadcast()
     {
         if (Volatile.Read(ref _wantedAt) <= LastBroadcast)
@@ -315,14 +306,13 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         }
         catch (Exception)
         {
-            // No longer the leader, or stopping: then it is another's to tell.
+            // This node no longer leads, or is stopping. The next leader broadcasts.
         }
     }
 
     /// <summary>
-    /// What a leader sends of entries that are cut here, it need not have sent: they are committed and applied. But this log knows no terms
-    /// below its cut, so DotNext would find that the entry before the first is another one, and refuse for ever: behind a snapshot, say,
-    /// that is newer than the leader's own cut.
+    /// Skips the entries of a request that are already compacted here. This log has no terms below its snapshot index, so DotNext would see
+    /// a mismatch and refuse for ever, for example after a snapshot that is newer than the leader's.
     /// </summary>
     private AppendRequest AfterSnapshot(in AppendRequest request)
     {
@@ -330,18 +320,17 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         if (request.PreviousIndex >= snapshotIndex)
             return request;
         int known = (int)Math.Min(snapshotIndex - request.PreviousIndex, request.Entries.Length);
-        // The entry at the cut is still compared if it was sent.
+        // The entry at the snapshot index is still compared if it was sent.
         long term = request.PreviousIndex + known == snapshotIndex ? request.Entries[known - 1].Term : snapshotTerm;
         return request with { PreviousIndex = snapshotIndex, PreviousTerm = term, Entries = request.Entries[known..] };
     }
 
     /// <summary>
-    /// DotNext has no call for it. Its follower stands when the time-out ends that it was started with, unless a heartbeat comes before; so
-    /// it is started again with a time-out that is shorter than any heartbeat's.
+    /// DotNext has no API to start an election. So this restarts the follower with a timeout that expires before the next heartbeat.
     /// </summary>
     private async Task StartElectionAsync(CancellationToken token)
     {
-        // Elected already, and not yet sure of it.
+        // Already elected, but not ready to serve yet.
         if (Leader is { IsRemote: false })
             return;
         int usual = ElectionTimeoutMilliseconds(this);
@@ -359,7 +348,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         }
     }
 
-    // Both are private there; the package's version is pinned, and tests of the transfer fail when they are gone.
+    // Both are private in DotNext. Its version is pinned, and the tests of leadership transfer fail if they disappear.
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "electionTimeout")]
     private static extern ref int ElectionTimeoutMilliseconds(RaftCluster<GroupMember> cluster);
 
@@ -370,8 +359,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     private sealed class Configuration(GroupOptions options, bool isPreferredLeader) : IClusterMemberConfiguration
     {
         /// <summary>
-        /// In parts of the lower bound of the time-out; above 1, which DotNext does not mean it to be, and does not mind. DotNext begins a
-        /// round by itself only when the host is late; what keeps the others from standing are the <see cref="Heartbeats"/>.
+        /// DotNext's heartbeat interval, as a multiple of the minimum election timeout. Deliberately above 1, so that DotNext broadcasts by
+        /// itself only as a fallback. <see cref="Heartbeats"/> keep the followers from starting elections.
         /// </summary>
         public double HeartbeatThreshold { get; } = 1.25 * options.BroadcastInterval / Lower(options, isPreferredLeader);
 
@@ -386,17 +375,15 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         public bool AggressiveLeaderStickiness => true;
 
         /// <summary>
-        /// A member that has so many rounds to answer counts as not there in those that follow, and is not sent them. At DotNext's 16 that
-        /// is one which is behind by a few milliseconds; and when the other one of three, with which those rounds go on, falls silent in
-        /// that moment, the round that runs waits for it, and no other begins: nothing is committed although two of three are there, until
-        /// the leader gives up.
+        /// DotNext skips a follower that has this many unanswered AppendEntries. Its default of 16 is a lag of a few milliseconds. If the
+        /// other follower of three stops responding at that moment, nothing is committed although two nodes are healthy.
         /// </summary>
         public int MaxReplicationLag => 1024;
 
         /// <summary>Off: a lease trusts clocks. Linearizable reads confirm leadership instead.</summary>
         public bool IsLeaderLeaseEnabled => false;
 
-        // A leader that lives is not disturbed by it: the others still wait their time before they vote for anybody.
+        // The preferred leader stands earlier. That cannot disturb a live leader: the others vote only after the full timeout.
         private static TimeSpan Lower(GroupOptions options, bool isPreferredLeader) =>
             isPreferredLeader ? options.ElectionTimeout / 2 : options.ElectionTimeout;
     }

@@ -8,7 +8,7 @@ namespace Regatta.Raft.DotNext;
 // The leader's side of AppendEntries: sends entries to this member, and retries with earlier ones if it refuses them.
 internal sealed partial class GroupMember
 {
-    /// <summary>In one round. A log that departs further from the leader's is helped by the rounds that follow.</summary>
+    /// <summary>Maximum retries with earlier entries in one broadcast. Later broadcasts continue from there.</summary>
     private const int MaxStepsBack = 16;
 
     private AppendDeadline? _deadline;
@@ -21,7 +21,7 @@ internal sealed partial class GroupMember
     /// <summary>Until when the member is known to have followed this node as its leader.</summary>
     public FollowerContact Followed { get; } = new();
 
-    /// <summary>When DotNext last began a round with the member, as a time stamp; 0: never.</summary>
+    /// <summary>Timestamp of DotNext's last AppendEntries to this member; 0: never.</summary>
     public long AskedAt => Volatile.Read(ref _askedAt);
 
     /// <summary>
@@ -34,10 +34,9 @@ internal sealed partial class GroupMember
             && context.Time.GetElapsedTime(Volatile.Read(ref _toldAt), now) >= context.Options.HeartbeatInterval / 8;
 
     /// <summary>
-    /// A member that lacks the entry before the first is sent what it lacks at once, as part of the same round. DotNext would do so in the
-    /// next round; but a refusal is neither an acknowledgement nor an absence, so its round does not end before every member has answered
-    /// or its time is up. A new leader's first message is always refused, as it takes for granted that the others have its first entry:
-    /// with one of three members unresponsive, nothing would be committed for as long as that one is waited for.
+    /// If the member refuses the entries, sends it the missing ones within the same broadcast. DotNext would wait for the next one, which
+    /// after a refusal begins only when all members have answered or timed out. A new leader's first message is always refused, so one
+    /// unresponsive member of three would block commits until its timeout.
     /// </summary>
     public async Task<Result<ReplicationStatus>> AppendEntriesAsync<TEntry, TList>(
         long term, TList entries, long prevLogIndex, long prevLogTerm, long commitIndex, CancellationToken token)
@@ -57,8 +56,7 @@ internal sealed partial class GroupMember
         // DotNext looks at the terms of the first majority that answers. A slower member with a later term would never have a leader.
         if (reply.Term > term)
             context.HeardOfTerm(nodeId, reply.Term);
-        // DotNext begins a round when somebody writes or one is due: a member that lags would get one batch, or one
-        // step back, per heartbeat.
+        // Start another broadcast at once. Otherwise a lagging member would get only one batch, or one step back, per heartbeat.
         if (reply.Term <= term && (isShort || reply.Result == HeartbeatResult.Rejected))
             context.Lags();
         ReplicationStatus status = new() { Result = Counted(reply.Result, isShort, answer.LastTerm == term), LastIndex = reply.LastIndex };
@@ -97,7 +95,7 @@ internal sealed partial class GroupMember
         where TEntry : IRaftLogEntry
         where TList : IReadOnlyList<TEntry>
     {
-        // Before anything is copied.
+        // Check the connection before encoding the entries.
         IPeer other = Present();
         byte[] request = RaftMessages.EncodeAppend<TEntry, TList>(term, entries, previous, previousTerm, commit);
         long sentAt = context.Time.GetTimestamp();
@@ -109,8 +107,8 @@ internal sealed partial class GroupMember
     }
 
     /// <summary>
-    /// DotNext queues a member's rounds while it waits for an answer, and sends them one by one; so a member that did not answer gets no
-    /// further ones until something is heard of it.
+    /// The member's connection. Fails fast for a member that has stopped answering, until it is heard from again, because DotNext would
+    /// queue its requests and send them one by one.
     /// </summary>
     /// <exception cref="MemberUnavailableException">There is no connection to it, or it fell silent.</exception>
     private IPeer Present()
@@ -121,7 +119,7 @@ internal sealed partial class GroupMember
             : throw new MemberUnavailableException(this);
     }
 
-    /// <summary>A message of a leader.</summary>
+    /// <summary>Sends a leader's request to the member, with a deadline.</summary>
     private async Task<ReadOnlyMemory<byte>> TellAsync(IPeer other, PeerMethod method, byte[] request, CancellationToken token)
     {
         Volatile.Write(ref _toldAt, context.Time.GetTimestamp());
@@ -144,10 +142,9 @@ internal sealed partial class GroupMember
     private bool IsSilent(IPeer other) => other.TimeSinceLastMessage >= AppendDeadline.Patience(context.Options);
 
     /// <summary>
-    /// DotNext commits by the median of the replies that it has. With more than three members two of three replies are
-    /// no majority: one that holds less than the round was about must not count as an index. And nothing counts that
-    /// does not end in an entry of this term (Raft, section 5.4.2): a member says so of a batch that is cut short, but
-    /// DotNext's answer to that is true for ever once it was true.
+    /// Keeps a reply from counting towards a commit in two cases. The batch was truncated and there are more than three members: DotNext
+    /// commits by the median of the replies so far, which is then not a majority. Or the batch does not end in an entry of this term (Raft,
+    /// section 5.4.2).
     /// </summary>
     private HeartbeatResult Counted(HeartbeatResult result, bool isShort, bool isOfThisTerm) =>
         result == HeartbeatResult.ReplicatedWithLeaderTerm && ((isShort && context.MembersCount > 3) || !isOfThisTerm)

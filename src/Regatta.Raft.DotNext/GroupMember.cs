@@ -22,7 +22,7 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
 
     private IRaftClusterMember.ReplicationState _replication;
 
-    /// <summary>Not used: the transport tells of connections.</summary>
+    /// <summary>Not used: the transport reports changes of connections.</summary>
     public event Action<ClusterMemberStatusChangedEventArgs>? MemberStatusChanged
     {
         add { }
@@ -83,9 +83,7 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
         return new Result<PreVoteResult> { Term = theirs, Value = (PreVoteResult)answer };
     }
 
-    /// <summary>
-    /// Tells the member that it needs the state up to the cut; it fetches that by itself and is not up to date meanwhile.
-    /// </summary>
+    /// <summary>Tells the member to fetch a snapshot. It does that by itself, and lags meanwhile.</summary>
     public async Task<Result<HeartbeatResult>> InstallSnapshotAsync(
         long term, IRaftLogEntry snapshot, long snapshotIndex, IDataTransferObject configuration, long configurationVersion,
         CancellationToken token)
@@ -94,7 +92,7 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
         byte[] request = RaftMessages.Encode(new SnapshotNotice(term, snapshotIndex, snapshot.Term));
         AppendReply reply = Bounded(RaftMessages.DecodeAppendReply(
             await TellAsync(Present(), PeerMethod.InstallSnapshot, request, token).ConfigureAwait(false)), term);
-        // The same guard: what it holds is the cut, not what the round was about.
+        // As in Counted: the member has only the snapshot, not the broadcast's entries, so its reply must not count towards a commit.
         HeartbeatResult result = reply.Result == HeartbeatResult.ReplicatedWithLeaderTerm ? HeartbeatResult.Replicated : reply.Result;
         return new Result<HeartbeatResult> { Term = reply.Term, Value = result };
     }
@@ -123,8 +121,8 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
         {
             if (peer is not null)
             {
-                // A candidate has to wait for every answer that may decide; an unresponsive member must not take up all of its time,
-                // and one that is back answers at once.
+                // Use a short timeout for a member that has been silent, so that it cannot use up the election. If it is back, it answers
+                // at once.
                 TimeSpan timeout = peer.TimeSinceLastMessage < context.Options.ElectionTimeout / 2
                     ? context.Options.VoteTimeout
                     : context.Options.HeartbeatInterval;
@@ -178,10 +176,10 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
 internal sealed record MemberContext(
     GroupLog Log, int MembersCount, Func<GroupMember?> Leader, Func<bool> IsTransfer, Action Lags, GroupOptions Options, TimeProvider Time)
 {
-    /// <summary>Null: nothing is written down.</summary>
+    /// <summary>Null: tracing is off.</summary>
     public GroupTrace? Trace { get; init; }
 
-    /// <summary>Asked before this node stands for election: it had better not now.</summary>
+    /// <summary>Called before this node starts an election; true postpones it.</summary>
     public Func<bool> DefersElection { get; init; } = static () => false;
 
     /// <summary>Called with a member (first argument) that has a later term (second) than this leader or candidate.</summary>

@@ -21,7 +21,7 @@ internal sealed class Heartbeats
         _senders = members.IsAlone ? [] : [.. members.Others.Select(peer => new PeerSender(peer, timeout, time))];
     }
 
-    /// <summary>It is time again; answers are taken in as they come.</summary>
+    /// <summary>Sends one batch of heartbeats to each node. Does not wait for the replies.</summary>
     public void Send()
     {
         long now = _time.GetTimestamp();
@@ -58,14 +58,14 @@ internal sealed class Heartbeats
         }
         catch (Exception)
         {
-            // It is stopping or broken, and says nothing. Others go on.
+            // This group is stopping or broken, and gives no reply. The other groups still do.
         }
     }
 
     /// <summary>Sends batched heartbeats to one node, limits the unanswered ones, and passes the replies to the groups.</summary>
     private sealed class PeerSender(IPeer peer, TimeSpan timeout, TimeProvider time)
     {
-        /// <summary>A node that stands still is not told again and again; it finds what was sent when it goes on.</summary>
+        /// <summary>Maximum unanswered batches per node, so that they do not pile up at a paused one.</summary>
         private const int MostUnanswered = 3;
 
         private int _unanswered;
@@ -101,7 +101,7 @@ internal sealed class Heartbeats
             catch (Exception e)
                 when (e is PeerUnavailableException or PeerCallException or OperationCanceledException or InvalidDataException)
             {
-                // The groups' own rounds find out.
+                // Each group's next broadcast detects the failure.
             }
             finally
             {

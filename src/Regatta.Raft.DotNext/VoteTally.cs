@@ -18,7 +18,7 @@ internal sealed class VoteTally(int members)
     /// <summary>Cancelled when the outcome is certain.</summary>
     public CancellationToken Decided => _decided.Token;
 
-    /// <returns>False: the member was asked this question before, so another one has begun.</returns>
+    /// <returns>False: the member was asked already, so a new election has begun.</returns>
     public bool TryAsk(long nodeId)
     {
         lock (_gate)
@@ -50,7 +50,7 @@ internal sealed class VoteTallies(int members)
     private readonly Lock _gate = new();
     private VoteTally _current = new(members);
 
-    /// <summary>The question that the member is about to be asked.</summary>
+    /// <summary>The tally for the next request to this member.</summary>
     public VoteTally Ask(long nodeId)
     {
         lock (_gate)

@@ -23,7 +23,7 @@ public sealed class CertificateAuthority : IDisposable
     /// <summary>The CA's certificate in PEM format.</summary>
     public string Certificate => _certificate.ExportCertificatePem() + "\n";
 
-    /// <summary>The CA's private key in PEM format. Who has it can make certificates that everybody here trusts.</summary>
+    /// <summary>The CA's private key in PEM format. Anyone who has it can issue trusted certificates.</summary>
     public string Key => PemOf(_certificate.GetECDsaPrivateKey()!);
 
     public static CertificateAuthority Create(string name, DateTimeOffset now, TimeSpan lifetime)

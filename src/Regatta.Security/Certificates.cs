@@ -64,7 +64,7 @@ public sealed class Certificates
         {
             ServerCertificateContext = _own,
             EnabledSslProtocols = Protocols,
-            // With no CA of our own a client's certificate would say nothing: the system trusts those of everybody.
+            // Ask for a client certificate only if a CA is configured. The system's CAs issue certificates to anyone.
             ClientCertificateRequired = _authorities is not null,
             CertificateChainPolicy = Policy(),
         };

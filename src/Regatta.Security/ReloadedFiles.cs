@@ -78,7 +78,7 @@ public sealed class ReloadedFiles<T>
         _renewed(_current);
     }
 
-    // Times of change would miss a link to a directory that is replaced, which is how Kubernetes renews files.
+    // Hashes the content: modification times would miss a replaced symbolic link, which is how Kubernetes renews files.
     private ulong Hash()
     {
         XxHash3 hash = new();
@@ -91,7 +91,7 @@ public sealed class ReloadedFiles<T>
             }
             catch (Exception e) when (e is IOException or UnauthorizedAccessException)
             {
-                // Loading it says why.
+                // Loading the file reports the error.
             }
 
             hash.Append([0]);

@@ -8,7 +8,7 @@ internal interface IPeer
 {
     long NodeId { get; }
 
-    /// <summary>A connection stands and both sides have accepted it.</summary>
+    /// <summary>The connection is up, and the handshake has succeeded.</summary>
     bool IsConnected { get; }
 
     /// <summary>Identifies the current connection: a restarted node has another one. Null without a connection.</summary>

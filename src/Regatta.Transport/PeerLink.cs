@@ -25,7 +25,7 @@ internal sealed class PeerLink(long nodeId, Action<PeerLink> changed) : IPeer
 
     public void Post(PeerMethod method, ReadOnlyMemory<byte> message) => Volatile.Read(ref _connection)?.Outbox.Post(method, message);
 
-    /// <summary>The newer connection wins: the other side would not have dialled if it thought that the old one stands.</summary>
+    /// <summary>The newer connection wins: the other side dials only if it considers the old one dead.</summary>
     public void Attach(PeerConnection connection)
     {
         PeerConnection? old;

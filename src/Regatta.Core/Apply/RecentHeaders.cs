@@ -20,7 +20,7 @@ internal sealed class RecentHeaders
     private static readonly Lock[] Locks = [.. Enumerable.Range(0, Stripes).Select(static _ => new Lock())];
     private static long _lastOwner;
 
-    /// <summary>Marks this table's slots. Never used again, so a new one forgets them all.</summary>
+    /// <summary>Tags this table's slots. Tags are never reused, so taking a new one invalidates all its entries.</summary>
     private long _owner = NewOwner();
 
     public bool TryGet(ReadOnlySpan<byte> key, out RecordHeader header)
@@ -78,7 +78,7 @@ internal sealed class RecentHeaders
         return stripe.AsSpan((set / Stripes * Ways) & (stripe.Length - 1), Ways);
     }
 
-    /// <summary>An empty slot of the set, or one whose key is forgotten.</summary>
+    /// <summary>An empty slot of the set, or else one to evict.</summary>
     /// <param name="draw">Any number that changes from put to put.</param>
     private static ref Slot Free(int set, long draw)
     {

@@ -419,7 +419,9 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
         return new DeletedRecords(count, previous?.DrainToImmutable() ?? []);
     }
 
-    /// <summary>What was written in this revision itself was never the key's record at any revision.</summary>
+    /// <summary>
+    /// Adds a replaced record to the key's history. Skips one that was written in this same revision, because no read can see it.
+    /// </summary>
     private void Replace(ReadOnlySpan<byte> key, in RecordHeader replaced)
     {
         if (_keepsHistory && replaced.ModRevision < Revision)
@@ -429,7 +431,7 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
     /// <param name="replaced">Mod revision of the record; 0: there was none.</param>
     private void SaveReplaced(ReadOnlySpan<byte> key, long replaced)
     {
-        // So old a record is in the store, and not among the pending writes.
+        // A record this old is in the store, not among the pending writes.
         if (replaced != 0 && replaced < _savesBefore && view.TryGetReplaced(key, out RecordHeader header, out ReadOnlyMemory<byte> value))
             _changes.Save(key, header, value.Span, Batch, Revision);
     }

@@ -231,7 +231,7 @@ internal sealed class CompareScan : IDisposable
         return true;
     }
 
-    /// <summary>The stored side stands on the left.</summary>
+    /// <summary>Compares with the stored value as the left operand.</summary>
     private static bool Matches(in Compare compare, in RecordHeader header, ReadOnlySpan<byte> value) => compare.Target switch
     {
         CompareTarget.Exists or CompareTarget.Count => true,

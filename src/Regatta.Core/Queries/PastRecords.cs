@@ -134,7 +134,7 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
         HashSet<ReadOnlyMemory<byte>> wanted = new(keys, KeyComparer.Instance);
         if (table.OpenChanges(keys.Key, ChangeParts.Effects).Read(1) is ChangelogRead.Records { Items: [var record, ..] })
         {
-            // The last put of a key is what the revision has left.
+            // If a revision puts a key several times, the last put counts.
             foreach (Change.Put put in ChangeCodec.Read(record.Record).Changes.OfType<Change.Put>().Reverse())
             {
                 if (!wanted.Remove(put.Key))

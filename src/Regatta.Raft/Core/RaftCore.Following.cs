@@ -57,7 +57,7 @@ public sealed partial class RaftCore
         long appended = Append(message);
         Matched = Math.Max(Matched, end);
         Commit = Math.Max(Commit, Math.Min(message.Commit, end));
-        // Else when they are synced.
+        // Otherwise the entries are acknowledged when they are synced.
         if (Durable >= Matched)
             Acknowledge();
         return new Received(appended);

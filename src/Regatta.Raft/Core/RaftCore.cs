@@ -46,7 +46,7 @@ public sealed partial class RaftCore
         Commit = commit;
     }
 
-    /// <summary>A copy that goes its own way, for simulation. Messages that were not taken stay with the original.</summary>
+    /// <summary>An independent copy, for simulation. Messages that were not taken stay with the original.</summary>
     public RaftCore(RaftCore other)
     {
         ArgumentNullException.ThrowIfNull(other);
@@ -84,7 +84,7 @@ public sealed partial class RaftCore
     /// <summary>The leader was not heard of for the shortest election time-out: this node would vote for another one.</summary>
     public bool IsLeaderSilent { get; private set; }
 
-    /// <summary>Entries up to here will never change, on no node.</summary>
+    /// <summary>The commit index: entries up to here never change on any node.</summary>
     public long Commit { get; private set; }
 
     /// <summary>Entries up to here are on this node's disk.</summary>
@@ -129,7 +129,7 @@ public sealed partial class RaftCore
         switch (message.Kind)
         {
             case MessageKind.PreVote:
-                // A leader would not ask, and a follower would know this leader.
+                // A node that asks for pre-votes neither leads nor follows. So stop following it, or as the leader contact it again.
                 if (isCurrent && Leader == message.From)
                     Follow(leader: 0);
                 if (isCurrent && Role == Role.Leader)
@@ -152,7 +152,7 @@ public sealed partial class RaftCore
             case MessageKind.Snapshot when isCurrent:
                 return OnSnapshot(message, accepts);
             case MessageKind.Append or MessageKind.Snapshot:
-                // A leader of a former term learns that it is none any more.
+                // Tell a deposed leader about the new term.
                 Reply(message, MessageKind.NewTerm, isGranted: false);
                 break;
             case MessageKind.AppendReply when isCurrent && Role == Role.Leader:
@@ -174,8 +174,8 @@ public sealed partial class RaftCore
     }
 
     /// <summary>
-    /// Who relied on this node in the former term hears of the new one at once: idle groups exchange no messages, so a leader would not
-    /// notice that a follower has left, nor a follower that its leader has.
+    /// Begins a term, and tells this node's former leader or followers at once. Idle groups exchange no messages, so they would not notice
+    /// otherwise.
     /// </summary>
     private void BeginTerm(long term, int vote)
     {

@@ -113,7 +113,7 @@ public sealed partial class ConsensusLoop
                 following = following.With(progress.Node);
         }
 
-        // A node that was just elected is the leader for others when it can serve, and one that is silent is none.
+        // Report no leader while the leader is silent, or while this node is elected but not ready to serve.
         int leader = core.IsLeaderSilent || (core.Role == Role.Leader && !isReady) ? 0 : core.Leader;
         if (before.Term == core.Term && before.Leader == leader && before.IsReady == isReady && before.Following == following
             && before.Voters == core.Membership.Voters)

@@ -119,7 +119,7 @@ public sealed partial class ConsensusLoop
 
         if (group.CampaignAt == 0)
         {
-            // A leader that is alive has only to say that it still leads.
+            // If the leader's node is alive, give it a full timeout to confirm that it still leads.
             group.CampaignAt = After(now, isHeard ? _options.ElectionTimeout : Delay(group));
         }
         else if (now >= group.CampaignAt)
@@ -137,10 +137,10 @@ public sealed partial class ConsensusLoop
     private void AwaitElection(LoopGroup group, long now) =>
         group.CampaignAt = After(now, Between(_options.ElectionTimeout, _options.MaxElectionTimeout));
 
-    /// <summary>A process that has ended closes its connections at once.</summary>
+    /// <summary>How long a leader may be silent. Shorter without a connection, because then its process has probably ended.</summary>
     private TimeSpan PatienceWith(Peer leader) => leader.IsConnected ? _options.ElectionTimeout : _options.ElectionTimeout / 4;
 
-    /// <summary>Until the first attempt. The time-out of the former leader has passed already.</summary>
+    /// <summary>The delay before the first election. It is short, because the election timeout has passed already.</summary>
     private TimeSpan Delay(LoopGroup group)
     {
         TimeSpan longest = _options.MaxElectionTimeout - _options.ElectionTimeout;

@@ -79,7 +79,7 @@ public sealed partial class ConsensusLoop
     /// <exception cref="InvalidDataException">The frame is malformed. The next one makes up for it.</exception>
     public void Receive(int from, ReadOnlyMemory<byte> frame)
     {
-        // It is new, or has left the site. It learns that the frame is lost.
+        // Drop the frame of an unknown node, which is new or was removed. The sender detects the loss.
         if (PeerOf(from) is not { } peer)
             return;
         Add(new Input(peer, Frame.Read(from, _node, frame, _options.ToRecord), null, null));
@@ -146,7 +146,7 @@ public sealed partial class ConsensusLoop
     {
         if (IsRunning(group))
         {
-            // The node goes on, so the others would wait for this leader.
+            // Step down explicitly: the node keeps sending heartbeats, so the followers would not notice that the group is gone.
             group.Core.StepDown();
             Settle(group);
             _groups.Remove(group.Id);

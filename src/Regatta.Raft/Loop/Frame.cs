@@ -152,7 +152,7 @@ internal sealed record Frame(FrameHeader Header, List<FrameItem> Items)
             Membership membership =
                 (length & MembershipFlag) == 0 ? default : new(new NodeSet((ulong)reader.Number()), new NodeSet((ulong)reader.Number()));
             headers.Add(new EntryHeader(term, membership));
-            // Later nothing could refuse it: the log would fail, and the node with it.
+            // Validate the entry now: later it would fail the log, and with it the node.
             records[i] = toRecord(term, reader.Take((int)(length & ~MembershipFlag)))
                 ?? throw new InvalidDataException($"Entry {message.Index + 1 + i} of group {group} cannot be read.");
         }

@@ -98,7 +98,8 @@ public sealed class LoopGroup
             if (!view.IsReady)
                 return null;
             long contact = _loop.ContactOf(view);
-            // A member that has left this leader says so before its next answer counts.
+            // The contact counts only if the view is unchanged: a member that leaves this leader changes the view before its contact
+            // advances.
             if (ReferenceEquals(view, View))
                 return contact > 0 ? contact : null;
         }

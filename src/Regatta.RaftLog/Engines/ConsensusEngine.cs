@@ -69,7 +69,7 @@ internal sealed record GroupReplica(long GroupId, EntryLog Log, AppliedProgress 
 
     public required ILeaderCheck Leaders { get; init; }
 
-    /// <summary>Asked before this node stands for election: it had better not now.</summary>
+    /// <summary>Called before this node starts an election; true postpones it.</summary>
     public required Func<bool> DefersElection { get; init; }
 
     /// <summary>

@@ -36,7 +36,7 @@ internal interface IConsensus : IAsyncDisposable
     /// <summary>Replicates an entry. Completes when nothing more will happen to its callers; never throws.</summary>
     Task ReplicateAsync(ReadOnlyMemory<byte> payload, IProposalWaiters callers);
 
-    /// <summary>No entry follows at once that would tell the others what is committed.</summary>
+    /// <summary>Sends the commit index to the followers. Called when no next entry is about to carry it.</summary>
     void TellCommit();
 
     /// <summary>Returns whether a majority has followed this leader after the call.</summary>

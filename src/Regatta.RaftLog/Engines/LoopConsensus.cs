@@ -93,7 +93,7 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
 
     public void TellCommit()
     {
-        // The core does.
+        // RaftCore sends the commit index by itself.
     }
 
     public async ValueTask<bool> ConfirmLeadershipAsync(CancellationToken cancellationToken) =>

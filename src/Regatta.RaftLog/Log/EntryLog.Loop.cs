@@ -16,7 +16,7 @@ internal sealed partial class EntryLog
     /// </summary>
     private bool _dropsApplied;
 
-    /// <summary>So many bytes wait for a sync that no entry should be proposed now.</summary>
+    /// <summary>Too many bytes are waiting for a sync: no entry should be proposed now.</summary>
     public bool IsBacklogged => store.Budget.Taken >= store.Options.MaxPendingBytes;
 
     /// <summary>The consensus of a group that starts with this log. After <see cref="Open"/>.</summary>

@@ -199,7 +199,7 @@ internal sealed class RaftLogWriter(
             return false;
         }
 
-        // Release the reservation first: who waits for this commit may reserve again at once.
+        // Release the reservation first, because a caller that waits for this commit may reserve again at once.
         budget.Release(bytes);
         groupCommit.SetResult();
         return true;
@@ -208,7 +208,7 @@ internal sealed class RaftLogWriter(
     private void Fail(Exception cause, TaskCompletionSource groupCommit)
     {
         IOException failure = new($"Writing or syncing the Raft log in '{directory}' failed: {cause.Message}", cause);
-        // Trigger the fail-stop first: who sees the failure must find the node stopping.
+        // Trigger the fail-stop first, so that the node is already stopping when a caller sees the failure.
         failStop.Trigger(
             $"{failure.Message} Nothing was acknowledged after it. Check the disk (space, kernel log), then start the node again.");
         long queued;

@@ -82,7 +82,7 @@ public sealed class UpstreamChoice(TimeSpan margin)
         long[] Lags(int index, TimeSpan by) => [.. best.Keys.Where(table => candidates[index].Offer.Of(table) > best[table] + by)];
     }
 
-    /// <summary>It has something, and is not just staler than the node itself.</summary>
+    /// <summary>Whether the offer has tables, and is either fresher than this node in one of them, or within the margin in all.</summary>
     private bool IsUsable(UpstreamOffer offer, UpstreamOffer own) => offer.Staleness.Count > 0
         && (own.Staleness.Any(table => offer.Of(table.Key) < table.Value)
             || own.Staleness.All(table => offer.Of(table.Key) <= table.Value + margin));

@@ -187,7 +187,7 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         Task next = group.WaitForRevisionAsync(_next, ending.Token).AsTask();
         try
         {
-            // The wait outlasts each glance: cancelling it would cost every idle table several exceptions.
+            // Reuse one wait for all iterations: cancelling it would cost every idle table several exceptions.
             while (await Task.WhenAny(next, Task.Delay(time.Align(Glance), time, ending.Token)).ConfigureAwait(false) != next)
             {
                 ending.Token.ThrowIfCancellationRequested();
@@ -244,7 +244,7 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         {
             foreach (StoredChange record in records)
             {
-                // A release skips revisions, too, but gives nothing up.
+                // Only a history break ends watches. A release also skips revisions, but discards no writes.
                 if (record.Revision > _next && record.Revision <= Break)
                     EndBefore(record.Revision);
                 if (_unproven.Count > 0 && _reading.IsComplete)

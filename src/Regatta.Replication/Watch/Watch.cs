@@ -59,7 +59,7 @@ public sealed class Watch
     /// <summary>Number of events of a revision that were sent before the last item, if that continued it.</summary>
     private (long Revision, long Events) _beforeLast;
 
-    /// <summary>The same with the last item.</summary>
+    /// <summary>The same count, including the last item.</summary>
     private (long Revision, long Events) _withLast;
 
     /// <summary>The last item did not complete its revision.</summary>

@@ -257,7 +257,7 @@ public sealed class NodeDirectory : IDisposable
     /// </summary>
     public void StartOver()
     {
-        // The former store has made promises, this one has not.
+        // Take a new store id, because the votes and acknowledgements of the former one are being deleted.
         Change(static identity => identity with { State = NodeState.Recovering, Founders = identity.AllFounders, Store = Guid.NewGuid() });
         foreach (string path in (string[])[LogPath, TablesPath, SnapshotsPath])
         {

@@ -16,7 +16,10 @@ internal sealed class PointReadCache(long bytes)
     /// <summary>The largest record with the objects that its entry keeps alive.</summary>
     private const int MaxEntryBytes = 1024;
 
-    /// <summary>One miss in this many is stored, so that keys that are read once cost little. Prime, for readers that cycle.</summary>
+    /// <summary>
+    /// One miss in this many is stored, so that keys that are read once cost little. A prime, to avoid aliasing with readers that loop over
+    /// keys.
+    /// </summary>
     private const int Admission = 13;
 
     // Allocated with the first entry. Threads that race for it lose only entries.

@@ -35,7 +35,7 @@ internal sealed class KeyHistoryIndex(TableDatabase database)
         using PinnedValue stored = database.Get(Family.Meta, database.PointOptions, HistoryRecord.StartKey);
         if (!isKept)
         {
-            // What happens from now on will be missing.
+            // History is turned off, so later changes will be missing from it. Delete the record that says it is complete.
             if (stored.Found) batch.DeleteRaw(Family.Meta, HistoryRecord.StartKey);
             return stored.Found;
         }

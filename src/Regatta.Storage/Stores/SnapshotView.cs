@@ -43,7 +43,7 @@ internal sealed class SnapshotView : TableView, ITableView
     /// <summary>The revision that is stored in the snapshot.</summary>
     internal long StoredRevision() => StoredState.Read(Database, _readOptions).Revision;
 
-    // The view itself is the counted user.
+    // The view already holds a reference on the database.
     protected override void Enter() => ThrowIfReleased();
 
     protected override void Leave() { }

@@ -431,7 +431,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
         Volatile.Write(ref _deletions, 0);
         _durability.Flush(_ =>
         {
-            // It could drop a purge's range tombstone before that has met the records.
+            // Not during a purge: deleting files could drop its range tombstone before a compaction has removed the covered records.
             if (_purge is null) _changelog.DeleteFiles();
         });
     }
@@ -471,7 +471,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
     /// <summary>The changelog has the values of its newer half, and while nothing was compacted those of all revisions.</summary>
     private long OldestReadable => Math.Max(_history.Start, _changelog.Floor <= 1 ? 0 : Math.Min(SavesBefore, Revision));
 
-    /// <summary>Says to which limits the changelog will be compacted, so that what it will lose is saved in time.</summary>
+    /// <summary>Announces the limits of future compactions, so that replaced values are saved before the changelog drops them.</summary>
     public void PlanCompaction(ChangelogLimits limits)
     {
         ArgumentNullException.ThrowIfNull(limits);

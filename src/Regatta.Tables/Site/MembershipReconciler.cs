@@ -23,7 +23,7 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
     {
         if (site.Catalogue is not { } catalogue)
             return false;
-        // While this node was away all that it knows may have left.
+        // Without a leader, ask for the current list of nodes: those that this node knows may all have been removed while it was down.
         if (catalogue.LeaderNodeId == 0)
         {
             NodeList[] lists = await NodeList.AskAsync(context.Members.Others, context.Options.VoteTimeout, context.Time, cancellationToken)
@@ -76,7 +76,7 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
             return;
         foreach (long left in now.Keys.Where(id => !next.ContainsKey(id)))
         {
-            // Others are not known yet, or were given up.
+            // Dismiss only nodes whose removal is committed.
             if (site.Committed?.Former.Contains((int)left) ?? false)
                 await DismissAsync(left, cancellationToken).ConfigureAwait(false);
         }
@@ -85,7 +85,7 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
         await network.SetNodesAsync(next, cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>The node is to stop: its callers would wait for changes that it does not get any more.</summary>
+    /// <summary>Tells a removed node to stop. Otherwise its clients would wait for changes that it no longer receives.</summary>
     private async Task DismissAsync(long id, CancellationToken cancellationToken)
     {
         if (context.Members.Peer(id) is not { IsConnected: true } peer)
@@ -130,7 +130,7 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
             return;
         if (list.Find(context.NodeId) is null)
         {
-            // The next leader removes this node, which does not hear of that.
+            // Hand over instead of removing this node here. The next leader removes it.
             await group.TransferLeadershipAsync(
                 [.. context.Disks.Successors.Where(id => list.Find(id) is not null && now.Voters.Contains((int)id))],
                 cancellationToken).ConfigureAwait(false);
@@ -139,7 +139,8 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
 
         if (group.GroupId == SiteMembership.CatalogueGroup && next.Voters != now.Voters)
         {
-            // New tables begin with these voters. Others must not depend on what the catalogue's were.
+            // New tables start with the catalogue's voters. So change those only when all other groups have the new voters in their own
+            // logs.
             if (site.LastGroup() is not { } last || groups.Running.Any(other => other != group
                 && !(SiteMembership.IsInLog(other.Entries.Members) && site.MembershipOf(other.Entries.Members).Voters == next.Voters)))
                 return;
@@ -177,7 +178,7 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
     {
         GroupMembers? known = group.Entries.NewestMembers;
         Membership now = site.MembershipOf(known);
-        // First the log says who the members are. Other nodes may have begun with others.
+        // First record the current members in the log, because other nodes may have assumed different ones.
         Membership next = SiteMembership.IsInLog(known) ? Next(now, list) : now;
         return next == now && SiteMembership.IsInLog(known) ? null : (now, next);
     }

@@ -43,7 +43,7 @@ internal sealed partial class SiteBootstrap(
                 Join(site);
             else if (newHistory is not null && directory.Identity.NodeId == members.Ids[0] && known.Length >= Majority(others))
             {
-                // What the others know may have changed by the time that there is a history: they are asked again.
+                // Getting a history id can take long, so ask the other nodes again before founding the site.
                 if (history is { } made)
                     await FoundAsync(made, known, cancellationToken).ConfigureAwait(false);
                 else
@@ -69,10 +69,10 @@ internal sealed partial class SiteBootstrap(
     }
 
     /// <summary>
-    /// Of a node whose directory is a copy: whether enough others are whole. Then they have all that was committed, and this node gets it
-    /// from them. Waits until enough of them have answered.
+    /// For a node whose data directory is a copy: whether enough other nodes have intact disks. If so, they have all committed entries, and
+    /// this node can fetch them. Waits until enough of them have answered.
     /// </summary>
-    /// <returns>False: too many of them have copies or empty disks, too; the site can only go on from what is there.</returns>
+    /// <returns>False: too many of them have copies or empty disks, too; the site can only continue from the copies.</returns>
     public async Task<bool> HaveOthersAllDataAsync(CancellationToken cancellationToken)
     {
         int others = members.Ids.Length - 1;
@@ -129,11 +129,11 @@ internal sealed partial class SiteBootstrap(
     {
         ImmutableArray<Guid> founders = [directory.Identity.Store, .. known.Select(other => other.Store)];
         SiteInfo site = new(history, directory.Identity.Store, founders, HasAllData: true);
-        // First here, on disk: a node that hears of the site finds it here whatever happens.
+        // Store the site on this disk before announcing it, so that it survives a crash of this node.
         Join(site);
         LogFounded(site.History, founders.Length);
         ReadOnlyMemory<byte> message = site.Encode();
-        // Who does not hear of it asks.
+        // Best effort: a node that misses this message asks later.
         await Task.WhenAll(members.Others.Select(peer => TryCallAsync(peer, PeerMethod.Found, message, cancellationToken)))
             .ConfigureAwait(false);
     }

@@ -21,7 +21,7 @@ public sealed class SiteMembership : ISiteMembership
 
     private const int MostNodes = 7;
 
-    /// <summary>A change can be repeated.</summary>
+    /// <summary>A temporary refusal: changes are idempotent, so the caller tries again.</summary>
     internal static readonly Refusal LeaderChanged = new("the leader of the catalogue's group has changed", MayPass: true);
 
     /// <summary>Note of members that a node assumes for a new group: no entry of its log has them yet.</summary>
@@ -121,7 +121,7 @@ public sealed class SiteMembership : ISiteMembership
                 }
                 catch (Exception e) when (e is IOException or InvalidDataException)
                 {
-                    // A change can be repeated.
+                    // Changes are idempotent, so try again.
                     reason = e.Message;
                 }
             }
@@ -157,7 +157,7 @@ public sealed class SiteMembership : ISiteMembership
                 : new Refusal(
                     $"node {id} is not a node of this site; its nodes are {string.Join(", ", list.Nodes.Select(static node => node.Id))}"));
         NodeList next = list with { Nodes = list.Nodes.Remove(node), Former = list.Former.With(id) };
-        // A node that never came can be given up at any time.
+        // A node that has never connected can be removed at any time.
         return (next, node.Store is null ? null
             : next.Nodes.IsEmpty ? new Refusal($"node {id} is the only node of the site")
             : Unfinished(list, except: id) ?? Minority(next));
@@ -246,7 +246,7 @@ public sealed class SiteMembership : ISiteMembership
         long term = catalogue.Term;
         if (await catalogue.Consensus.ChangeMembersAsync(next, cancellationToken).ConfigureAwait(false) is { } whyNot)
             return new Refusal(whyNot, MayPass: true);
-        // The entry may name an address that its own commit needs.
+        // Update the connections now: committing the entry may need the address that it adds.
         _context.Changed(CatalogueGroup);
         while (!catalogue.Entries.Members?.Note.Span.SequenceEqual(next.Note.Span) ?? true)
         {
@@ -259,7 +259,9 @@ public sealed class SiteMembership : ISiteMembership
         return null;
     }
 
-    /// <summary>The list that the first change changes. Somebody may have added other nodes to the configuration.</summary>
+    /// <summary>
+    /// The list before the first change: only the founding nodes, even if others have been added to the configuration since.
+    /// </summary>
     private NodeList Founded() => new(
         [.. _network!.Addresses.Where(node => _context.Members.Founding.Voters.Contains((int)node.Key)).OrderBy(static node => node.Key)
             .Select(static node => new ListedNode((int)node.Key, node.Value, Guid.Empty))],
@@ -287,7 +289,7 @@ public sealed class SiteMembership : ISiteMembership
         return null;
     }
 
-    /// <summary>Why these nodes alone could not go on; null: they can.</summary>
+    /// <summary>Why these nodes could not form a majority now; null: they can.</summary>
     private Refusal? Minority(NodeList next)
     {
         int connected = next.Nodes.Count(node => IsConnected(node.Id));

@@ -71,8 +71,8 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
     public SiteMembers Members { get; }
 
     /// <summary>
-    /// HOST:PORT of the nodes that this one tries to find at its start. Also those of its configuration that have left: if all others have
-    /// been replaced while it was away, an operator can name the present ones there.
+    /// The addresses that this node dials at startup: the stored ones, plus the configured ones. So if all other nodes were replaced while
+    /// it was down, an operator can name the new ones in its configuration.
     /// </summary>
     public static ImmutableSortedDictionary<long, string> NodesOf(NodeIdentity identity, SiteOptions options) =>
         options.Members.ToImmutableSortedDictionary().SetItems(identity.Nodes);
@@ -227,7 +227,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
 
     public ValueTask DisposeAsync() => _peers.DisposeAsync();
 
-    /// <summary>Null: this node's disk is not the one that knew; what it says of terms is worth nothing.</summary>
+    /// <summary>This node's term of a group; null: its disk was lost or is a copy, so the stored term cannot be trusted.</summary>
     private long? KnownTerm(long group)
     {
         if (Volatile.Read(ref _groups).Find(group) is { } running)
@@ -287,7 +287,7 @@ internal interface ISiteGroups
     /// <summary>Null: the node is starting.</summary>
     INodeConsensus? Consensus { get; }
 
-    /// <summary>Another node has a state of these files, which this node is to have, too: fetches it in the background.</summary>
+    /// <summary>Fetches another node's staged snapshot in the background.</summary>
     /// <returns>It is here.</returns>
     bool Stage(long fromNode, long groupId, UInt128 files);
 }

@@ -77,7 +77,7 @@ internal sealed partial class SnapshotFetch(
     private async Task<bool> PullAsync(SnapshotCalls calls, long node, SnapshotManifest manifest, CancellationToken cancellationToken)
     {
         Dictionary<string, int> damaged = [];
-        // Before the list of chunks is made, which would be as long.
+        // Check the size first: a huge snapshot would also make a huge list of chunks.
         ThrowIfTooLarge(
             manifest.Files.Where(file => !_files.IsComplete(file)).Sum(file => file.Bytes - Math.Min(file.Bytes, _files.PartBytes(file))));
         while (true)

@@ -233,7 +233,7 @@ internal sealed class StoredGroupState : IGroupState
                     endsReaders = true;
                 }
 
-                // It is kept, and the log will not have its last entries any more.
+                // Flush the former state: it goes to quarantine, and its last entries are about to leave the log.
                 if (endsReaders)
                     Flush();
                 record().GetAwaiter().GetResult();
@@ -329,7 +329,7 @@ internal sealed class StoredGroupState : IGroupState
         return store;
     }
 
-    /// <summary>Without former states: they have more than was staged.</summary>
+    /// <summary>The staged snapshots. Leaves out those that were once installed, because they have been written to since.</summary>
     private IEnumerable<UInt128> Staged() => _states.Names.Where(
         name => TableStates.IsContentHash(name) && name != _name && !IsRead(_states.PathOf(name))
             && !ReplacedHistory.IsIn(_states.PathOf(name)));
