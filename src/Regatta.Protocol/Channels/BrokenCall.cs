@@ -29,7 +29,8 @@ public static class BrokenCall
             SocketException { SocketErrorCode: SocketError.TimedOut } => "connection timed out",
             SocketException { SocketErrorCode: SocketError.ConnectionReset } => "connection closed",
             SocketException { SocketErrorCode: SocketError.HostNotFound or SocketError.NoData or SocketError.TryAgain } => "unknown host",
-            ObjectDisposedException => "connection closed",
+            ObjectDisposedException or HttpIOException { HttpRequestError: HttpRequestError.ResponseEnded } => "connection closed",
+            HttpProtocolException reset => $"HTTP/2 error code {reset.ErrorCode}",
             Exception other => other.Message,
         };
 
