@@ -29,7 +29,9 @@ public static class RegattaHostingExtensions
         return builder.AddContainerNode(name).WithImage(image).Leads();
     }
 
-    /// <summary>Runs a site that has all data of the leader site, and serves clients near it. It runs as the leader site does.</summary>
+    /// <summary>
+    /// Runs a site that has all data of the leader site, and serves clients near it. It runs in a container if the leader site does.
+    /// </summary>
     /// <returns>The follower site.</returns>
     public static IResourceBuilder<IRegattaSite> AddFollowerSite(this IResourceBuilder<IRegattaSite> leader, [ResourceName] string name)
     {

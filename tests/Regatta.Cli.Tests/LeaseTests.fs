@@ -48,7 +48,9 @@ let private leases =
                     [ [ "lease"; "list"; id ], ExitCode.Failed, "there is no such lease; it may have expired or been revoked"
                       [ "lease"; "renew"; id ], ExitCode.Failed, "there is no such lease; it may have expired or been revoked"
                       [ "lease"; "revoke"; id ], ExitCode.Failed, "there is no such lease; it may have expired or been revoked"
-                      [ "kv"; "put"; "a"; "1"; "--lease"; id ], ExitCode.Failed, "there is no such lease; it may have expired or been revoked"
+                      [ "kv"; "put"; "a"; "1"; "--lease"; id ],
+                      ExitCode.Failed,
+                      "there is no such lease; it may have expired or been revoked"
                       [ "kv"; "put"; "a"; "1"; "--lease"; id; "--ttl"; "9s" ], ExitCode.Failed, "not both"
                       [ "kv"; "put"; "a"; "1"; "--ttl"; "9" ], ExitCode.Usage, "--ttl: \"9\" is not a duration"
                       [ "lease"; "list"; "x" ], ExitCode.Usage, "\"x\" is not a valid lease ID"

@@ -103,7 +103,12 @@ let private pulling =
                       task { return if loggers.Entries |> Seq.exists said then Some() else None })
 
               Expect.isFalse starting.IsCompleted "waits, and said why"
-              Expect.exists loggers.Entries (fun entry -> entry.Message.Contains "at each other") "a hint for new sites that name each other"
+
+              Expect.exists
+                  loggers.Entries
+                  (fun entry -> entry.Message.Contains "at each other")
+                  "a hint for new sites that name each other"
+
               let! revision = leader.Put("t", "k", "v")
               relay.LeadTo(portOf leader)
               use! follower = starting

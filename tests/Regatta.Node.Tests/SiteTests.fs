@@ -183,7 +183,8 @@ let private several =
 
                   Expect.equal
                       (status.StatusCode, status.Detail)
-                      (StatusCode.DeadlineExceeded, "the deadline passed: node 2 may still become the leader; check with `regatta table list --raft`")
+                      (StatusCode.DeadlineExceeded,
+                       "the deadline passed: node 2 may still become the leader; check with `regatta table list --raft`")
                       "the fate"
               })) ]
 

@@ -189,7 +189,12 @@ let private fencing =
                   let! _ = untilState follower LeaderSiteTables.Catalogue State.LeaderBehind
                   // That table has come further than the new one here, which says nothing.
                   let! revision = back.Put("k", "old")
-                  do! refusedBecause "the leader site has an older incarnation of the table than this site" (put follower "k" "not written")
+
+                  do!
+                      refusedBecause
+                          "the leader site has an older incarnation of the table than this site"
+                          (put follower "k" "not written")
+
                   let! next = back.Put("l", "next")
                   Expect.equal next (revision + 1L) "nothing was written"
               })

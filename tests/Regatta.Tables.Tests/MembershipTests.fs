@@ -451,11 +451,7 @@ let private refusals =
                   // It was a mistake.
                   do! site.Remove(1L, 4L)
 
-                  do!
-                      refused
-                          4L
-                          (site.Address 4L)
-                          "node 4 was removed, and ids cannot be reused: use a new id, such as 5"
+                  do! refused 4L (site.Address 4L) "node 4 was removed, and ids cannot be reused: use a new id, such as 5"
 
                   do! site.Crash 3L
                   do! untilSo (fun () -> Seq.exists (fun (node: MemberNode) -> not node.IsConnected) (site.Host 1L).Membership.Nodes)

@@ -48,7 +48,8 @@ internal sealed class RelayingPort(IServicePort port, RelayedCalls relayed, Lead
         {
             if (SiteMetadata.ReadOrder(HttpCall.Of(context).Request.Headers) is not { } order)
                 return null;
-            bool isOfClient = method.ServiceName is "regatta.v1.KV" or "regatta.v1.Tables" or "regatta.v1ext.Etcd" or "regatta.v1ext.Releases";
+            bool isOfClient =
+                method.ServiceName is "regatta.v1.KV" or "regatta.v1.Tables" or "regatta.v1ext.Etcd" or "regatta.v1ext.Releases";
             bool isOfSite = method is { ServiceName: "replication.v1.Metadata", Name: "Probe" or "Break" or "Revoke" or "Meet" };
             return (isOfClient || isOfSite) && relayed.PassesOn(GrpcCall.Of(context), order.Relays, order.Epoch, isOfClient) ? order : null;
         }

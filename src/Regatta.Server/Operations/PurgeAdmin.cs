@@ -117,8 +117,12 @@ internal sealed class PurgeAdmin(
             .ExceptBy(listed.Select(static site => CommandMessages.Id(site.Id)), static node => node.Site))
         {
             string remedy = $"`regatta site forget {former.Site:N} --force` and `regatta limit set site-tables {former.Site:N} unlimited`";
-            yield return new() { Site = former.SiteName, What =
-                $"the site's former disks: erase them, then run {remedy}", NeedsOperator = true };
+            yield return new()
+            {
+                Site = former.SiteName,
+                What = $"the site's former disks: erase them, then run {remedy}",
+                NeedsOperator = true,
+            };
         }
 
         foreach (SiteReport site in listed)
@@ -129,7 +133,11 @@ internal sealed class PurgeAdmin(
         }
 
         foreach (Placement forgotten in control.Policy.Placements.Values.Where(static one => one.IsForgotten))
-            yield return new Remnant { Site = forgotten.Sites, What =
-                "the site was forgotten, so the purge cannot reach it", NeedsOperator = true };
+            yield return new Remnant
+            {
+                Site = forgotten.Sites,
+                What = "the site was forgotten, so the purge cannot reach it",
+                NeedsOperator = true,
+            };
     }
 }

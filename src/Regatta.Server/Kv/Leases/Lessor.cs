@@ -80,7 +80,9 @@ internal sealed partial class Lessor(
     private bool HasFewTablesWithoutLeases() =>
         tables.Snapshot.Tables is { Count: <= TablesPerInterval } all && all.All(static table => table.Group.Reader.LeaseChanges == 0);
 
-    /// <summary>The tables whose leases this node times, and the others in turns, so that idle tables cost little.</summary>
+    /// <summary>
+    /// The tables to check now: all with lease timers on this node, and a rotating share of the rest, so that idle tables cost little.
+    /// </summary>
     private HashSet<ServedTable> TablesDue()
     {
         (KeyValuePair<long, TableTimes>[] timed, TableSnapshot served) = (_tables.ToArray(), tables.Snapshot);

@@ -131,8 +131,13 @@ internal sealed class RevisionSites(
         bool hasIt = site.Leads || site.Positions.Any(position => position.Table == table && position.Incarnation != 0);
         return hasIt || identities.Any(identity => control.Policy.MayHave(identity, table))
             ? null
-            : new RevisionAtSite { Id = site.Id, Name = site.Name, Presence = Presence.Excluded, Reason =
-                "the site is not allowed to have the table" };
+            : new RevisionAtSite
+            {
+                Id = site.Id,
+                Name = site.Name,
+                Presence = Presence.Excluded,
+                Reason = "the site is not allowed to have the table",
+            };
     }
 
     /// <summary>Every site stores all rings, but its readers see only one.</summary>

@@ -28,7 +28,7 @@ internal static class GuardRules
     /// <summary>The first violations, followed by a note if there are more.</summary>
     public static string[] Limited(IEnumerable<string> violations) => Limited(violations, MostViolations);
 
-    /// <summary>Each violation gets its own line, which keeps it out of the audit log.</summary>
+    /// <summary>Puts the violations after the first line, which is all that the audit log keeps: they may quote values.</summary>
     public static ServerException Refusal(string summary, IEnumerable<string> violations) =>
         ServerError.Precondition(string.Join("\n  ", Limited(violations, MostInAnError).Prepend(summary))).ToException();
 

@@ -38,7 +38,7 @@ internal sealed partial class Promotion(
     private static readonly TimeSpan Settling = TimeSpan.FromSeconds(2);
 
     private static readonly ServerError NoAddress = ServerError.Precondition(
-        "this site cannot lead, because other sites have no address to reach it: set replication.address on its nodes, "
+        "other sites could not follow this one, because they have no address for it: set replication.address on its nodes, "
             + "and replication.advertise-address if it is 0.0.0.0");
 
     private static readonly ServerError Replaced = new(ErrorKind.Aborted, "another site was promoted meanwhile, and this one follows it");
@@ -139,7 +139,7 @@ internal sealed partial class Promotion(
             throw ServerError.Precondition($"the leader site cannot serve all tables: {fault.Message}").ToException();
         // This site would erase tables whose last writes the successor still needs.
         if (placements.OwnAsFollower is { } limit)
-            throw ServerError.Precondition($"the leader site would lose tables, because {limit}; see `regatta site set`").ToException();
+            throw ServerError.Precondition($"the leader site would lose tables, because {limit}; see `regatta limit set`").ToException();
         // Register the address before the epoch begins, so that every site that learns of the successor can reach it.
         await gossip.RegisterAsync(node, identity, deadline.Token);
         if (successor == leadership.Site || gossip.AddressesOf(successor).IsEmpty)
