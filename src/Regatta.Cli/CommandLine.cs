@@ -85,6 +85,7 @@ internal static class CommandLine
             BackupCommands.Create(common),
             MigrateCommands.Create(common),
             ContextCommands.Create(common, context),
+            LoginCommand.Create(common),
             AccessCommands.Create(common),
             CertsCommand.Create(context),
             CompletionCommand.Create(context),

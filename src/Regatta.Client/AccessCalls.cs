@@ -22,6 +22,10 @@ public sealed class AccessCalls
     public Task<ListAccessResponse> ListAsync(CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Access.AccessClient(invoker).ListAsync(new(), options), token);
 
+    /// <summary>How to sign in by OpenID Connect, and who this client is.</summary>
+    internal Task<SignInInfo> GetSignInAsync(CancellationToken token) =>
+        _runner.ReadAsync((invoker, options) => new Access.AccessClient(invoker).GetSignInAsync(new(), options), token);
+
     /// <summary>Limits sites to some tables. They erase their copies of all others.</summary>
     public Task<SiteChange> SetPlacementAsync(SetPlacementRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).SetPlacementAsync(request, options), token);

@@ -78,7 +78,8 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
         where TReply : class
     {
         Attempt attempt = new(_endpoints.Current, Session: null, Sent: null, Observed: null);
-        return new DuplexCall<TRequest, TReply>(call(attempt.Invoker, new CallOptions(_fixed, cancellationToken: token)), (e, cancelled) =>
+        CallOptions settings = new(Headers(seen: null), cancellationToken: token);
+        return new DuplexCall<TRequest, TReply>(call(attempt.Invoker, settings), (e, cancelled) =>
         {
             if (e.StatusCode == StatusCode.Cancelled && cancelled.IsCancellationRequested)
                 return new OperationCanceledException(e.Message, e, cancelled);
@@ -90,7 +91,7 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
 
     /// <summary>A watch that continues at other endpoints; see <see cref="WatchRunner"/>.</summary>
     public IAsyncEnumerable<WatchResponse> WatchAsync(CreateWatch request, CancellationToken token) =>
-        new WatchRunner(_endpoints, options, SessionOf(request.Table), _fixed, request).RunAsync(token);
+        new WatchRunner(_endpoints, options, SessionOf(request.Table), () => Headers(seen: null), request).RunAsync(token);
 
     public void Dispose() => _endpoints.Dispose();
 
@@ -164,9 +165,13 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
 
     private Metadata? Headers(string? seen)
     {
-        if (seen is null)
+        if (seen is null && options.TokenSource is null)
             return _fixed;
-        Metadata headers = [.. _fixed ?? [], new Metadata.Entry(SessionToken.MetadataName, seen)];
+        Metadata headers = [.. _fixed ?? []];
+        if (seen is not null)
+            headers.Add(SessionToken.MetadataName, seen);
+        if (options.TokenSource is { } source)
+            headers.Add("authorization", "Bearer " + source());
         return headers;
     }
 

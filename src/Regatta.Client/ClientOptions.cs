@@ -66,6 +66,9 @@ public sealed record ClientOptions
     /// <inheritdoc cref="ChannelSettings.OpenChannel"/>
     internal OpenChannel? OpenChannel { get; init; }
 
+    /// <summary>Returns the token for the next call, in place of <see cref="Token"/>. Called on any thread.</summary>
+    internal Func<string>? TokenSource { get; init; }
+
     /// <param name="endpoints">The nodes as text: <c>HOST:PORT</c> or <c>https://HOST:PORT</c>, separated by commas.</param>
     /// <exception cref="FormatException">One of them is no endpoint, or there is none.</exception>
     public static ClientOptions Of(string endpoints)

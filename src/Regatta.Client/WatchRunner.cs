@@ -10,7 +10,8 @@ namespace Regatta.Client;
 /// Runs one watch with failover: if its stream breaks, it resumes at the next endpoint after the last received event. For one caller at a
 /// time.
 /// </summary>
-internal sealed class WatchRunner(ChannelSet endpoints, ClientOptions options, Session? session, Metadata? headers, CreateWatch request)
+internal sealed class WatchRunner(
+    ChannelSet endpoints, ClientOptions options, Session? session, Func<Metadata?> headers, CreateWatch request)
 {
     private static readonly TimeSpan FirstPause = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan LongestPause = TimeSpan.FromSeconds(1);
@@ -22,6 +23,7 @@ internal sealed class WatchRunner(ChannelSet endpoints, ClientOptions options, S
     private readonly CreateWatch _position = new(request) { WatchId = 1, Progress = true };
     // The first message of the latest stream; null: the watch has not begun.
     private WatchResponse? _created;
+    private string? _sentToken;
     private int _failures;
 
     private bool HasBegun => _created is not null;
@@ -37,8 +39,9 @@ internal sealed class WatchRunner(ChannelSet endpoints, ClientOptions options, S
             while (true)
             {
                 ChannelRoute route = endpoints.Current;
+                _sentToken = options.TokenSource?.Invoke();
                 using (AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call = new KV.KVClient(route.Invoker)
-                    .Watch(new CallOptions(headers, cancellationToken: token)))
+                    .Watch(new CallOptions(headers(), cancellationToken: token)))
                 {
                     await OpenAsync(call, token);
                     while (await NextAsync(call, route, token) is { } message)
@@ -110,6 +113,11 @@ internal sealed class WatchRunner(ChannelSet endpoints, ClientOptions options, S
             ClientTelemetry.CountFailover(route, e);
             if (HasBegun)
                 _failures++;
+            return default;
+        }
+        catch (RpcException e) when (e.StatusCode == StatusCode.Unauthenticated && options.TokenSource?.Invoke() != _sentToken)
+        {
+            // The stream's token has expired, and there is a newer one.
             return default;
         }
         catch (RpcException e)

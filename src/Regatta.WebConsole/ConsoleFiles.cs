@@ -11,12 +11,8 @@ public static class ConsoleFiles
 {
     private const string Resources = "console/";
 
-    // Everything comes from here, and no other page may show it in a frame.
-    private const string Policy =
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; "
-        + "frame-ancestors 'none'";
-
-    public static void Map(IEndpointRouteBuilder routes)
+    /// <param name="tokenEndpoint">Returns the URL at which the console gets ID tokens; empty if sign-in is off.</param>
+    public static void Map(IEndpointRouteBuilder routes, Func<string> tokenEndpoint)
     {
         Assembly assembly = typeof(ConsoleFiles).Assembly;
         foreach (string resource in assembly.GetManifestResourceNames()
@@ -25,8 +21,17 @@ public static class ConsoleFiles
             string name = resource[Resources.Length..];
             // Read when it is first asked for: most nodes are never looked at.
             Lazy<ConsoleFile> file = new(() => ConsoleFile.Read(assembly, resource));
-            routes.MapGet(name == "index.html" ? "/" : "/" + resource, (RequestDelegate)(http => file.Value.SendAsync(http)));
+            routes.MapGet(
+                name == "index.html" ? "/" : "/" + resource, (RequestDelegate)(http => file.Value.SendAsync(http, tokenEndpoint())));
         }
+    }
+
+    // Everything but ID tokens comes from this node, and no other page may show the console in a frame.
+    private static string Policy(string tokenEndpoint)
+    {
+        string issuer = Uri.TryCreate(tokenEndpoint, UriKind.Absolute, out Uri? url) ? $" {url.Scheme}://{url.IdnHost}:{url.Port}" : "";
+        return $"default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'{issuer}; base-uri 'none'; "
+            + "form-action 'none'; frame-ancestors 'none'";
     }
 
     /// <summary>One static file of the web console, with its content type and ETag.</summary>
@@ -48,9 +53,9 @@ public static class ConsoleFiles
             return new ConsoleFile(content, type, $"\"{Convert.ToHexStringLower(SHA256.HashData(content).AsSpan(0, 8))}\"");
         }
 
-        public Task SendAsync(HttpContext http)
+        public Task SendAsync(HttpContext http, string tokenEndpoint)
         {
-            http.Response.Headers.ContentSecurityPolicy = Policy;
+            http.Response.Headers.ContentSecurityPolicy = Policy(tokenEndpoint);
             http.Response.Headers.XContentTypeOptions = "nosniff";
             // The next version of the node may have other files.
             http.Response.Headers.CacheControl = "no-cache";

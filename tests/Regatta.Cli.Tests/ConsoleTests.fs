@@ -8,6 +8,11 @@ open Regatta.Testing
 open Regatta.Testing.Nodes
 open Regatta.Testing.Sites
 
+/// Installs Playwright and one more package.
+let private install directory package =
+    Machine.must "npm" [ "install"; "--silent"; "--no-fund"; "--no-audit"; "--prefix"; directory; "playwright-core@1.66.1"; package ]
+    |> ignore
+
 let all =
     testList
         "console"
@@ -18,10 +23,7 @@ let all =
               withFleet InProcess (fun fleet ->
                   task {
                       let directory = Directory.CreateDirectory(fleet.Path "browser").FullName
-                      let packages = [ "playwright-core@1.66.1"; "axe-core@4.14.1" ]
-
-                      Machine.must "npm" ([ "install"; "--silent"; "--no-fund"; "--no-audit"; "--prefix"; directory ] @ packages)
-                      |> ignore
+                      install directory "axe-core@4.14.1"
 
                       let script = Path.Combine(directory, "console.mjs")
                       File.Copy(Path.Combine(Build.repository, "tests", "Regatta.Cli.Tests", "console.mjs"), script)
@@ -49,6 +51,23 @@ let all =
 
                       uses [ "alone" ] follower.Rest
                   }))
+
+          testCase "people sign in with a real OpenID Connect provider, as docs/how-to/sign-in.md says" (fun () ->
+              for program in [ "chromium"; "npm"; "curl" ] do
+                  Machine.needsCommand "sign-in in a browser" program
+
+              use scratch = new Scratch()
+              install scratch.Path "oidc-provider@9.16.1"
+
+              for file in [ "tests/Regatta.Cli.Tests/sign-in.mjs"; "docs/how-to/sign-in.md"; "docs/examples/sign-in/provider.mjs" ] do
+                  File.Copy(Path.Combine(Build.repository, file), scratch.Sub(FileInfo(file).Name))
+
+              use eu = Ports.Take()
+              use us = Ports.Take()
+              use issuer = Ports.Take()
+              let arguments = [ scratch.Sub "sign-in.mjs"; Build.regatta; string eu.Base; string us.Base; string issuer.Base ]
+              let result = Machine.run (TimeSpan.FromMinutes 10.0) "node" arguments
+              Expect.equal result.ExitCode 0 result.Error)
 
           testCase "the committed bundle of the editor is what its build script produces" (fun () ->
               Machine.needsCommand "the bundle of the console's editor" "npm"

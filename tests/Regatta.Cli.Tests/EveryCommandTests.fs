@@ -33,6 +33,8 @@ let private steps =
       "context set", Nowhere, "saved"
       "context list", Nowhere, ""
       "context delete", Nowhere, "saved"
+      // sign-in.mjs signs in, with a real provider.
+      "login", Nowhere, "--logout"
       "table create", LeaderSite, "table-{format}"
       "table list", LeaderSite, ""
       "limit set", LeaderSite, "table-size default 1GiB"
@@ -132,7 +134,7 @@ let private steps =
 let private endless = [ "kv watch"; "lock" ]
 
 /// They may have nothing to print.
-let private mayBeSilent = [ "export"; "top"; "site surplus"; "context set"; "context delete" ]
+let private mayBeSilent = [ "export"; "login"; "top"; "site surplus"; "context set"; "context delete" ]
 
 /// The commands that do something, each with whether it has the option --output.
 let rec private leaves (path: string list) hasOutput (command: System.CommandLine.Command) =

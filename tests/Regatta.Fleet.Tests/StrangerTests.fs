@@ -15,6 +15,7 @@ open Regatta.Testing.Sites
 let private answering =
     set
         [ "etcdserverpb.Auth.AuthStatus"
+          "regatta.v1ext.Access.GetSignIn"
           for route in [ "/"; "/healthz"; "/readyz"; "/openapi.json"; "/version"; "/health"; "/livez" ] do
               $"GET {route}" ]
 

@@ -126,6 +126,7 @@ let private least =
           "Access.Grant", "admin"
           "Access.Revoke", "admin"
           "Access.List", "admin"
+          "Access.GetSignIn", ""
           "Access.CreateToken", "admin"
           "Access.DeleteTokens", "admin"
           "Access.SetPlacement", "admin"

@@ -30,7 +30,7 @@ let main argv =
               CallGuardTests.tests
               AccessTests.tests
               OneServerTests.tests
-              WebTokenTests.tests
+              IdTokenTests.tests
               TlsTests.tests
               Tier.medium SiteTests.tests
               Tier.medium NodeChangeTests.tests

@@ -1,13 +1,17 @@
 using Regatta.Server;
+using Regatta.Server.Calls;
 
 namespace Regatta.Api.Http;
 
 /// <summary>Refusals that all APIs at rest.address share.</summary>
 internal static class HttpAdmission
 {
-    /// <summary>For an anonymous caller, if the gRPC port requires a client certificate.</summary>
-    public static readonly ServerError NoName = new(
+    private static readonly ServerError NoName = new(
         ErrorKind.Unauthenticated,
         "this port does not accept client certificates: send a token as `authorization: Bearer TOKEN`; "
             + "`regatta access token create NAME` makes one");
+
+    /// <summary>Why a caller is refused if the gRPC port requires a client certificate; null: it has an identity.</summary>
+    public static ServerError? Objection(Caller caller) =>
+        caller.IsKnown ? null : caller.Problem is { } problem ? new ServerError(ErrorKind.IdentityRefused, problem) : NoName;
 }

@@ -33,6 +33,9 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
     /// <summary>A double represents every integer of up to this many digits exactly.</summary>
     private const int ExactDigits = 15;
 
+    /// <summary>The one method that a caller needs in order to get a token.</summary>
+    private const string SignInMethod = "/regatta.v1ext.Access/GetSignIn";
+
     private readonly Dictionary<string, RequestDelegate> _methods = new(StringComparer.Ordinal);
 
     /// <inheritdoc/>
@@ -52,7 +55,7 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
         {
             try
             {
-                Admit(call);
+                await AdmitAsync(call);
                 TRequest request = Parse(method.RequestMarshaller, await HttpBodies.ReadAsync(http));
                 TResponse reply = await guarded.RunAsync(handler!, request, call);
                 await protocol.AnswerAsync(http, (IMessage)reply, call.ResponseTrailers);
@@ -119,7 +122,7 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
         {
             try
             {
-                Admit(call);
+                await AdmitAsync(call);
                 IEnumerable<ReadOnlyMemory<byte>> texts = protocol.Split(await HttpBodies.ReadAsync(http)).Take(MostRequests + 1);
                 TRequest[] sent = [.. texts.Select(json => Parse(method.RequestMarshaller, json))];
                 if (sent.Length > MostRequests)
@@ -148,10 +151,13 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
             _methods.Add(path, call);
     }
 
-    private void Admit(JsonCall call)
+    private async Task AdmitAsync(JsonCall call)
     {
-        if (needsName && !access.CallerOf(new GrpcCall(port, call)).IsKnown)
-            throw HttpAdmission.NoName.ToRpcException();
+        if (!needsName || call.Method == SignInMethod)
+            return;
+        await port.PrepareAsync(call);
+        if (HttpAdmission.Objection(access.CallerOf(new GrpcCall(port, call))) is { } objection)
+            throw objection.ToRpcException();
     }
 
     /// <exception cref="RpcException">INVALID_ARGUMENT: it is no such message. RESOURCE_EXHAUSTED: it is too large.</exception>

@@ -20,8 +20,10 @@ namespace Regatta.Api.Http;
 /// </param>
 /// <param name="Metrics">Answers /metrics.</param>
 /// <param name="Kv">Answers /v1/.</param>
+/// <param name="TokenEndpoint">Returns the URL at which the console gets ID tokens, or null if it is not known.</param>
 internal sealed record RestHandlers(
-    Readiness Readiness, Func<string> Stalest, RequestDelegate Metrics, JsonApi Json, RequestDelegate Kv, Authorizer Access)
+    Readiness Readiness, Func<string> Stalest, RequestDelegate Metrics, JsonApi Json, RequestDelegate Kv, Authorizer Access,
+    Func<string?> TokenEndpoint)
 {
     /// <summary>Why the caller may not see names, addresses and sizes; null: it may.</summary>
     public ServerError? ObjectionToListing(HttpContext http) => Access.ObjectionToListing(

@@ -50,9 +50,7 @@ internal sealed class GrpcCall : Call
 
     public override IReadOnlyList<Caller> Sites => field ??= Site is { } last ? [.. SiteMetadata.ReadSites(Headers), last] : [];
 
-    /// <summary>etcd's clients send it as <c>token</c>, or as <c>authorization</c> without a scheme.</summary>
-    public override string? BearerToken => BearerTokenOf(Headers)
-        ?? (_port.HasEtcdRules && ((string?)Headers["token"] ?? Headers.Authorization) is { Length: > 0 } token ? token : null);
+    public override string? BearerToken => BearerTokenOf(Headers, _port);
 
     /// <summary>The second name is that of etcd's JSON gateway.</summary>
     public override bool RequiresLeader => Headers["hasleader"] == "true" || Headers["grpc-metadata-hasleader"] == "true";
@@ -95,6 +93,10 @@ internal sealed class GrpcCall : Call
         (string?)headers.Authorization is { } header && header.StartsWith(BearerScheme, StringComparison.OrdinalIgnoreCase)
             ? header[BearerScheme.Length..]
             : null;
+
+    /// <summary>etcd's clients also send it as <c>token</c>, or as <c>authorization</c> without a scheme.</summary>
+    public static string? BearerTokenOf(IHeaderDictionary headers, Port port) => BearerTokenOf(headers)
+        ?? (port.HasEtcdRules && ((string?)headers["token"] ?? headers.Authorization) is { Length: > 0 } token ? token : null);
 
     public static GrpcCall Of(ServerCallContext context) => (GrpcCall)CallMemory.Of(HttpCall.Of(context)).Call!;
 

@@ -16,7 +16,13 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
     public Task<TResponse> RunAsync<TRequest, TResponse>(
         UnaryServerMethod<TRequest, TResponse> handler, TRequest request, ServerCallContext context)
         where TRequest : class
-        where TResponse : class => CallSpans.AreWanted ? TraceAsync(handler, request, context) : ServeAsync(handler, request, context);
+        where TResponse : class
+    {
+        Task prepared = port.PrepareAsync(context);
+        return prepared.IsCompleted && !CallSpans.AreWanted
+            ? ServeAsync(handler, request, context)
+            : TraceAsync(prepared, handler, request, context);
+    }
 
     /// <summary>Serves a call with a stream.</summary>
     public async Task RunAsync(Func<Task> handler, ServerCallContext context)
@@ -25,6 +31,7 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
         GrpcCall call = new(port, context);
         try
         {
+            await port.PrepareAsync(context);
             Admit(call, context);
             if (ReplyEncoding.InKind(context) is { } encoding)
                 await ReplyEncoding.UseAsync(encoding, context);
@@ -50,13 +57,14 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
         where TResponse : class => () => handler(request, context);
 
     private async Task<TResponse> TraceAsync<TRequest, TResponse>(
-        UnaryServerMethod<TRequest, TResponse> handler, TRequest request, ServerCallContext context)
+        Task prepared, UnaryServerMethod<TRequest, TResponse> handler, TRequest request, ServerCallContext context)
         where TRequest : class
         where TResponse : class
     {
         using Activity? span = CallSpans.Start(request, context);
         try
         {
+            await prepared;
             TResponse reply = await ServeAsync(handler, request, context);
             CallSpans.End(span, reply, error: null);
             return reply;

@@ -1,5 +1,6 @@
 using Grpc.Core;
 using Regatta.Server;
+using Regatta.Server.Access.Oidc;
 using Regatta.Server.Calls;
 
 namespace Regatta.Api.Transport;
@@ -18,6 +19,15 @@ internal sealed record Port(CallGuard Guard, Func<ServerError, Status> StatusOf)
 
     /// <summary>See <see cref="Call.HasEtcdRules"/>.</summary>
     public bool HasEtcdRules { get; init; }
+
+    /// <summary>Null: sign-in by OpenID Connect is off.</summary>
+    public IdTokens? IdTokens { get; init; }
+
+    /// <summary>Completes when the call's token can be checked: nearly always at once. Never throws.</summary>
+    public Task PrepareAsync(ServerCallContext context) =>
+        IdTokens is not null && GrpcCall.BearerTokenOf(HttpCall.Of(context).Request.Headers, this) is { } token
+            ? IdTokens.PrepareAsync(token)
+            : Task.CompletedTask;
 
     public GuardedMethod Method(IMethod method) => new(this, Guard.Statistics.Of(method));
 }

@@ -11,7 +11,7 @@ using WireRule = Regatta.Protocol.V1Ext.AccessRule;
 namespace Regatta.Api.V1;
 
 /// <summary>Implements the gRPC service regatta.v1ext.Access, which manages access rules and tokens.</summary>
-internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites, SiteInviter inviter) : Access.AccessBase
+internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites, SiteInviter inviter, Authorizer access) : Access.AccessBase
 {
     public override Task<AccessChanged> Grant(WireRule request, ServerCallContext context) =>
         admin.GrantAsync(GrpcCall.Of(context), Read(request));
@@ -30,6 +30,9 @@ internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites, SiteInvi
 
     public override Task<AccessChanged> DeleteTokens(DeleteTokensRequest request, ServerCallContext context) =>
         ChangedAsync(admin.DeleteTokensAsync(GrpcCall.Of(context), request.Who));
+
+    public override Task<SignInInfo> GetSignIn(GetSignInRequest request, ServerCallContext context) =>
+        Task.FromResult(access.DescribeSignIn(GrpcCall.Of(context)));
 
     public override Task<SiteChange> SetPlacement(SetPlacementRequest request, ServerCallContext context) =>
         sites.SetAsync(GrpcCall.Of(context), new(request.Placement?.Sites ?? "", [.. request.Placement?.Tables ?? []]), request.DryRun);

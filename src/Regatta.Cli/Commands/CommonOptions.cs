@@ -4,6 +4,7 @@ using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
 using Regatta.Cli.Settings;
+using Regatta.Cli.SignIn;
 using Regatta.Client;
 using Regatta.Security;
 
@@ -109,7 +110,8 @@ internal sealed class CommonOptions(CommandContext context)
     {
         command.SetAction(async (parsed, token) =>
         {
-            using Invocation run = new(parsed, this, context);
+            await using ActiveSignIn? signIn = SignInFor(parsed) is { } saved ? await ActiveSignIn.StartAsync(saved, context, token) : null;
+            using Invocation run = new(parsed, this, context) { TokenSource = signIn is null ? null : () => signIn.Token };
             try
             {
                 return await action(run, token);
@@ -171,6 +173,17 @@ internal sealed class CommonOptions(CommandContext context)
             Clock = context.Clock,
             OpenChannel = context.OpenChannel,
         };
+    }
+
+    /// <summary>The sign-in that covers all endpoints. Null if there is none, or the command has a token or a certificate.</summary>
+    public SavedSignIn? SignInFor(ParseResult parsed)
+    {
+        SignInFile file = new(context);
+        if (!file.Exists || parsed.GetResult(Endpoints) is null
+            || ((Option<string>[])[Token, TokenFile, Certificate]).Any(option => parsed.GetValue(option) is { Length: > 0 }))
+            return null;
+        string[] nodes = SavedSignIn.NodesOf(Connection(parsed));
+        return file.Read().Find(saved => !nodes.Except(saved.Nodes).Any());
     }
 
     public OutputFormat Format(ParseResult parsed, OutputFormat otherwise) => parsed.GetValue(Output) switch

@@ -14,7 +14,10 @@ internal sealed class Invocation(ParseResult parsed, CommonOptions common, Comma
     public CommandContext Context => context;
 
     /// <exception cref="CommandException">The value of a connection option is wrong.</exception>
-    public ClientOptions Connection => common.Connection(parsed);
+    public ClientOptions Connection => common.Connection(parsed) with { TokenSource = TokenSource };
+
+    /// <summary>Returns the current ID token; null if the command does not use a sign-in.</summary>
+    public Func<string>? TokenSource { get; init; }
 
     /// <summary>The client for <see cref="Connection"/>; created at its first use.</summary>
     public RegattaClient Client => _client ??= new RegattaClient(Connection);

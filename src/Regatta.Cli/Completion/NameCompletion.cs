@@ -30,7 +30,9 @@ internal sealed class NameCompletion(RootCommand root, ParserConfiguration parse
         if (FindCursor(parsed.RootCommandResult) is not var (symbol, typed) || typed.StartsWith('-') || !(IsTable(symbol) || IsKey(symbol)))
             return false;
 
-        using Invocation run = new(parsed, common, context);
+        // A key press must not wait for the issuer, so the token is not renewed here.
+        Func<string>? idToken = common.SignInFor(parsed) is { } signIn ? () => signIn.IdToken : null;
+        using Invocation run = new(parsed, common, context) { TokenSource = idToken };
         RegattaClient client = run.Client;
         // The `release` commands accept neither drafts nor rings.
         bool isRelease = parsed.CommandResult.Parent is CommandResult { Command.Name: "release" };

@@ -95,7 +95,7 @@ internal static class CommandIndex
         ]),
         ("Connect and secure",
         [
-            new("login", "Sign in with your identity provider", ""),
+            new("login", "Sign in with your identity provider", "--endpoints https://eu-1:8443", "--logout"),
             new("context", "Save connections and switch between them"),
             new("context set", "Save a connection, or switch to one", "eu --endpoints eu-1:8443 --cacert ca.crt", "eu"),
             new("context list", "List contexts", ""),

@@ -67,7 +67,7 @@ internal static class ErrorReport
         { Kind: FailureKind.Unreachable, Status: StatusCode.Unavailable } => "try again, or run `regatta status` to see what is wrong",
         { Kind: FailureKind.TimedOut } => "allow more time with --timeout, or try again",
         { Reason: ErrorReasons.TablesTokenRefused } => "pass the node's tables.token with --token or REGATTA_TOKEN",
-        { Status: StatusCode.Unauthenticated } => "use --cert and --key, or --token",
+        { Status: StatusCode.Unauthenticated } => "run `regatta login`, or use --cert and --key, or --token-file",
         _ => e.Hint,
     };
 }

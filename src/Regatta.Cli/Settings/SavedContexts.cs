@@ -82,7 +82,8 @@ internal sealed record SavedContexts(string Current, SortedDictionary<string, Sa
                 "run `regatta context list` to see your contexts");
     }
 
-    private static string PathOf(IReadOnlyDictionary<string, string> environment)
+    /// <summary>The directory for the user's settings. Need not exist.</summary>
+    public static string DirectoryOf(IReadOnlyDictionary<string, string> environment)
     {
         string? directory = environment.GetValueOrDefault("XDG_CONFIG_HOME");
         // The XDG specification requires that relative paths are ignored.
@@ -95,8 +96,11 @@ internal sealed record SavedContexts(string Current, SortedDictionary<string, Sa
                 ".config");
         }
 
-        return Path.Combine(directory, "regatta", "contexts.json");
+        return Path.Combine(directory, "regatta");
     }
+
+    private static string PathOf(IReadOnlyDictionary<string, string> environment) =>
+        Path.Combine(DirectoryOf(environment), "contexts.json");
 }
 
 /// <summary>Source-generated JSON serialization for the files that hold contexts.</summary>

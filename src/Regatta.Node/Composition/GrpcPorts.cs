@@ -13,6 +13,7 @@ using Regatta.Node.Options;
 using Regatta.Node.Startup;
 using Regatta.Protocol.Replication;
 using Regatta.RaftLog;
+using Regatta.Server.Access.Oidc;
 using Regatta.Server.Kv;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Options;
@@ -29,7 +30,7 @@ internal sealed partial class GrpcPorts(
     MetadataService metadata, LocalReads reads, TableFeeds feeds, NodeAddresses addresses, CallGuard guard, PortFactory factory,
     EtcdHttpApi etcdHttp, LeaderPresence leaders, SiteAdmission admission, NodeCertificates certificates, NodeOptions options,
     RelayedCalls relayed, LeaderSiteCalls leaderSite, InvitationsService invitations, TimeProvider time, ReleaseService releases,
-    TablesService tables, ILoggerFactory loggers) : IHostedService
+    TablesService tables, ILoggerFactory loggers, IdTokens? idTokens = null) : IHostedService
 {
     // How long running calls may take to finish. Together with closing the ports, a stop stays below ten seconds.
     private static readonly TimeSpan DrainTime = TimeSpan.FromSeconds(6);
@@ -40,7 +41,7 @@ internal sealed partial class GrpcPorts(
     public ClientConnections Clients { get; } = factory.ForClients();
 
     /// <summary>How the calls of regatta.v1 are served, by gRPC and as JSON.</summary>
-    public Port V1 { get; } = new(guard, V1Errors.StatusOf);
+    public Port V1 { get; } = new(guard, V1Errors.StatusOf) { IdTokens = idTokens };
 
     /// <summary>With the port that the system chose; null: it is not enabled, or has not started.</summary>
     public ListenAddress? ReplicationAddress { get; private set; }
@@ -98,7 +99,7 @@ internal sealed partial class GrpcPorts(
     private Task<ListenAddress> StartEtcdAsync(EtcdPort table, CancellationToken cancellationToken)
     {
         ByteString name = ByteString.CopyFromUtf8(table.Table);
-        Port port = new(guard, EtcdErrors.StatusOf) { HasEtcdRules = true, Admit = call => leaders.Admit(call, name) };
+        Port port = V1 with { StatusOf = EtcdErrors.StatusOf, HasEtcdRules = true, Admit = call => leaders.Admit(call, name) };
         return StartAsync(
             "etcd.listen", options.ApiAddress with { Port = table.Number }, certificates.Api, port, AddServices, Clients,
             etcdHttp.For(table.Table, port, AddServices), cancellationToken);

@@ -162,7 +162,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
     private void MapRoutes(WebApplication application)
     {
         KvApi.Map(application, () => _started?.Kv);
-        ConsoleFiles.Map(application);
+        ConsoleFiles.Map(application, () => _started?.TokenEndpoint() ?? options.Oidc.Issuer);
     }
 
     private RestHandlers Handlers(IServiceProvider parts, NodeCertificates certificates)
@@ -175,7 +175,8 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
         SiteLeadership leadership = parts.Get<SiteLeadership>();
         return new RestHandlers(
             parts.Get<Readiness>(), () => leadership.Leads ? "" : staleness.Stalest(), parts.Get<MetricsEndpoint>().ServeAsync, json,
-            parts.Create<KvApi>(ports.V1, needsName, _hosts).Handler(), parts.Get<Authorizer>());
+            parts.Create<KvApi>(ports.V1, needsName, _hosts).Handler(), parts.Get<Authorizer>(),
+            () => ports.V1.IdTokens?.Describe().Browser?.TokenEndpoint);
     }
 
     // The configured members apply only at the first start. Refuse options that contradict the stored ones, instead of ignoring them.

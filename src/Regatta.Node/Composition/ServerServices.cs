@@ -3,6 +3,7 @@ using Microsoft.Extensions.Logging;
 using Regatta.Node.Options;
 using Regatta.Node.Startup;
 using Regatta.Server.Access;
+using Regatta.Server.Access.Oidc;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Kv;
@@ -20,6 +21,7 @@ using Regatta.Server.Operations.Backups;
 using Regatta.Server.Operations.Health;
 using Regatta.Server.Operations.Imports;
 using Regatta.Server.Operations.Purges;
+using Regatta.Server.Options;
 using Regatta.Server.Releases;
 using Regatta.Server.Releases.Judging;
 using Regatta.Server.Releases.Webhooks;
@@ -54,6 +56,7 @@ internal static class ServerServices
         .AddMembers(options)
         .AddSites()
         .AddAccess(options)
+        .AddSignIn(options.Oidc)
         .AddJoining(options)
         .AddRelays()
         .AddWitnesses()
@@ -102,11 +105,7 @@ internal static class ServerServices
 
     private static IServiceCollection AddAccess(this IServiceCollection services, NodeOptions options) => services
         .AddSingleton(parts => new AuditLog(options.AuditFile, options.AuditWrites, parts.Get<ILogger<AuditLog>>()))
-        .AddSingleton(parts => new AccessControl(
-            parts.Get<TableCatalogue>(),
-            options.Jwt.KeysFile.Length > 0 ? parts.Create<WebTokens>(options.Jwt) : null,
-            parts.Get<ServedTables>(),
-            parts.Get<ILogger<AccessControl>>()))
+        .Add<AccessControl>()
         .AddSingleton(parts => new Authorizer(
             parts.Get<AccessControl>(), options.AuditFile.Length > 0 ? parts.Get<AuditLog>() : null, options, parts.Get<TimeProvider>()))
         .AddSingleton(static parts =>
@@ -119,6 +118,14 @@ internal static class ServerServices
             control.Load();
             return control.RunAsync;
         });
+
+    private static IServiceCollection AddSignIn(this IServiceCollection services, OidcOptions options) => options.Issuer.Length == 0
+        ? services
+        : services
+            .AddSingleton(options).AddSingleton(static _ => IssuerClient.Create()).Add<IdTokens>()
+            .AddSingleton(static parts => parts.Create<IssuerKeys>(parts.Get<NodeDirectory>().IssuerPath))
+            .AddLoop<IssuerKeys>(static keys => keys.RunAsync)
+            .AddLoop<AccessControl>(static control => control.ExpireTokensAsync);
 
     private static IServiceCollection AddJoining(this IServiceCollection services, NodeOptions options) => services
         .Add<SiteInviter>().Add<TokenRedemption>()

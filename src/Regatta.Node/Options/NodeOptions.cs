@@ -106,5 +106,5 @@ public sealed record NodeOptions : ServerOptions
 
     public TlsOptions Tls { get; init; } = new();
 
-    public JwtOptions Jwt { get; init; } = new();
+    public OidcOptions Oidc { get; init; } = new();
 }

@@ -1,4 +1,5 @@
 using Regatta.Security;
+using Regatta.Server.Access.Oidc;
 using Regatta.Server.Options;
 
 namespace Regatta.Node.Options;
@@ -28,9 +29,10 @@ internal static class SecurityRules
             yield return "tls.ca must be set in a site of several nodes: the CA that signed the nodes' certificates";
         foreach (string problem in Exposed(options))
             yield return problem;
-        if (options.Jwt is { KeysFile.Length: > 0, Audience: "" })
-            yield return "access.jwt-audience must be set with access.jwks-file, "
-                + "or tokens that were issued for other services would be accepted";
+        if (options.Oidc is { Issuer: "", ClientId: not "" } or { Issuer: not "", ClientId: "" })
+            yield return "access.oidc-issuer and access.oidc-client-id must be set together";
+        if (options.Oidc.Issuer.Length > 0 && !IssuerClient.IsSecure(options.Oidc.Issuer))
+            yield return $"access.oidc-issuer must be an https:// URL, not '{options.Oidc.Issuer}'; http:// is only allowed for localhost";
     }
 
     /// <summary>As <see cref="Problems"/>, when the site has these nodes, which the configuration need not list.</summary>

@@ -1,5 +1,7 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Access.Oidc;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 
@@ -9,23 +11,40 @@ namespace Regatta.Server.Access;
 /// This node's cache of the access rules and tokens, reloaded after every change of the catalogue (the system table that stores them). A
 /// follower site that is cut off keeps using the last known rules. Thread-safe.
 /// </summary>
-/// <param name="webTokens">Verifies JWTs of an identity provider; null: JWTs are refused.</param>
+/// <param name="idTokens">Null: sign-in by OpenID Connect is off.</param>
 internal sealed partial class AccessControl(
-    TableCatalogue catalogue, WebTokens? webTokens, ServedTables served, ILogger<AccessControl> logger)
+    TableCatalogue catalogue, ServedTables served, TimeProvider time, ILogger<AccessControl> logger, IdTokens? idTokens = null)
 {
+    /// <summary>The longest that a stream outlives its ID token.</summary>
+    private static readonly TimeSpan SweepInterval = TimeSpan.FromSeconds(2);
+
     private readonly Lock _gate = new();
     private volatile bool _isReceived;
     private AccessPolicy _policy = AccessPolicy.Open;
 
     public AccessPolicy Policy => _isReceived || Receive() ? Current() : AccessPolicy.Pending;
 
-    /// <summary>Raised when the rules or the tokens change.</summary>
+    /// <summary>Raised when the rules or the tokens change, or an ID token expires.</summary>
     public Signal Changed { get; } = new();
 
     /// <summary>Returns whom a token identifies, or <see cref="Caller.Refused"/>.</summary>
-    public Caller OwnerOf(string token) => Policy.Tokens.TryGetValue(AccessRecords.HashOf(token), out string? name)
-        ? new Caller(name, [])
-        : webTokens?.Read(token) ?? Caller.Refused("the token is unknown to this site: it may have been deleted");
+    public Caller OwnerOf(string token)
+    {
+        if (IdTokens.IsJwt(token))
+        {
+            return idTokens is null
+                ? Caller.Refused("this node does not accept ID tokens, because access.oidc-issuer is not set")
+                : Policy.AdmitSignedIn(idTokens.Read(token));
+        }
+
+        return Policy.Tokens.TryGetValue(AccessRecords.HashOf(token), out string? name)
+            ? new Caller(name, [])
+            : Caller.Refused("the token is unknown to this site: it may have been deleted");
+    }
+
+    /// <summary>How to sign in, and who the caller is.</summary>
+    public SignInInfo Describe(Caller caller) =>
+        new(idTokens?.Describe() ?? new()) { Name = caller.Name, Groups = { caller.Groups }, Problem = caller.Problem ?? "" };
 
     /// <summary>
     /// Why a site may not lead; null: it may. A new follower site has no rules yet, and believes the nodes that its configuration names.
@@ -53,6 +72,22 @@ internal sealed partial class AccessControl(
         while (await catalogue.TryWaitForChangeAsync(Volatile.Read(ref _policy).Place, cancellationToken))
             Load();
     }
+
+    /// <summary>Makes open streams check their callers again whenever an ID token has become invalid, until cancelled.</summary>
+    public Task ExpireTokensAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(
+        _ =>
+        {
+            if (idTokens?.Sweep() == true)
+            {
+                // Streams notice a change by the policy's instance, and watches by the signal.
+                lock (_gate)
+                    Volatile.Write(ref _policy, _policy with { });
+                Changed.Raise();
+            }
+
+            return Task.CompletedTask;
+        },
+        SweepInterval, time, logger, cancellationToken);
 
     /// <summary>
     /// "No rules" holds only for the catalogue's present revision. A restore writes rules and then tables: a node that applies both at once

@@ -68,6 +68,21 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
             : Unidentified(caller, "see its tables, nodes and sites");
 
     /// <summary>
+    /// Refuses a user of the OpenID Connect issuer to whom no rule gives a right. Nobody here has chosen the issuer's users, so an account
+    /// alone must not give what "any identity" may do.
+    /// </summary>
+    public Caller AdmitSignedIn(Caller user)
+    {
+        if (!user.IsKnown || Rules.Any(rule => (rule.Rights & ~AccessRights.OfSites) != 0 && rule.Concerns(user)))
+            return user;
+        const int MostShown = 10;
+        string groups = string.Join(", ", user.Groups.Take(MostShown).Select(static group => AccessRule.GroupPrefix + group));
+        return Caller.Refused(
+            $"you are signed in as {user} ({(groups.Length > 0 ? groups : "no groups")}{(user.Groups.Length > MostShown ? ", ..." : "")}), "
+                + "but no access rule names you; an administrator can add one with `regatta access grant`");
+    }
+
+    /// <summary>
     /// Refuses new rules under which the caller would not be an administrator, so that a mistyped name locks nobody out. Null: they are
     /// safe.
     /// </summary>

@@ -30,6 +30,9 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     /// <summary>The caller's identity, from its token or its certificate. Also works while there are no rules.</summary>
     public Caller CallerOf(Call call) => !call.IsFromSite && call.BearerToken is { } token ? control.OwnerOf(token) : call.Identity;
 
+    /// <summary>How to sign in, and who the caller is. Open to everybody.</summary>
+    public Protocol.V1Ext.SignInInfo DescribeSignIn(Call call) => control.Describe(CallerOf(call));
+
     /// <summary>Checks a user name and password, for etcd's clients. The password must be one of that user's tokens.</summary>
     /// <exception cref="ServerException">They do not match. The refusal is recorded.</exception>
     public void Authenticate(Call call, string name, string password)

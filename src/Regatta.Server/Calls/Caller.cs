@@ -6,9 +6,9 @@ namespace Regatta.Server.Calls;
 
 /// <summary>The identity of the client that makes a call: its name and groups. Immutable.</summary>
 /// <param name="Name">
-/// The common name of the client's certificate, the owner of its bearer token, or the <c>sub</c> claim of its JWT; empty: unknown.
+/// The common name of the client's certificate, the owner of its bearer token, or the name in its ID token; empty: unknown.
 /// </param>
-/// <param name="Groups">The organizations in the client's certificate, or the <c>groups</c> claim of its JWT.</param>
+/// <param name="Groups">The organizations in the client's certificate, or the groups in its ID token.</param>
 internal sealed record Caller(string Name, ImmutableArray<string> Groups)
 {
     /// <summary>Neither a certificate nor a token was sent.</summary>

@@ -17,6 +17,7 @@ namespace Regatta.Storage.DataDirectory;
 /// place                  inode and creation time, to detect a copy
 /// arrivals.json          from which revision each table of another site is complete
 /// epoch.json             the latest epoch that another site has announced
+/// issuer.json            the public keys of the OpenID Connect issuer
 /// refusals               nodes of other sites that object to this site's lead
 /// voter.json             what the node has promised as a witness
 /// join/                  key and certificate of a node that has joined with a token
@@ -68,6 +69,9 @@ public sealed class NodeDirectory : IDisposable
 
     /// <summary>Need not exist.</summary>
     public string AnnouncementPath => Path.Combine(Root, "epoch.json");
+
+    /// <summary>The public keys of the OpenID Connect issuer. Need not exist.</summary>
+    public string IssuerPath => Path.Combine(Root, "issuer.json");
 
     /// <summary>Need not exist.</summary>
     public string RefusalsPath => Path.Combine(Root, "refusals");

@@ -1,7 +1,6 @@
 // Calls of the node's API, by the Connect protocol with JSON. Numbers of 64 bits are strings there, and bytes are in base64.
 
-// A proxy may serve the consoles of unrelated sites under one origin.
-const tokenKey = `regatta-token:${location.pathname}`
+import { currentToken } from './session.js'
 
 export class ApiError extends Error {
   constructor({ code, message, details }) {
@@ -10,11 +9,6 @@ export class ApiError extends Error {
     this.reason = details?.[0].debug.reason
   }
 }
-
-/** Identifies the user from now on, in this browser tab only. */
-export const useToken = token => sessionStorage.setItem(tokenKey, token)
-
-export const hasToken = () => !!sessionStorage.getItem(tokenKey)
 
 /** The headers that describe a write, like a commit message. */
 export const withMessage = text => text ? { 'regatta-message': encodeURIComponent(text) } : {}
@@ -49,7 +43,7 @@ export async function* stream(method, request, signal) {
 }
 
 async function post(method, type, body, signal, more) {
-  const token = sessionStorage.getItem(tokenKey)
+  const token = await currentToken()
   // An open tab is no proof for a release, and a closed one is no lost reader.
   const headers = { 'content-type': type, 'regatta-observer': 'true', ...(token && { authorization: `Bearer ${token}` }), ...more }
   try {

@@ -1,16 +1,18 @@
 // Chooses the page by the address, and keeps it fresh.
 // A page has `content`, `refresh(signal)` and `interval`, and may have `navigate(route)`, `isDirty()` and `close()`.
 
-import { hasToken, useToken } from './api.js'
+import { call } from './api.js'
 import { shown } from './bytes.js'
 import { keys } from './keys.js'
 import { nodes } from './nodes.js'
 import { button, element, modal, notice, write } from './page.js'
 import { releases } from './releases.js'
 import { currentRoute } from './routes.js'
+import { beginSignIn, finishSignIn, hasToken, signOut, useToken } from './session.js'
 import { sites } from './sites.js'
 import { tables } from './tables.js'
 
+const failedSignIn = await finishSignIn().catch(error => error)
 const main = document.querySelector('main')
 const account = document.getElementById('account')
 const problem = notice('bad')
@@ -46,7 +48,7 @@ async function poll() {
     problem.show(error?.message)
     // What the page shows may no longer be true. Unsaved edits must stay within reach, though.
     main.classList.toggle('failed', !!error && !page.isDirty?.())
-    if (error?.code === 'unauthenticated') return signIn(hasToken() && 'The token was not accepted.')
+    if (error?.code === 'unauthenticated') return signIn(hasToken() && error.message)
     // Each refused call is a line in the audit log.
     if (error?.code === 'permission_denied') return
     await new Promise(resolve => setTimeout(resolve, page.interval))
@@ -63,18 +65,21 @@ function signIn(reason) {
     dialog.remove()
     poll()
   }
+  const provider = element('div', { class: 'bar' })
+  call('regatta.v1ext.Access/GetSignIn').then(site => {
+    if (!site.issuer) return
+    const begin = button(`Sign in with ${new URL(site.issuer).host}`, () => beginSignIn(site).catch(error => refusal.show(error.message)), 'primary')
+    provider.append(begin)
+    if (!token.value) begin.focus()
+  }, error => refusal.show(error.message))
   refusal.show(reason)
-  const dialog = modal('Sign in', submit, refusal.node,
+  const dialog = modal('Sign in', submit, refusal.node, provider,
     element('p', { class: 'soft' }, 'An administrator can create a token with ', element('code', {}, 'regatta access token create NAME'), '.'),
     element('label', {}, 'Token', token),
     element('div', { class: 'bar end' }, button('Cancel', () => dialog.close()), element('button', { class: 'primary' }, 'Continue')))
 }
 
-account.addEventListener('click', () => {
-  if (!hasToken()) return signIn()
-  useToken('')
-  location.reload()
-})
+account.addEventListener('click', () => hasToken() ? signOut() : signIn())
 addEventListener('hashchange', event => {
   if (page.isDirty?.() && !confirm('Discard your unsaved changes?')) return history.pushState(null, '', event.oldURL)
   document.querySelector('dialog')?.close()
@@ -94,4 +99,5 @@ document.querySelector('.skip').addEventListener('click', event => {
   event.preventDefault()
   main.focus()
 })
+if (failedSignIn) signIn(failedSignIn.message)
 show()

@@ -20,8 +20,8 @@ internal sealed class KvApi(Port port, bool needsName, AllowedHosts hosts, KvHan
         Admit = call =>
         {
             port.Admit?.Invoke(call);
-            if (needsName && !access.CallerOf(call).IsKnown)
-                throw HttpAdmission.NoName.ToException();
+            if (needsName && HttpAdmission.Objection(access.CallerOf(call)) is { } objection)
+                throw objection.ToException();
         },
     };
 

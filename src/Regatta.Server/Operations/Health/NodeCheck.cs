@@ -1,5 +1,6 @@
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
+using Regatta.Server.Access.Oidc;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Readers;
 using Regatta.Server.Operations.Backups;
@@ -18,11 +19,12 @@ namespace Regatta.Server.Operations.Health;
 
 /// <summary>Checks the health of this node, without asking any other. Thread-safe.</summary>
 /// <param name="backups">Null: the node schedules none.</param>
+/// <param name="issuer">Null: sign-in by OpenID Connect is off.</param>
 internal sealed class NodeCheck(
     Func<IEnumerable<(string File, DateTimeOffset NotAfter)>> certificates, Readiness readiness, ServedTables served, Freshness freshness,
     IGroupHost groups, EpochGossip gossip, NodeAddresses addresses, TablePositions positions, ServerOptions options, TimeProvider time,
     ReaderFeedback feedback, StartCheck start, LeaseRenewal renewal, WitnessChanges witnesses, NodeRemnants remnants,
-    BackupSchedule? backups = null)
+    BackupSchedule? backups = null, IssuerKeys? issuer = null)
 {
     private const string LostDisks =
         "a site with other data (another history id) is trying to follow this one. If this site has lost its disks, "
@@ -70,6 +72,12 @@ internal sealed class NodeCheck(
             found.Add(Findings.Of(Kind.Witnesses, $"a change of witnesses waits for {waiting}"));
         if (backups?.Failure is { } failure)
             found.Add(Findings.Of(Kind.Backup, "the last scheduled backup failed", failure));
+        if (issuer?.Problem is { } problem)
+        {
+            string effect = issuer.Current is null ? "nobody can sign in" : "tokens are checked with the keys fetched earlier";
+            found.Add(Findings.Of(Kind.Other, $"the keys of access.oidc-issuer cannot be updated, so {effect}", problem));
+        }
+
         return found;
     }
 

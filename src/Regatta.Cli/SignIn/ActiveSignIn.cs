@@ -1,0 +1,105 @@
+using Microsoft.IdentityModel.Protocols.OpenIdConnect;
+using Regatta.Cli.Running;
+using Regatta.Server.Access.Oidc;
+
+namespace Regatta.Cli.SignIn;
+
+/// <summary>Provides the ID token of a saved sign-in, and renews it for as long as a command runs. Thread-safe.</summary>
+internal sealed class ActiveSignIn : IAsyncDisposable
+{
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(30);
+
+    // A timer for the whole wait would not count the time that a laptop sleeps.
+    private static readonly TimeSpan Tick = TimeSpan.FromSeconds(1);
+
+    private readonly CommandContext _context;
+    private readonly CancellationTokenSource _ending = new();
+    private volatile SavedSignIn _saved;
+    private Task _renewing = Task.CompletedTask;
+
+    private ActiveSignIn(SavedSignIn saved, CommandContext context) => (_saved, _context) = (saved, context);
+
+    public string Token => _saved.IdToken;
+
+    public bool HasExpired => Now >= _saved.Expiry;
+
+    private DateTimeOffset Now => _context.Clock.GetUtcNow();
+
+    /// <summary>Renews the token first if that is due. If the issuer does not answer, the token serves until it expires.</summary>
+    public static async Task<ActiveSignIn> StartAsync(SavedSignIn saved, CommandContext context, CancellationToken cancellationToken)
+    {
+        ActiveSignIn active = new(saved, context);
+        if (active.IsDue(saved))
+            await active.TryRenewAsync(cancellationToken);
+        active._renewing = active.KeepRenewingAsync(active._ending.Token);
+        return active;
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        await _ending.CancelAsync();
+        await _renewing;
+        _ending.Dispose();
+    }
+
+    private bool IsDue(SavedSignIn saved) => Now >= saved.RenewAt || Now >= saved.Expiry;
+
+    private async Task KeepRenewingAsync(CancellationToken ending)
+    {
+        try
+        {
+            using PeriodicTimer timer = new(Tick, _context.Clock);
+            while (await timer.WaitForNextTickAsync(ending))
+            {
+                if (Now >= _saved.RenewAt)
+                    await TryRenewAsync(ending);
+            }
+        }
+        catch (OperationCanceledException) when (ending.IsCancellationRequested)
+        {
+            // The command has ended.
+        }
+    }
+
+    private async Task TryRenewAsync(CancellationToken cancellationToken)
+    {
+        _saved = _saved with { RenewAt = Now + RetryDelay };
+        try
+        {
+            await RenewAsync(cancellationToken);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            if (HasExpired)
+                ErrorReport.Write(_context.Error, $"your sign-in has expired, and could not be renewed: {e.Message}", "");
+        }
+    }
+
+    private async Task RenewAsync(CancellationToken cancellationToken)
+    {
+        SignInFile file = new(_context);
+        using IDisposable locked = await file.LockAsync(cancellationToken);
+        List<SavedSignIn> all = file.Read();
+        int index = all.FindIndex(one => one.IsFrom(_saved.Issuer, _saved.ClientId));
+        if (index < 0)
+            return;
+        // Another command may have renewed it meanwhile.
+        if (all[index] is { RefreshToken: { } refreshToken } due && IsDue(due))
+        {
+            // If the issuer does not answer, the next commands need not all wait for it.
+            all[index] = due with { RenewAt = Now + RetryDelay };
+            file.Write(all);
+            using IssuerClient issuer = IssuerClient.Create();
+            // Not cancelled: the reply may have the only valid refresh token.
+            OpenIdConnectMessage reply = await issuer.PostAsync(
+                due.TokenEndpoint,
+                new() { ["grant_type"] = "refresh_token", ["client_id"] = due.ClientId, ["refresh_token"] = refreshToken },
+                CancellationToken.None);
+            all[index] = due.With(reply, Now);
+            file.Write(all);
+        }
+
+        if (all[index].IdToken != _saved.IdToken)
+            _saved = all[index];
+    }
+}

@@ -1,0 +1,62 @@
+using System.Globalization;
+using Microsoft.IdentityModel.Protocols.OpenIdConnect;
+using Regatta.Cli.Running;
+using Regatta.Server.Access.Oidc;
+
+namespace Regatta.Cli.SignIn;
+
+/// <summary>The device authorization grant (RFC 8628): the user confirms a code in a browser, which may be on another machine.</summary>
+internal sealed class DeviceFlow(IssuerClient client, CommandContext context)
+{
+    private const int DefaultIntervalSeconds = 5;
+    private const int DefaultLifetimeSeconds = 600;
+
+    /// <summary>Prints the code, and waits until the user has confirmed it.</summary>
+    /// <exception cref="IssuerException">The issuer or the user has refused, or the code has expired.</exception>
+    public async Task<SavedSignIn> RunAsync(string issuer, string clientId, CancellationToken cancellationToken)
+    {
+        // Not taken from the node, which could name a real issuer and its own token endpoint.
+        OpenIdConnectConfiguration metadata = await client.DiscoverAsync(issuer, cancellationToken);
+        if (metadata.DeviceAuthorizationEndpoint is not { Length: > 0 } endpoint)
+            throw new IssuerException($"{issuer} does not offer the device authorization grant; ask its administrator to enable it");
+        SavedSignIn signIn = new(issuer, clientId, metadata.TokenEndpoint, metadata.RevocationEndpoint, Nodes: []) { IdToken = "" };
+        string scope = string.Join(' ', IssuerClient.Scopes(metadata).Concat(metadata.ScopesSupported.Intersect(["offline_access"])));
+        OpenIdConnectMessage code =
+            await client.PostAsync(endpoint, new() { ["client_id"] = clientId, ["scope"] = scope }, cancellationToken);
+        if (code.Error is not null)
+            throw signIn.Refusal(code);
+        string? page = code.GetParameter("verification_uri_complete") ?? code.GetParameter("verification_uri");
+        if (page is null || code.GetParameter("user_code") is not { } userCode)
+            throw new IssuerException($"{endpoint} did not return a code and a page to enter it on");
+        await context.Error.WriteLineAsync($"Open {page} in a browser, and confirm the code {userCode}");
+        return signIn.With(await PollAsync(signIn, code, cancellationToken), context.Clock.GetUtcNow());
+    }
+
+    private static TimeSpan Seconds(string? text, int otherwise) => TimeSpan.FromSeconds(
+        ushort.TryParse(text, CultureInfo.InvariantCulture, out ushort seconds) && seconds > 0 ? seconds : otherwise);
+
+    private async Task<OpenIdConnectMessage> PollAsync(SavedSignIn signIn, OpenIdConnectMessage code, CancellationToken cancellationToken)
+    {
+        Dictionary<string, string> form = new()
+        {
+            ["grant_type"] = "urn:ietf:params:oauth:grant-type:device_code",
+            ["client_id"] = signIn.ClientId,
+            ["device_code"] = code.GetParameter("device_code"),
+        };
+        TimeSpan interval = Seconds(code.GetParameter("interval"), DefaultIntervalSeconds);
+        DateTimeOffset expiry = context.Clock.GetUtcNow() + Seconds(code.ExpiresIn, DefaultLifetimeSeconds);
+        while (context.Clock.GetUtcNow() < expiry)
+        {
+            await Task.Delay(interval, context.Clock, cancellationToken);
+            OpenIdConnectMessage reply = await client.PostAsync(signIn.TokenEndpoint, form, cancellationToken);
+            if (reply.Error == "expired_token")
+                break;
+            if (reply.Error == "slow_down")
+                interval += TimeSpan.FromSeconds(DefaultIntervalSeconds);
+            else if (reply.Error != "authorization_pending")
+                return reply;
+        }
+
+        throw new IssuerException("the code expired before it was confirmed; run `regatta login` again");
+    }
+}

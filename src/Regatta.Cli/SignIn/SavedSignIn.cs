@@ -1,0 +1,54 @@
+using Microsoft.IdentityModel.JsonWebTokens;
+using Microsoft.IdentityModel.Protocols.OpenIdConnect;
+using Regatta.Client;
+using Regatta.Server.Access.Oidc;
+
+namespace Regatta.Cli.SignIn;
+
+/// <summary>The tokens that <c>regatta login</c> got from one issuer. Immutable.</summary>
+/// <param name="Nodes">URLs of the nodes at which the user has signed in. No other node is sent the token.</param>
+/// <param name="RevocationEndpoint">Null: the issuer has none.</param>
+internal sealed record SavedSignIn(string Issuer, string ClientId, string TokenEndpoint, string? RevocationEndpoint, string[] Nodes)
+{
+    public required string IdToken { get; init; }
+
+    /// <summary>Null: the ID token cannot be renewed.</summary>
+    public string? RefreshToken { get; init; }
+
+    /// <summary>By this machine's clock, which may differ from the issuer's.</summary>
+    public DateTimeOffset Expiry { get; init; }
+
+    public DateTimeOffset RenewAt { get; init; }
+
+    public static string[] NodesOf(ClientOptions options) =>
+        [.. options.Endpoints.Select(endpoint => endpoint.Url(options.Certificates is not null).AbsoluteUri)];
+
+    public bool IsFrom(string issuer, string clientId) => Issuer == issuer && ClientId == clientId;
+
+    /// <summary>Takes the tokens from the issuer's reply. They are renewed after half of their lifetime.</summary>
+    /// <exception cref="IssuerException">The reply is a refusal, or has no ID token.</exception>
+    public SavedSignIn With(OpenIdConnectMessage reply, DateTimeOffset now)
+    {
+        if (reply.Error is not null)
+            throw Refusal(reply);
+        try
+        {
+            JsonWebToken token = new(reply.IdToken);
+            TimeSpan lifetime = token.ValidTo - (token.IssuedAt == default ? now.UtcDateTime : token.IssuedAt);
+            return this with
+            {
+                IdToken = reply.IdToken,
+                RefreshToken = reply.RefreshToken ?? RefreshToken,
+                Expiry = now + lifetime,
+                RenewAt = now + (lifetime / 2),
+            };
+        }
+        catch (ArgumentException e)
+        {
+            throw new IssuerException($"{Issuer} did not return an ID token; allow the scope 'openid' for the client '{ClientId}'", e);
+        }
+    }
+
+    public IssuerException Refusal(OpenIdConnectMessage reply) =>
+        new($"{Issuer} refused the request: {reply.Error}{(reply.ErrorDescription is { } more ? $" ({more})" : "")}");
+}

@@ -1,0 +1,69 @@
+using System.Text.Json;
+using System.Text.Json.Serialization;
+using Regatta.Cli.Running;
+using Regatta.Cli.Settings;
+using Regatta.Platform;
+using Regatta.Storage.Files;
+
+namespace Regatta.Cli.SignIn;
+
+/// <summary>The user's sign-ins, in a file next to the contexts that only the user can read. Safe for concurrent commands.</summary>
+internal sealed class SignInFile(CommandContext context)
+{
+    private static readonly TimeSpan LockPause = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan LongestLockWait = TimeSpan.FromSeconds(30);
+
+    private readonly string _path = Path.Combine(SavedContexts.DirectoryOf(context.Environment), "sign-ins.json");
+
+    public bool Exists => File.Exists(_path);
+
+    /// <exception cref="IOException">The file is damaged, or cannot be read.</exception>
+    public List<SavedSignIn> Read()
+    {
+        try
+        {
+            return Exists ? JsonSerializer.Deserialize(File.ReadAllBytes(_path), SignInJson.Default.ListSavedSignIn) ?? [] : [];
+        }
+        catch (JsonException e)
+        {
+            throw new IOException($"{_path} is damaged; delete it, and run `regatta login` again", e);
+        }
+    }
+
+    /// <summary>
+    /// Keeps other commands from changing the file. Hold it while renewing, too: an issuer that sees one refresh token twice takes it for
+    /// stolen, and ends the sign-in.
+    /// </summary>
+    public async Task<IDisposable> LockAsync(CancellationToken cancellationToken)
+    {
+        Directory.CreateDirectory(Path.GetDirectoryName(_path)!);
+        for (long began = context.Clock.GetTimestamp(); context.Clock.GetElapsedTime(began) < LongestLockWait;)
+        {
+            if (LockFile.TryAcquire(_path + ".lock") is { } held)
+                return held;
+            await Task.Delay(LockPause, context.Clock, cancellationToken);
+        }
+
+        throw new IOException($"process {LockFile.Holder(_path + ".lock")} has locked {_path}; resume or end it");
+    }
+
+    /// <summary>Replaces the file atomically. The caller holds the lock.</summary>
+    public void Write(List<SavedSignIn> signIns)
+    {
+        string staging = _path + ".tmp";
+        using (FileStream file = FileModes.OpenPrivate(staging, FileMode.Create, FileShare.None))
+        {
+            file.Write(JsonSerializer.SerializeToUtf8Bytes(signIns, SignInJson.Default.ListSavedSignIn));
+            DurableFile.Sync(file.SafeFileHandle, staging);
+        }
+
+        FileSystem.Replace(staging, _path);
+    }
+}
+
+/// <summary>Source-generated JSON serialization for <see cref="SignInFile"/>.</summary>
+[JsonSourceGenerationOptions(
+    PropertyNamingPolicy = JsonKnownNamingPolicy.KebabCaseLower, WriteIndented = true, RespectNullableAnnotations = true,
+    RespectRequiredConstructorParameters = true)]
+[JsonSerializable(typeof(List<SavedSignIn>))]
+internal sealed partial class SignInJson : JsonSerializerContext;

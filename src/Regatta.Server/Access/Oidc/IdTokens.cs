@@ -1,0 +1,109 @@
+using System.Collections.Concurrent;
+using System.Diagnostics.CodeAnalysis;
+using Microsoft.IdentityModel.JsonWebTokens;
+using Microsoft.IdentityModel.Tokens;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Calls;
+using Regatta.Server.Options;
+
+namespace Regatta.Server.Access.Oidc;
+
+/// <summary>Identifies clients by the ID tokens of an OpenID Connect issuer (docs/design/decisions/0068). Thread-safe.</summary>
+internal sealed class IdTokens(OidcOptions options, IssuerKeys keys, TimeProvider time)
+{
+    /// <summary>Begins every name and group, so that the issuer cannot hand out those of certificates and tokens.</summary>
+    private const string Prefix = "oidc:";
+
+    /// <summary>Tokens are cached because checking a signature takes longer than a read.</summary>
+    private const int MostCached = 2000;
+
+    /// <summary>How far the issuer's clock may be ahead.</summary>
+    private static readonly TimeSpan ClockSkew = TimeSpan.FromMinutes(1);
+
+    // No symmetric algorithms: anyone who can verify such a token can also forge one.
+    private static readonly string[] Algorithms = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512"];
+
+    private static readonly Caller UnknownKey = Caller.Refused(
+        "the token is not signed with a key that this node has from its issuer; sign in again, or ask an administrator whether "
+            + "`regatta status` reports a problem with the issuer");
+
+    private readonly JsonWebTokenHandler _handler = new();
+    private readonly ConcurrentDictionary<string, Verified> _cache = new(StringComparer.Ordinal);
+    private int _overflows;
+
+    /// <summary>Whether a token has the three parts of a signed JWT. Regatta's own tokens have no dots.</summary>
+    public static bool IsJwt(string token) => token.AsSpan().Count('.') == 2;
+
+    /// <summary>What a client needs to get a token.</summary>
+    public SignInInfo Describe() => new() { Issuer = options.Issuer, ClientId = options.ClientId, Browser = keys.Current?.Stored.Browser };
+
+    /// <summary>Fetches the keys first if the token's key is unknown: the issuer may have just rotated them. Never throws.</summary>
+    public Task PrepareAsync(string token) =>
+        IsJwt(token) && ReferenceEquals(Read(token), UnknownKey) ? keys.RefreshAsync() : Task.CompletedTask;
+
+    /// <summary>Returns whom a token names, or <see cref="Caller.Refused"/>. Does no I/O.</summary>
+    [SuppressMessage("Usage", "VSTHRD002", Justification = "All keys are in memory: the task has completed.")]
+    public Caller Read(string token)
+    {
+        if (_cache.TryGetValue(token, out Verified? known) && Holds(known))
+            return known.Caller;
+        if (keys.Current is not { } published)
+            return UnknownKey;
+        TokenValidationResult result = _handler.ValidateTokenAsync(token, Requirements(published)).GetAwaiter().GetResult();
+        if (!result.IsValid)
+            return Refusal(result.Exception);
+        JsonWebToken valid = (JsonWebToken)result.SecurityToken;
+        Caller caller = OwnerOf(valid);
+        if (_cache.Count < MostCached)
+            _cache[token] = new Verified(caller, valid.ValidTo, published);
+        else
+            Volatile.Write(ref _overflows, 1);
+        return caller;
+    }
+
+    /// <summary>Forgets tokens that have expired, or were verified with keys that have changed since.</summary>
+    /// <returns>Whether a token that <see cref="Read"/> has accepted may be invalid now, so that open streams need a new check.</returns>
+    public bool Sweep() =>
+        _cache.Count(entry => !Holds(entry.Value) && _cache.TryRemove(entry)) + Interlocked.Exchange(ref _overflows, 0) > 0;
+
+    private static Caller Refusal(Exception cause) => cause switch
+    {
+        SecurityTokenInvalidLifetimeException => Caller.Refused("the token has expired, or is not valid yet; sign in again"),
+        SecurityTokenInvalidAudienceException => Caller.Refused("the token was issued for a client other than access.oidc-client-id"),
+        SecurityTokenInvalidIssuerException => Caller.Refused("the token comes from an issuer other than access.oidc-issuer"),
+        ArgumentException => Caller.Refused("the token is not a valid JWT; check that it was copied completely"),
+        _ => UnknownKey,
+    };
+
+    private static IEnumerable<string> Values(JsonWebToken token, string claim) =>
+        token.Claims.Where(one => one.Type == claim && one.Value.Length > 0).Select(static one => one.Value);
+
+    private Caller OwnerOf(JsonWebToken token)
+    {
+        if (Values(token, options.NameClaim).ToArray() is not [string name])
+            return Caller.Refused($"the token must have one claim '{options.NameClaim}' with the user's name (access.oidc-name-claim)");
+        // Many issuers let users enter any address.
+        if (options.NameClaim == "email" && !Values(token, "email_verified").Contains("true", StringComparer.OrdinalIgnoreCase))
+            return Caller.Refused("the issuer has not verified your email address: the token's claim 'email_verified' must be true");
+        return Caller.Of(Prefix + name, [.. Values(token, options.GroupsClaim).Select(static group => Prefix + group)]);
+    }
+
+    private bool Holds(Verified token) => ReferenceEquals(token.Keys, keys.Current) && token.Expiry > time.GetUtcNow().UtcDateTime;
+
+    private TokenValidationParameters Requirements(PublishedKeys published)
+    {
+        DateTime now = time.GetUtcNow().UtcDateTime;
+        return new TokenValidationParameters
+        {
+            IssuerSigningKeys = published.Keys,
+            ValidAlgorithms = Algorithms,
+            ValidAudience = options.ClientId,
+            IgnoreTrailingSlashWhenValidatingAudience = false,
+            ValidIssuer = options.Issuer,
+            LifetimeValidator = (start, end, _, _) => end > now && !(start > now + ClockSkew),
+        };
+    }
+
+    /// <summary>The cached result of verifying a token with these keys.</summary>
+    private sealed record Verified(Caller Caller, DateTime Expiry, PublishedKeys Keys);
+}

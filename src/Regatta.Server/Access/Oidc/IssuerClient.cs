@@ -1,0 +1,93 @@
+using System.Text;
+using System.Text.Json;
+using Microsoft.IdentityModel.Protocols.OpenIdConnect;
+using Regatta.Server.Options;
+
+namespace Regatta.Server.Access.Oidc;
+
+/// <summary>
+/// Sends requests to an OpenID Connect issuer, for nodes and for the command. Uses the system's CAs and proxy. Every method throws
+/// <see cref="IssuerException"/> if there is no usable answer within ten seconds. Thread-safe.
+/// </summary>
+public sealed class IssuerClient(HttpMessageHandler handler) : IDisposable
+{
+    private readonly HttpClient _http = new(handler) { Timeout = TimeSpan.FromSeconds(10), MaxResponseContentBufferSize = 1 << 20 };
+
+    /// <summary>Follows no redirects, which could take a token to another host.</summary>
+    public static IssuerClient Create() => new(
+        new SocketsHttpHandler { AllowAutoRedirect = false, UseCookies = false, PooledConnectionLifetime = TimeSpan.FromMinutes(1) });
+
+    /// <summary>Whether keys and tokens may travel over this URL: it uses TLS, or stays on this machine.</summary>
+    public static bool IsSecure(string? url) => Uri.TryCreate(url, UriKind.Absolute, out Uri? parsed)
+        && (parsed.Scheme == Uri.UriSchemeHttps || (parsed.Scheme == Uri.UriSchemeHttp && HostPort.IsLoopback(parsed.Host)));
+
+    /// <summary>The scopes to request for an ID token with the user's name and groups. Some issuers refuse unknown scopes.</summary>
+    public static IEnumerable<string> Scopes(OpenIdConnectConfiguration metadata) =>
+        metadata.ScopesSupported.Intersect(["profile", "email", "groups"]).Prepend("openid");
+
+    /// <summary>Reads the issuer's metadata (OpenID Connect Discovery 1.0, section 4).</summary>
+    public async Task<OpenIdConnectConfiguration> DiscoverAsync(string issuer, CancellationToken cancellationToken)
+    {
+        string url = issuer.TrimEnd('/') + "/.well-known/openid-configuration";
+        string document = await GetAsync(url, cancellationToken);
+        OpenIdConnectConfiguration metadata = Parse(url, () => new OpenIdConnectConfiguration(document));
+        return metadata.Issuer == issuer
+            ? metadata
+            : throw new IssuerException($"{url} names the issuer '{metadata.Issuer}'; access.oidc-issuer must match it exactly");
+    }
+
+    /// <summary>Posts a form to an OAuth endpoint.</summary>
+    /// <returns>The reply. It has <see cref="OpenIdConnectMessage.Error"/> if the issuer has refused the request.</returns>
+    public async Task<OpenIdConnectMessage> PostAsync(string url, Dictionary<string, string> form, CancellationToken cancellationToken)
+    {
+        (int status, string body) = await SendAsync(url, new FormUrlEncodedContent(form), cancellationToken);
+        OpenIdConnectMessage reply = body.AsSpan().TrimStart() is ['{', ..] ? Parse(url, () => new OpenIdConnectMessage(body)) : new();
+        return status is >= 200 and < 300 || (status < 500 && reply.Error is not null) ? reply : throw Unexpected(url, status);
+    }
+
+    public void Dispose() => _http.Dispose();
+
+    internal static T Parse<T>(string source, Func<T> parse)
+    {
+        try
+        {
+            return parse();
+        }
+        catch (Exception e) when (e is ArgumentException or JsonException or FormatException)
+        {
+            throw new IssuerException($"{source} is not a valid OpenID Connect document", e);
+        }
+    }
+
+    internal async Task<string> GetAsync(string url, CancellationToken cancellationToken)
+    {
+        (int status, string body) = await SendAsync(url, form: null, cancellationToken);
+        return status == 200 ? body : throw Unexpected(url, status);
+    }
+
+    private static IssuerException Unexpected(string url, int status) => new($"{url} answered with HTTP status {status}");
+
+    private async Task<(int Status, string Body)> SendAsync(string url, HttpContent? form, CancellationToken cancellationToken)
+    {
+        if (!IsSecure(url))
+            throw new IssuerException($"the identity provider's address '{url}' must be an https:// URL");
+        try
+        {
+            using HttpRequestMessage request = new(form is null ? HttpMethod.Get : HttpMethod.Post, url) { Content = form };
+            using HttpResponseMessage response = await _http.SendAsync(request, cancellationToken);
+            return ((int)response.StatusCode, Encoding.UTF8.GetString(await response.Content.ReadAsByteArrayAsync(cancellationToken)));
+        }
+        catch (HttpRequestException e) when (e.HttpRequestError == HttpRequestError.SecureConnectionError)
+        {
+            throw new IssuerException($"the TLS handshake with {url} failed; if it uses a private CA, add that to the system's CAs", e);
+        }
+        catch (HttpRequestException e)
+        {
+            throw new IssuerException($"cannot reach {url}: {e.GetBaseException().Message}", e);
+        }
+        catch (OperationCanceledException e) when (!cancellationToken.IsCancellationRequested)
+        {
+            throw new IssuerException($"{url} did not answer within {_http.Timeout.TotalSeconds} seconds", e);
+        }
+    }
+}

@@ -1,0 +1,149 @@
+using System.Collections.Immutable;
+using System.Text;
+using Google.Protobuf;
+using Microsoft.Extensions.Logging;
+using Microsoft.IdentityModel.Protocols.OpenIdConnect;
+using Microsoft.IdentityModel.Tokens;
+using Regatta.Protocol.Peer;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Options;
+using Regatta.Storage.Files;
+
+namespace Regatta.Server.Access.Oidc;
+
+/// <summary>What an issuer has published at one time. Immutable.</summary>
+internal sealed record PublishedKeys(StoredIssuer Stored, ImmutableArray<SecurityKey> Keys);
+
+/// <summary>
+/// Keeps the issuer's public keys current, in memory and in a file. Only a valid answer of the issuer replaces them, so a node that is cut
+/// off goes on with the keys that it has, also after a restart. Thread-safe.
+/// </summary>
+internal sealed partial class IssuerKeys(
+    OidcOptions options, string path, IssuerClient issuer, TimeProvider time, ILogger<IssuerKeys> logger)
+{
+    /// <summary>The longest that a reachable issuer's withdrawn key stays trusted.</summary>
+    private static readonly TimeSpan Interval = TimeSpan.FromMinutes(5);
+
+    /// <summary>After a failure, and between two fetches that clients cause: anyone can send a token with an unknown key.</summary>
+    private static readonly TimeSpan Pause = TimeSpan.FromSeconds(10);
+
+    /// <summary>Less than a client's default timeout, so that it learns why its token is refused.</summary>
+    private static readonly TimeSpan LongestWait = TimeSpan.FromSeconds(2);
+
+    private readonly Lock _gate = new();
+    private readonly Signal _requested = new();
+    private volatile PublishedKeys? _current;
+    private volatile string? _problem;
+    private volatile TaskCompletionSource? _request;
+    private long _requestedAt;
+    private StoredIssuer? _inFile;
+
+    /// <summary>Null: this node has never reached the issuer. The instance changes only when its content does.</summary>
+    public PublishedKeys? Current => _current;
+
+    /// <summary>Why the latest attempt to update the keys failed; null: it did not.</summary>
+    public string? Problem => _problem;
+
+    /// <summary>Reads the file before it returns, and then follows the issuer until cancelled.</summary>
+    public Task RunAsync(CancellationToken stopping)
+    {
+        Load();
+        return WorkLoop.RunAsync(UpdateAsync, [_requested], time, logger, stopping);
+    }
+
+    /// <summary>Fetches the keys now, unless a client has just caused that, and waits briefly for the result. Never throws.</summary>
+    public async Task RefreshAsync()
+    {
+        Task fetched;
+        lock (_gate)
+        {
+            if (_request is null || time.GetElapsedTime(_requestedAt) >= Pause)
+            {
+                _request = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+                _requestedAt = time.GetTimestamp();
+                _requested.Raise();
+            }
+
+            fetched = _request.Task;
+        }
+
+        await fetched.WaitAsync(LongestWait, time)
+            .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
+    }
+
+    private static PublishedKeys Parse(StoredIssuer stored, string source) =>
+        IssuerClient.Parse(source, () => new JsonWebKeySet(stored.Keys).GetSigningKeys()) is { Count: > 0 } keys
+            ? new PublishedKeys(stored, [.. keys])
+            : throw new IssuerException($"{source} has no RSA or elliptic-curve signing keys");
+
+    private async Task<TimeSpan> UpdateAsync(CancellationToken stopping)
+    {
+        // A request that arrives during this fetch is answered by the next one.
+        TaskCompletionSource? request = _request;
+        try
+        {
+            PublishedKeys fetched = await FetchAsync(stopping);
+            if (!fetched.Stored.Equals(_current?.Stored))
+            {
+                _current = fetched;
+                LogUpdated(options.Issuer, fetched.Keys.Length);
+            }
+
+            if (!fetched.Stored.Equals(_inFile))
+                DurableFile.Replace(path, Encoding.UTF8.GetBytes(JsonFormatter.Default.Format(fetched.Stored)));
+            (_inFile, _problem) = (fetched.Stored, null);
+            return Interval;
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            if (_problem != e.Message)
+                LogFailed(e.Message);
+            _problem = e.Message;
+            return Pause;
+        }
+        finally
+        {
+            request?.TrySetResult();
+        }
+    }
+
+    private async Task<PublishedKeys> FetchAsync(CancellationToken stopping)
+    {
+        OpenIdConnectConfiguration metadata = await issuer.DiscoverAsync(options.Issuer, stopping);
+        StoredIssuer stored = new() { Issuer = options.Issuer, Keys = await issuer.GetAsync(metadata.JwksUri, stopping) };
+        // An issuer for programs, such as a CI service, has no page for people.
+        if (IssuerClient.IsSecure(metadata.AuthorizationEndpoint) && IssuerClient.IsSecure(metadata.TokenEndpoint))
+        {
+            stored.Browser = new BrowserSignIn
+            {
+                AuthorizationEndpoint = metadata.AuthorizationEndpoint,
+                TokenEndpoint = metadata.TokenEndpoint,
+                Scopes = { IssuerClient.Scopes(metadata) },
+            };
+        }
+
+        return Parse(stored, metadata.JwksUri);
+    }
+
+    private void Load()
+    {
+        try
+        {
+            if (File.Exists(path) && StoredIssuer.Parser.ParseJson(File.ReadAllText(path)) is var stored && stored.Issuer == options.Issuer)
+                (_current, _inFile) = (Parse(stored, path), stored);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            LogUnreadable(path, e.Message);
+        }
+    }
+
+    [LoggerMessage(LogLevel.Information, "Issuer keys updated: {Issuer} publishes {Keys}")]
+    private partial void LogUpdated(string issuer, int keys);
+
+    [LoggerMessage(LogLevel.Warning, "Issuer keys not updated; the node keeps those that it has, and tries again: {Reason}")]
+    private partial void LogFailed(string reason);
+
+    [LoggerMessage(LogLevel.Warning, "Issuer keys in {File} cannot be read; ID tokens are refused until the issuer answers: {Reason}")]
+    private partial void LogUnreadable(string file, string reason);
+}

@@ -1,0 +1,86 @@
+// The user's token, kept in this browser tab only. Sign-in by OpenID Connect uses the authorization code flow with PKCE (RFC 7636).
+// The browser talks to the issuer itself, so it also works at a node that cannot reach the issuer.
+
+// A proxy may serve the consoles of unrelated sites under one origin.
+const keyOf = name => `regatta-${name}:${location.pathname}`
+const load = name => JSON.parse(sessionStorage.getItem(keyOf(name))) ?? {}
+const save = (name, value) => sessionStorage.setItem(keyOf(name), JSON.stringify(value))
+
+const redirectUri = location.origin + location.pathname
+const base64url = bytes => btoa(String.fromCharCode(...new Uint8Array(bytes))).replace(/[+/=]/g, sign => ({ '+': '-', '/': '_' })[sign] ?? '')
+const random = () => base64url(crypto.getRandomValues(new Uint8Array(32)))
+const claimsOf = token => JSON.parse(atob(token.split('.')[1].replaceAll('-', '+').replaceAll('_', '/')))
+const patience = 10_000
+let renewing
+
+/** Identifies the user from now on. */
+export const useToken = token => save('session', { token })
+
+export const hasToken = () => !!load('session').token
+
+export function signOut() {
+  // Otherwise the issuer's cookie would sign the next person in as this one.
+  save('session', { prompt: 'login' })
+  location.reload()
+}
+
+/** The token for the next call. An ID token is renewed after half of its lifetime, if the issuer gave a refresh token. */
+export async function currentToken() {
+  const session = load('session')
+  if (session.refreshToken && Date.now() >= session.renewAt) renewing ??= renew(session).finally(() => renewing = undefined)
+  if (Date.now() >= session.expiry) await renewing
+  return load('session').token
+}
+
+/** Sends the browser to the issuer's page. */
+export async function beginSignIn({ issuer, clientId, browser }) {
+  if (!browser) throw new Error(`This node does not know the sign-in page of ${issuer}. Use another node, or a token.`)
+  if (!isSecureContext) throw new Error('Open the console with https:// to sign in.')
+  const [state, nonce, verifier] = [random(), random(), random()]
+  const { prompt } = load('session')
+  save('attempt', { issuer, client: { id: clientId, endpoint: browser.tokenEndpoint }, state, nonce, verifier, hash: location.hash })
+  const url = new URL(browser.authorizationEndpoint)
+  const query = {
+    response_type: 'code', client_id: clientId, redirect_uri: redirectUri, scope: browser.scopes.join(' '), state, nonce,
+    code_challenge: base64url(await crypto.subtle.digest('SHA-256', new TextEncoder().encode(verifier))), code_challenge_method: 'S256',
+    ...(prompt && { prompt }),
+  }
+  for (const [name, value] of Object.entries(query)) url.searchParams.set(name, value)
+  location.assign(url)
+}
+
+/** Takes the issuer's answer from the address, if it has one, and returns to the page where the sign-in began. */
+export async function finishSignIn() {
+  const answer = Object.fromEntries(new URLSearchParams(location.search))
+  if (!answer.state) return
+  const { issuer, client, state, nonce, verifier, hash = '' } = load('attempt')
+  save('attempt', {})
+  history.replaceState(null, '', redirectUri + hash)
+  const foreign = new Error('This sign-in was not started in this tab. Try again.')
+  if (answer.state !== state || (answer.iss ?? issuer) !== issuer) throw foreign
+  if (answer.error) throw refusal(answer)
+  const session = await redeem(client, { grant_type: 'authorization_code', code: answer.code, redirect_uri: redirectUri, code_verifier: verifier })
+  if (claimsOf(session.token).nonce !== nonce) throw foreign
+  save('session', session)
+}
+
+async function renew(session) {
+  // After a failure the old token serves until it expires. Then the node asks for a new sign-in.
+  const next = await redeem(session.client, { grant_type: 'refresh_token', refresh_token: session.refreshToken })
+    .catch(() => ({ ...session, renewAt: Date.now() + patience }))
+  if (load('session').token === session.token) save('session', next)
+}
+
+async function redeem(client, grant) {
+  const body = new URLSearchParams({ client_id: client.id, ...grant })
+  const reply = await fetch(client.endpoint, { method: 'POST', body, signal: AbortSignal.timeout(patience) }).then(one => one.json()).catch(() => {
+    throw new Error(`The identity provider did not answer, or does not allow requests from ${location.origin}.`)
+  })
+  if (!reply.id_token) throw refusal(reply)
+  const { iat, exp } = claimsOf(reply.id_token)
+  const lifetime = (exp - iat) * 1000
+  const refreshToken = reply.refresh_token ?? grant.refresh_token
+  return { token: reply.id_token, client, refreshToken, renewAt: Date.now() + lifetime / 2, expiry: Date.now() + lifetime }
+}
+
+const refusal = answer => new Error(`The identity provider refused the sign-in: ${answer.error_description ?? answer.error ?? 'no ID token'}`)
