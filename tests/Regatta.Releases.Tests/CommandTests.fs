@@ -66,7 +66,8 @@ let private reviewed =
         user.Does "release start default --dry-run"
         user.Finds("default@canary", "a=1")
         user.Sees("release start default -y -m why\u001b", "why\\x1b")
-        user.Sees("release log default --release 2", "~ a\n    - 1\n    + 2\n")
+        let id = JsonElement.Parse(user.Output "release status default -o json").GetProperty "release"
+        user.Sees($"release log default --release {id}", "~ a\n    - 1\n    + 2\n")
         user.Exits(ExitCode.Failed, "release start default --dry-run", "~ a\n    - 1\n    + 2\n")
         user.Sees("release promote default --from canary", "ring world")
         user.Exits(ExitCode.Failed, "release promote default --from canary", "not the one that you named")
