@@ -122,7 +122,7 @@ internal static class CommandLine
     private static bool NeedsNodeOptions(string[] arguments) => arguments switch
     {
         [] => false,
-        [NodeCommand.Leader or NodeCommand.Follower, ..] => true,
+        [NodeCommand.Leader or NodeCommand.Follower or "--help-all", ..] => true,
         // An option in the wrong place is only recognized if its command is known.
         [['-', ..], ..] => arguments.Contains(NodeCommand.Leader) || arguments.Contains(NodeCommand.Follower),
         [string first, ..] => first.StartsWith("[suggest", StringComparison.Ordinal),

@@ -16,8 +16,9 @@ internal static class WrongPort
     private const int MaxReplyBytes = 1 << 16;
 
     /// <summary>False if nothing listens at the endpoint, or if it is silent.</summary>
-    public static bool IsPossible(RegattaException e) => ErrorReport.NoNodeAnswers(e)
-        && ((RpcException)e.InnerException!).Status.DebugException!.GetBaseException()
+    public static bool IsPossible(RegattaException e) =>
+        e is { Kind: FailureKind.Unreachable, InnerException: RpcException { Status.DebugException: { } cause } }
+        && cause.GetBaseException()
             is not (SocketException { SocketErrorCode: not SocketError.ConnectionReset } or OperationCanceledException);
 
     public static async Task<CommandException> ExplainAsync(RegattaException e, ClientOptions options, CancellationToken token)
