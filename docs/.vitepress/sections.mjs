@@ -5,6 +5,7 @@ import { join } from 'node:path/posix'
 export const sections = {
   'Tutorials': {
     'README.md': 'What Regatta is',
+    'docs/concepts.md': 'Concepts',
     'docs/tutorials/three-regions.md': 'Three regions in five minutes',
     'docs/tutorials/staged-release.md': 'Stop a bad change',
     'docs/tutorials/developer.md': 'Build an application',
@@ -12,6 +13,7 @@ export const sections = {
     'docs/examples/readme.md': 'Examples',
   },
   'How-to guides': {
+    'docs/how-to/checklist.md': 'Set up three secure sites',
     'docs/how-to/files.md': 'Configuration as files',
     'docs/how-to/releases.md': 'Staged releases',
     'docs/how-to/release-evidence.md': 'Catch a bad release',
@@ -53,6 +55,7 @@ export const sections = {
   'Reference': {
     'docs/reference/guarantees.md': 'Guarantees',
     'docs/reference/grammar.md': 'Command grammar',
+    'docs/reference/known-limits.md': 'Known limits',
     'docs/reference/cli.md': 'Commands',
     'docs/reference/options.md': 'Node options',
     'docs/reference/release-plan.md': 'Release plans',
