@@ -49,6 +49,7 @@ let private preamble (endpoint: string) =
         "; "
         [ "set -em"
           $"cd '{Build.repository}'"
+          $"export PATH='{Path.GetDirectoryName Build.regatta}':\"$PATH\""
           $"export no_proxy='*' REGATTA_TIMEOUT=60s REGATTA_ENDPOINTS='{endpoint}'"
           "trap 'echo \"line $LINENO failed\" >&2' ERR"
           // Each job is a process group: `dotnet run` has children.
@@ -76,11 +77,13 @@ let private replacePorts (ports: Map<string, int>) (text: string) =
     // The port of etcd's clients, which `regatta dev` only opens there with its default ports.
     Regex.Replace(text.Replace("127.0.0.1:2379", "127.0.0.1:8447"), @"\b8[4-6]\d[3-7]\b", (fun port -> string ports[port.Value]))
 
-/// A page whose nodes are those of docs/examples/three-nodes.
-let private withExampleNodes name page =
+/// Runs a page on free ports, between the commands `before` and `after`. It may use the nodes of docs/examples/three-nodes.
+let private between (before: string list) (after: string list Lazy) name page =
     Case.ofTask name (fun () ->
         task {
             Machine.needsCommand page "curl"
+            if (read page).Contains "promtool" then Machine.needsCommand page "promtool"
+
             use scratch = new Scratch()
             let nodes = [ for first in [ "844"; "845"; "846"; "847"; "854" ] -> first, Ports.Take() ]
 
@@ -91,27 +94,48 @@ let private withExampleNodes name page =
                               for offset in 0..4 -> $"{first}{offset + 3}", taken.Base + offset ]
 
                 let examples = "docs/examples/three-nodes"
-                let adapt (text: string) = (replacePorts ports text).Replace("/tmp/", scratch.Path + "/").Replace(examples, scratch.Path)
+
+                let adapt (text: string) =
+                    (replacePorts ports text)
+                        .Replace("/tmp/", scratch.Path + "/")
+                        .Replace(examples, scratch.Path)
+                        .Replace("/usr/share/regatta", Path.Combine(Build.repository, "docs"))
 
                 for file in DirectoryInfo(Path.Combine(Build.repository, examples)).GetFiles() do
                     File.WriteAllText(scratch.Sub file.Name, adapt (File.ReadAllText file.FullName))
 
-                run page (shellLines (read page)) (adapt "127.0.0.1:8443") scratch adapt
+                // The line after the title is blank, so line numbers stay the same.
+                let lines = shellLines (read page) |> List.updateAt 1 (String.concat "; " before)
+                run page (lines @ after.Value) (adapt "127.0.0.1:8443") scratch adapt
             finally
                 for _, taken in nodes do
                     (taken :> IDisposable).Dispose()
         })
+
+let private withExampleNodes = between [] (lazy [])
+
+/// The first of the two setups in "Rehearse a procedure" of docs/how-to/operations.md.
+let private atEmptySite =
+    between
+        [ "mkdir /tmp/empty"
+          "cd /tmp/empty"
+          "{ regatta dev --nodes 1 --data-dir data --base-port 8443 > dev.log 2>&1 & }"
+          "until curl -fs http://127.0.0.1:8446/readyz; do sleep 0.2; done" ]
+        (lazy [])
+
+let private atRehearsalSite = between [ "source docs/examples/three-nodes/rehearsal.sh" ] (lazy [ "finish" ])
 
 let private quickstart =
     withExampleNodes
         "the commands of docs/tutorials/quickstart.md start, break and repair a site of three nodes, and add a follower site"
         "docs/tutorials/quickstart.md"
 
-let private security =
-    withExampleNodes "the commands of docs/how-to/security.md start two sites with TLS, and say who may do what" "docs/how-to/security.md"
-
-let private addSite =
-    withExampleNodes "the commands of docs/how-to/add-site.md add a site with a join token" "docs/how-to/add-site.md"
+let private checklist =
+    between
+        [ "unset REGATTA_ENDPOINTS"; "export XDG_CONFIG_HOME=/tmp/config" ]
+        (lazy ([ "docs/how-to/add-site.md"; "docs/how-to/security.md" ] |> List.collect (read >> shellLines)))
+        "the commands of docs/how-to/checklist.md set up three secure sites, and add-site.md and security.md continue with them"
+        "docs/how-to/checklist.md"
 
 let private leakedKey =
     withExampleNodes
@@ -119,47 +143,48 @@ let private leakedKey =
         "docs/how-to/emergencies/leaked-key.md"
 
 let private backups =
-    withExampleNodes "the commands of docs/how-to/backup.md back up a site of three nodes, and restore a table" "docs/how-to/backup.md"
+    atRehearsalSite "the commands of docs/how-to/backup.md back up a site of three nodes, and restore a table" "docs/how-to/backup.md"
 
 let private restore =
-    withExampleNodes
+    atEmptySite
         "the commands of docs/how-to/emergencies/restore.md build a site with its access rules from an encrypted backup"
         "docs/how-to/emergencies/restore.md"
 
 let private operations =
-    withExampleNodes "the commands of docs/how-to/operations.md replace nodes, and let a follower site lead" "docs/how-to/operations.md"
+    atRehearsalSite "the commands of docs/how-to/operations.md replace nodes, and let a follower site lead" "docs/how-to/operations.md"
 
 let private nodeEmergencies =
     [ for name, result in
           [ "node-lost", "replace a lost disk"
             "majority-lost", "recover a site from one disk, and add a node"
             "damaged-table", "fetch a damaged table again, or restore it"
-            "purge", "remove a secret from the disks"
             "new-addresses", "start a site at other addresses" ] do
           let page = $"docs/how-to/emergencies/{name}.md"
-          withExampleNodes $"the commands of {page} {result}" page ]
+          atRehearsalSite $"the commands of {page} {result}" page ]
 
-let private undo =
-    withExampleNodes "the commands of docs/how-to/undo.md find a mistake and take it back" "docs/how-to/undo.md"
+let private purge =
+    atEmptySite "the commands of docs/how-to/emergencies/purge.md remove a secret from the disks" "docs/how-to/emergencies/purge.md"
+
+let private undo = atEmptySite "the commands of docs/how-to/undo.md find a mistake and take it back" "docs/how-to/undo.md"
 
 let private files =
-    withExampleNodes "the commands of docs/how-to/files.md apply, compare, export and sync a directory" "docs/how-to/files.md"
+    atEmptySite "the commands of docs/how-to/files.md apply, compare, export and sync a directory" "docs/how-to/files.md"
 
 let private leaderSiteLost =
-    withExampleNodes
+    atRehearsalSite
         "the commands of docs/how-to/emergencies/leader-site-lost.md promote a follower site by force, and let the old site follow"
         "docs/how-to/emergencies/leader-site-lost.md"
 
-let private etcd = withExampleNodes "the commands of docs/how-to/etcd.md use etcdctl at two sites" "docs/how-to/etcd.md"
+let private etcd = atEmptySite "the commands of docs/how-to/etcd.md use etcdctl at two sites" "docs/how-to/etcd.md"
 
 let private http =
-    withExampleNodes "the commands of docs/how-to/http.md read, write and watch keys with curl" "docs/how-to/http.md"
+    atEmptySite "the commands of docs/how-to/http.md read, write and watch keys with curl" "docs/how-to/http.md"
 
 let private import =
     withExampleNodes "the commands of docs/how-to/import-etcd.md move a running etcd into a table" "docs/how-to/import-etcd.md"
 
 let private copies =
-    withExampleNodes "the commands of docs/how-to/backup-by-copy.md copy and restore a site of three nodes" "docs/how-to/backup-by-copy.md"
+    atRehearsalSite "the commands of docs/how-to/backup-by-copy.md copy and restore a site of three nodes" "docs/how-to/backup-by-copy.md"
 
 /// As in the address of a heading on GitHub.
 let private anchor (heading: string) = Regex.Replace(heading.ToLowerInvariant(), @"[^\w\- ]", "").Trim().Replace(' ', '-')
@@ -212,7 +237,10 @@ let startDev (scratch: Scratch) (command: string) =
         return node, Map(Seq.append (ports @":(\d+) +http://" 3) (ports @":\d+ +http://\S+:(\d+)" 6))
     }
 
-let dotnetRun = "dotnet run --project src/Regatta.Cli -c Release --"
+let private dotnetRun = "dotnet run --project src/Regatta.Cli -c Release --"
+
+/// Whether this is the command that a tutorial runs in its first terminal.
+let startsDev (line: string) = line.Contains " dev --sites "
 
 /// A page that starts `regatta dev` in one terminal and continues in another. The `sequels` are pages that then use the same sites.
 let private withDev name (page: string) (sequels: string list) =
@@ -223,7 +251,7 @@ let private withDev name (page: string) (sequels: string list) =
 
             use scratch = new Scratch()
             let lines = shellLines (read page)
-            let start = lines |> List.findIndex _.StartsWith(dotnetRun, StringComparison.Ordinal)
+            let start = lines |> List.findIndex startsDev
             let inScratch (text: string) = text.Replace("/tmp/", scratch.Path + "/")
             let! dev, ports = startDev scratch (inScratch (lines[start].Replace(dotnetRun, "regatta")))
             use _ = dev
@@ -231,10 +259,9 @@ let private withDev name (page: string) (sequels: string list) =
             // The first site is not on the default port here, and REGATTA_ENDPOINTS would override --context.
             let firstSite = "export REGATTA_DEV_DIR=/tmp/dev REGATTA_CONTEXT=dev-eu"
             run page (List.updateAt start firstSite lines) "" scratch adapt
-            let export = lines |> List.find _.StartsWith("export PATH=", StringComparison.Ordinal)
 
             for sequel in sequels do
-                run sequel (List.updateAt 1 export (shellLines (read sequel))) (adapt "127.0.0.1:8443") scratch adapt
+                run sequel (shellLines (read sequel)) (adapt "127.0.0.1:8443") scratch adapt
         })
 
 let private readme =
@@ -300,8 +327,8 @@ let tests =
           Tier.long stagedRelease
           Tier.long releases
           Tier.medium leaderSiteLost
-          Tier.medium addSite
-          yield! List.map Tier.medium [ readme; security; operations; undo; etcd; import; backups; restore; leakedKey ]
+          Tier.medium checklist
+          yield! List.map Tier.medium [ readme; purge; operations; undo; etcd; import; backups; restore; leakedKey ]
           yield! List.map Tier.medium nodeEmergencies
           Tier.long quickstart
           Tier.long (Builds.exclusive developer)

@@ -180,8 +180,7 @@ let private securedTutorial =
             let lines = DocumentTests.shellLines text
 
             let setup =
-                [ lines |> List.find _.StartsWith("export PATH=", StringComparison.Ordinal)
-                  "mkdir /tmp/regatta-rings"
+                [ "mkdir /tmp/regatta-rings"
                   "regatta certs create --dir /tmp/certs --clients root,ci,app"
                   for name, (site, node) in List.allPairs [ "root"; "ci"; "app" ] [ "lab", lab; "us", us; "eu", eu ] do
                       let credentials = $"--cacert /tmp/certs/ca.crt --cert /tmp/certs/{name}.crt --key /tmp/certs/{name}.key"
@@ -191,7 +190,7 @@ let private securedTutorial =
                   // The rules must be in force.
                   "if XDG_CONFIG_HOME=/tmp/ci regatta table create other; then false; fi" ]
 
-            let start = lines |> List.findIndex _.StartsWith(DocumentTests.dotnetRun, StringComparison.Ordinal)
+            let start = lines |> List.findIndex DocumentTests.startsDev
             let secured = lines |> List.map withIdentity |> List.updateAt start (String.concat "; " setup)
             DocumentTests.run page secured "" scratch _.Replace("/tmp/", scratch.Path + "/")
         })
