@@ -16,6 +16,7 @@ internal sealed partial class BackupSchedule(
     ServerOptions server, NodeTables tables, TableCatalogue catalogue, SiteRpc site, TimeProvider time, ILogger<BackupSchedule> logger)
 {
     private static readonly TimeSpan LongestPause = TimeSpan.FromDays(1);
+    private static readonly TimeSpan FirstRetryPause = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan RetryPause = TimeSpan.FromMinutes(1);
     private static readonly TimeSpan CloseTime = TimeSpan.FromSeconds(1);
 
@@ -77,7 +78,8 @@ internal sealed partial class BackupSchedule(
         {
             Failure = e.Message;
             LogFailed(_options.Storage, e.Message);
-            return RetryPause;
+            // A new follower node fails until its tables have arrived, so the pause grows with the time since the start.
+            return TimeSpan.FromTicks(Math.Clamp((time.GetUtcNow() - _start).Ticks, FirstRetryPause.Ticks, RetryPause.Ticks));
         }
     }
 
