@@ -19,7 +19,7 @@ export const sections = {
     'docs/how-to/release-evidence.md': 'Catch a bad release',
     'docs/how-to/dotnet.md': '.NET',
     'docs/how-to/http.md': 'HTTP and curl',
-    'docs/how-to/nginx.md': 'nginx as a proxy',
+    'docs/how-to/proxy.md': 'nginx as a proxy',
     'docs/how-to/etcd.md': 'etcd clients',
     'docs/how-to/etcd-programs.md': "Patroni, Vault and others",
     'docs/how-to/import-etcd.md': 'Migrate from etcd',

@@ -7,13 +7,13 @@ open System.Text.RegularExpressions
 open Regatta.Testing
 open Regatta.Testing.Nodes
 
-/// Runs the configuration of docs/how-to/nginx.md in a server that caches and compresses everything. The location /untuned/ has none of
+/// Runs the configuration of docs/how-to/proxy.md in a server that caches and compresses everything. The location /untuned/ has none of
 /// the guide's settings.
 type Nginx(rest: string) =
     do Machine.needsCommand "a proxy in front of a node" "nginx"
     let scratch = new Scratch()
     let ports = Ports.Take()
-    let guide = File.ReadAllText(Path.Join(Build.repository, "docs/how-to/nginx.md"))
+    let guide = File.ReadAllText(Path.Join(Build.repository, "docs/how-to/proxy.md"))
     let listen = $"listen 127.0.0.1:{ports.Base}; location /untuned/ {{ proxy_pass http://regatta/; }}"
     let site = Regex.Match(guide, "```nginx([^`]*)```").Groups[1].Value
     let file (name: string) = Path.Join(scratch.Path, name)
