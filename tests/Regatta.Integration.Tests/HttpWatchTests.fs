@@ -20,6 +20,23 @@ let private waits =
           Expect.equal (created.Text, changed.Text) ("1", "2") "the values"
           after (fun () -> table.Delete "k") changed.ETag |> isProblem 404 "key_not_found")
 
+      Shared.case "a read waits if the header Prefer says so, and Open Policy Agent gets its content type" (fun table ->
+          let preferring text = table.With("If-None-Match", table.Put("k", "old").ETag).With("Prefer", text)
+
+          for text, contentType in
+              [ "wait=600", "text/plain; charset=utf-8"
+                "respond-async, WAIT = \"99999999999999\"", "text/plain; charset=utf-8"
+                "modes=snapshot,delta;wait=600", "application/vnd.openpolicyagent.bundles" ] do
+              let waiting = (preferring text).Waiting "/k"
+              table.Put("k", "new") |> is 200
+              let changed = await waiting
+              Expect.equal (changed.Text, changed.Header "content-type") ("new", contentType) text
+
+          for text in [ "wait=0"; "wait=-1"; "wait=10m"; "wait"; "await=600" ] do
+              (preferring text).Get "k" |> is 304
+
+          (preferring "wait=600").Get "k?wait=1ms" |> is 304)
+
       Shared.case "a waiting listing ignores other prefixes, notices a delete, and needs a single page" (fun table ->
           List.iter (is 200) [ table.Put("p/a", "v"); table.Put("p/b", "v") ]
           table.With("If-None-Match", table.List("limit=1").ETag).List "limit=1&wait=10m" |> is 400

@@ -45,6 +45,7 @@ internal sealed class KvApi(Port port, bool needsName, AllowedHosts hosts, KvHan
         headers.ContentSecurityPolicy = "default-src 'none'; frame-ancestors 'none'; sandbox";
         headers["Cross-Origin-Resource-Policy"] = "same-origin";
         headers.CacheControl = "private, no-cache";
+        headers.Vary = Parameter.Prefer.Name;
         if (hosts.Refusal(http) is { } rebound)
             return Problems.SendAsync(http, rebound.ToRpcException());
 

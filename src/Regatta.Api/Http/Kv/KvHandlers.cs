@@ -34,7 +34,7 @@ internal sealed class KvHandlers(
         if (!request.Preconditions.PassesIfMatch(tag))
             throw new ServerException(ErrorKind.ConditionFailed, "the key has changed; read it without If-Match");
         Reply reply = request.Preconditions.IsKnown(tag) ? Reply.NotModified : Reply.OfValue(read.Page!.Records[0].Value);
-        return reply with { ETag = Preconditions.Quote(tag), Revision = read.Header.Revision };
+        return reply with { ETag = Preconditions.Quote(tag), Revision = read.Header.Revision, ContentType = request.Preferences.ContentType };
 
         static string? TagOf(RangePage page) => page.Records is [var record] ? RecordTag.Of(record) : null;
     }
@@ -131,7 +131,9 @@ internal sealed class KvHandlers(
     private async Task<ReadResult> ReadAsync(KvRequest request, RangeQuery range, Recency recency, Func<ReadResult, bool> isKnown)
     {
         Query.Paged query = new(range, At: 0);
-        TimeSpan wait = request.Duration(Parameter.Wait, MaxWait);
+        TimeSpan wait = request.Bytes(Parameter.Wait) is null
+            ? request.Preferences.Wait(MaxWait)
+            : request.Duration(Parameter.Wait, MaxWait);
         ReadResult read = default;
         if (wait == TimeSpan.Zero)
         {

@@ -49,6 +49,8 @@ internal sealed class KvRequest
 
     public Preconditions Preconditions { get; }
 
+    public Preferences Preferences => new(Text(Parameter.Prefer));
+
     public static ServerException Invalid(string message) => ServerError.Invalid(message).ToException();
 
     public byte[] Key() => _target.Key.Length > 0 ? Target.DecodePath(_target.Key) : throw Invalid($"the key is empty; {ListHint}");

@@ -70,6 +70,8 @@ internal sealed record Parameter(Place In, string Name, Type Type, string Descri
 
     public static readonly Parameter IfAbsent = IfNoneMatch with { Description = "Send * to fail with 412 if the key exists." };
 
+    public static readonly Parameter Prefer = Header<string>("Prefer", "Send wait=SECONDS instead of the query parameter wait.");
+
     public static readonly Parameter Session = Header<string>(
         SessionToken.MetadataName, "A session token. Send the last one that you received to read your own writes anywhere.");
 

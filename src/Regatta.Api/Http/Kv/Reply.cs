@@ -18,6 +18,9 @@ internal sealed record Reply(int Status, object? Body, long Bytes = 0) : IPlainR
 
     public long? Revision { get; init; }
 
+    /// <summary>The type of a raw value. Null: text or binary, depending on its bytes.</summary>
+    public string? ContentType { get; init; }
+
     public static Reply OfValue(ReadOnlyMemory<byte> value) => new(StatusCodes.Status200OK, value, value.Length);
 
     public static Reply Of(Problem problem) => new(problem.Status, problem);
@@ -44,7 +47,7 @@ internal sealed record Reply(int Status, object? Body, long Bytes = 0) : IPlainR
         bool sendsBody = !HttpMethods.IsHead(http.Request.Method);
         if (Body is ReadOnlyMemory<byte> value)
         {
-            response.ContentType = Utf8Text.Of(value) is null ? MediaTypeNames.Application.Octet : HttpBodies.Text;
+            response.ContentType = ContentType ?? (Utf8Text.Of(value) is null ? MediaTypeNames.Application.Octet : HttpBodies.Text);
             response.ContentLength = value.Length;
             if (sendsBody)
                 await response.BodyWriter.WriteAsync(value, http.RequestAborted);

@@ -38,7 +38,7 @@ internal static class Routes
     private const string ManyKeys = "/v1/kv/{table}";
 
     private static readonly Parameter[] OfReads =
-        [Wait, KnownTag, Consistency, MinRevision, MaxStaleness, IfNoneMatch, Session, Forward, Observer, Answerer];
+        [Wait, KnownTag, Consistency, MinRevision, MaxStaleness, IfNoneMatch, Prefer, Session, Forward, Observer, Answerer];
 
     public static Route[] All { get; } =
     [
