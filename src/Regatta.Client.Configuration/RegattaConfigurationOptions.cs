@@ -36,7 +36,19 @@ public sealed class RegattaConfigurationOptions
     public Action<RegattaConfigurationStatus>? ProblemChanged { get; set; }
 
     /// <summary>Each throws if it rejects the settings.</summary>
-    internal List<Action<IConfiguration>> Validators { get; } = [];
+    internal List<Func<IConfiguration, Task>> Validators { get; } = [];
+
+    /// <summary>
+    /// Checks new settings before the application sees them, for libraries that read the configuration without an options class.
+    /// </summary>
+    /// <param name="check">
+    /// Gets the configuration with the new settings, and throws to reject the whole revision. Updates wait until it completes.
+    /// </param>
+    public void ValidateWith(Func<IConfiguration, Task> check)
+    {
+        ArgumentNullException.ThrowIfNull(check);
+        Validators.Add(check);
+    }
 
     /// <summary>
     /// Checks new settings before the application sees them: the section must bind to <typeparamref name="TOptions"/> and satisfy its data
@@ -60,6 +72,7 @@ public sealed class RegattaConfigurationOptions
             ValidateOptionsResult result = new DataAnnotationValidateOptions<TOptions>(name: null).Validate(section, bound);
             if ((result.FailureMessage ?? check?.Invoke(bound)) is { } failure)
                 throw new OptionsValidationException(section, typeof(TOptions), [failure]);
+            return Task.CompletedTask;
         });
     }
 }

@@ -136,7 +136,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         // A release that changes only other keys is not to blame for settings that were invalid before.
         async Task UpdateAsync(DateTimeOffset? currentAt, bool isNew)
         {
-            string? rejection = TryPublish(pairs, revision, currentAt);
+            string? rejection = await TryPublishAsync(pairs, revision, currentAt);
             if (isNew)
                 _acknowledger.Note(revision, rejection);
             string? failure = await _acknowledger.SendAsync(client, stopping);
@@ -155,10 +155,10 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
     }
 
     /// <returns>Why the settings were rejected; null if they are in use.</returns>
-    private string? TryPublish(SortedDictionary<string, string> pairs, ulong revision, DateTimeOffset? currentAt)
+    private async Task<string?> TryPublishAsync(SortedDictionary<string, string> pairs, ulong revision, DateTimeOffset? currentAt)
     {
         RegattaConfigurationStatus next = new(options.Table, (long)revision, currentAt, Problem: null);
-        if (TryApply(pairs, next) is { } reason)
+        if (await TryApplyAsync(pairs, next) is { } reason)
             return reason;
 
         Status = next with { Problem = Save(new ConfigurationCopy(options.Table, options.Prefix, next.Revision, currentAt, new(Data))) };
@@ -169,13 +169,13 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
     }
 
     /// <returns>Why the last good settings stay in use; null if the new ones were accepted.</returns>
-    private string? TryApply(SortedDictionary<string, string> pairs, RegattaConfigurationStatus next)
+    private async Task<string?> TryApplyAsync(SortedDictionary<string, string> pairs, RegattaConfigurationStatus next)
     {
         Dictionary<string, string?> values;
         try
         {
             values = Settings.Of(pairs, options.Prefix);
-            Validate(values);
+            await ValidateAsync(values);
         }
         catch (Exception e)
         {
@@ -200,7 +200,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
     }
 
     /// <summary>Runs the validators on the configuration that the application would have with these values.</summary>
-    private void Validate(Dictionary<string, string?> values)
+    private async Task ValidateAsync(Dictionary<string, string?> values)
     {
         if (options.Validators.Count == 0)
             return;
@@ -208,7 +208,8 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         // While it is first loaded, this provider is not in the root yet.
         IEnumerable<IConfigurationProvider> sources = (root?.Providers ?? []).Union([this]);
         using ConfigurationRoot preview = new([.. sources.Select(source => new BorrowedProvider(source == this ? candidate : source))]);
-        options.Validators.ForEach(validate => validate(preview));
+        foreach (Func<IConfiguration, Task> validate in options.Validators)
+            await validate(preview);
     }
 
     private void Report(string? problem)

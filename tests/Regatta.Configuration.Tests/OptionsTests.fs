@@ -5,6 +5,7 @@ open System
 open System.Collections.Concurrent
 open System.ComponentModel.DataAnnotations
 open System.Threading.Channels
+open System.Threading.Tasks
 open Expecto
 open Microsoft.Extensions.Configuration
 open Microsoft.Extensions.DependencyInjection
@@ -51,6 +52,12 @@ type private Log() =
                     if category.StartsWith("Regatta", StringComparison.Ordinal) then
                         lines.Writer.TryWrite(format.Invoke(state, error)) |> ignore }
 
+let private refuseFourteen (settings: IConfiguration) : Task =
+    task {
+        do! Task.Yield()
+        if settings["Checkout:Limits:Items"] = "14" then failwith "refused asynchronously"
+    }
+
 let private start (ports: Ports) (copy: string) (log: Log) =
     let builder = Host.CreateEmptyApplicationBuilder null
     builder.Configuration.AddCommandLine [| "--Checkout:Currency=EUR" |] |> ignore
@@ -62,6 +69,7 @@ let private start (ports: Ports) (copy: string) (log: Log) =
         options.Prefix <- "shop/"
         options.CopyFile <- copy
         options.StartTimeout <- patience
+        options.ValidateWith refuseFourteen
         options.Validate<Checkout>("Checkout", fun checkout -> if checkout.Limits.Items = 13 then "unlucky" else null))
     |> ignore
 
@@ -108,6 +116,7 @@ let tests =
                       "", "Checkout is not valid JSON: expected an object"
                       """{"Limits": {"Items": "many"}}""", "Checkout:Limits:Items"
                       """{"Limits": {"Items": 0}}""", "between 1 and 100"
+                      """{"Limits": {"Items": 14}}""", "refused asynchronously"
                       """{"Limits": {"Items": 13}}""", "unlucky" ] do
                     let! _ = client.Put("shop/Checkout", value)
                     do! expectState host log reason HealthStatus.Degraded 5
