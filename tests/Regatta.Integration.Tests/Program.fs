@@ -36,6 +36,7 @@ let main argv =
               RoamingClientTests.tests
               DocumentTests.tests
               Tier.long StagedReleaseTests.tests
+              Tier.long RecipeTests.tests
               Tier.medium WebsiteTests.tests
               testList "http" [ HttpKeyTests.tests; HttpWatchTests.tests; HttpSiteTests.tests; Tier.medium HttpClientTests.tests ]
               Tier.medium HostileClientTests.tests
