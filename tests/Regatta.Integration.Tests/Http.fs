@@ -99,15 +99,16 @@ type Table(ports: Ports, name: string, ?headers: (string * string) list) =
     member this.List(query: string) = this.Send("GET", $"/v1/kv/{name}?{query}")
     member this.Watch(query: string) = this.Send("GET", $"/v1/watch/{name}?{query}")
 
+    /// How many requests of the HTTP API the node has received, for any table.
+    member this.Started() =
+        Regex.Matches(this.Send("GET", "/metrics").Text, """grpc_server_started.*regatta\.v1\.HTTP.*\} (\d+)""")
+        |> Seq.sumBy (fun found -> int found.Groups[1].Value)
+
     /// Starts a GET, and returns once the node's metrics count it. Nobody else may use the node meanwhile.
     member this.Waiting(afterTable: string) =
-        let started () =
-            Regex.Matches(this.Send("GET", "/metrics").Text, """grpc_server_started.*regatta\.v1\.HTTP.*\} (\d+)""")
-            |> Seq.sumBy (fun found -> int found.Groups[1].Value)
-
-        let before = started ()
+        let before = this.Started()
         let pending = this.Start("GET", $"/v1/kv/{name}{afterTable}", [||])
-        until "the node has the request" (fun () -> started () > before)
+        until "the node has the request" (fun () -> this.Started() > before)
         pending
 
     member this.Create() =

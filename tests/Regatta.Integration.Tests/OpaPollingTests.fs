@@ -33,16 +33,18 @@ let private activated = "Bundle loaded and activated"
 let private unchanged = "server replied with not modified"
 
 let tests =
-    drill "OPA sends one request per change or timeout, also at a site that is cut off, and keeps long polling after a 304" (fun fleet ->
+    drill "OPA sends one request per change or timeout, and keeps long polling after a 304, a cut link and a bad bundle" (fun fleet ->
         task {
             Machine.needsCommand "long polling" "opa"
             let! leader = fleet.Leader()
             let! follower = fleet.Follower leader
 
-            let publish (version: int) =
+            // `opa build` would refuse a policy that does not compile.
+            let publish (version: string) =
+                let bundle = fleet.Path "bundle"
                 File.WriteAllText(fleet.Path "shop.rego", $"package shop\nversion := {version}")
-                Machine.must "opa" [ "build"; fleet.Path "shop.rego"; "-o"; fleet.Path "bundle" ] |> ignore
-                Http.Table(leader.Ports, "default").Put("bundle", File.ReadAllBytes(fleet.Path "bundle")) |> Http.is 200
+                Machine.must "tar" [ "czf"; bundle; "-C"; fleet.Path ""; "shop.rego" ] |> ignore
+                Http.Table(leader.Ports, "default").Put("bundle", File.ReadAllBytes bundle) |> Http.is 200
 
             let! revision = leader.Put("other", "key")
             do! follower.Reaches revision
@@ -51,7 +53,7 @@ let tests =
             use shortWait = new Opa(follower, 1)
 
             for version in 1..3 do
-                publish version
+                publish (string version)
                 do! longWait.Logs(activated, version)
                 do! shortWait.Logs(activated, version)
                 leader.Link.Close()
@@ -62,4 +64,12 @@ let tests =
             Expect.equal (longWait.Count request) 4 "three requests got a bundle, and one is waiting"
             // A slow machine only lowers the count.
             Expect.isLessThanOrEqual (shortWait.Count unchanged) (int (elapsed ()).TotalSeconds + 1) "at most one 304 per second"
+
+            publish "unknown_function()"
+            do! longWait.Logs("Bundle activation failed", 5)
+            Expect.isLessThanOrEqual (longWait.Count "Waiting 0s") 4 "OPA pauses from the second failure on"
+
+            for version in 4..5 do
+                publish (string version)
+                do! longWait.Logs(activated, version)
         })

@@ -178,7 +178,13 @@ let private throughFailures (recipe: Recipe) =
             do! eu.Stop()
             guide.Run("root", [ "regatta site promote --context dev-us --force --yes"; "sed -i s/dev-eu/dev-us/ /tmp/*.env" ])
             guide.Release "dave"
+            let token = File.ReadAllText(scratch.Sub "app.token").Trim()
+            let atUs = Http.Table(us.Head.Ports, recipe.Table).With("Authorization", $"Bearer {token}")
+            let elapsed, before = stopwatch (), atUs.Started()
             guide.CatchBadChange()
+            // The test sends two requests, and OPA one per minute.
+            let requests = atUs.Started() - before
+            Expect.isTrue (requests >= 2 && requests <= 4 + int (elapsed ()).TotalMinutes) $"{requests} requests while nothing changed"
         })
 
 let tests =
