@@ -31,11 +31,11 @@ static Task<bool> CheckoutAsync(string user, IFeatureManager features) =>
     features.IsEnabledAsync("checkout", new TargetingContext { UserId = user });
 
 // Throws if the new settings lack the flag, or if it cannot be evaluated.
-static async Task EvaluateAsync(IConfiguration settings)
+static Task EvaluateAsync(IConfiguration settings)
 {
-    ServiceCollection services = new();
-    services.AddSingleton(settings).AddFeatureManagement();
-    services.Configure<FeatureManagementOptions>(options => options.IgnoreMissingFeatures = false);
-    await using ServiceProvider trial = services.BuildServiceProvider();
-    await CheckoutAsync("anyone", trial.GetRequiredService<IFeatureManager>());
+    FeatureManagementOptions strict = new() { IgnoreMissingFeatures = false };
+    return CheckoutAsync("anyone", new FeatureManager(new ConfigurationFeatureDefinitionProvider(settings), strict)
+    {
+        FeatureFilters = [new ContextualTargetingFilter(), new PercentageFilter(), new TimeWindowFilter()],
+    });
 }
