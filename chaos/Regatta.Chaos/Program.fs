@@ -19,13 +19,8 @@ let private repeat (seed: int) =
         | word :: rest -> (if word.Contains '*' then $"\"{word}\"" else word) :: without rest
         | [] -> []
 
-    let server =
-        match Environment.GetEnvironmentVariable "TOXIPROXY_URL" with
-        | null -> ""
-        | url -> $"TOXIPROXY_URL={url} "
-
     let words = String.concat " " (without given)
-    $"{server}dotnet run -c Release --project chaos/Regatta.Chaos -- {words} --seed {seed}"
+    $"dotnet run -c Release --project chaos/Regatta.Chaos -- {words} --seed {seed}"
 
 let private say (isQuiet: bool) (what: string) = if not isQuiet then Console.WriteLine what
 
@@ -86,10 +81,11 @@ let private runCommand () =
     let output = option "--output" "the directory for the report" "chaos-report"
     let planted = option "--planted" "a bug of docs/design/planted-bugs.md that the nodes are built with" ""
     let engine = (option "--engine" "the nodes' raft.engine" "raft").AcceptOnlyFromAmong("raft", "dotnext")
+    let toxiproxy = option "--toxiproxy" "the path of the original toxiproxy-server, to use instead of ours" ""
     let quiet = option "--quiet" "only the verdict" false
     let command = Command("run", "Runs nodes, clients and faults, checks all that was seen, and writes a report.")
 
-    for each in [ sites :> Option; relays; nodes; time; tableRun; nemeses; workloads; seed; output; planted; engine; quiet ] do
+    for each in [ sites :> Option; relays; nodes; time; tableRun; nemeses; workloads; seed; output; planted; engine; toxiproxy; quiet ] do
         command.Options.Add each
 
     command.SetAction(fun (arguments: ParseResult) ->
@@ -140,7 +136,7 @@ let private runCommand () =
                   Engine = arguments.GetRequiredValue engine
                   Planted = planted
                   Output = output
-                  Toxiproxy = Environment.GetEnvironmentVariable "TOXIPROXY_URL" |> Option.ofObj |> Option.map Uri
+                  Toxiproxy = Some(arguments.GetRequiredValue toxiproxy) |> Option.filter ((<>) "")
                   Command = repeat
                   Say = say (arguments.GetRequiredValue quiet)
                   Stop = stopping.Token }

@@ -8,7 +8,6 @@ open System.Threading.Tasks
 open Regatta.Chaos.Report
 open Regatta.Spec
 open Regatta.Testing.Nodes
-open Regatta.Toxiproxy
 
 /// The options of a run.
 [<NoComparison; NoEquality>]
@@ -30,8 +29,8 @@ type RunOptions =
         Planted: string option
         /// Directory of the report.
         Output: string
-        /// Address of an external Toxiproxy server; None: use one in this process.
-        Toxiproxy: Uri option
+        /// The program of the original Toxiproxy server; None: use ours, in this process.
+        Toxiproxy: string option
         /// The command that repeats the run with its seed.
         Command: int -> string
         Say: string -> unit
@@ -240,12 +239,9 @@ module Run =
             return List.ofSeq results
         }
 
-    /// Runs everything, and writes run.json and report.html.
-    let play (options: RunOptions) : Task<RunRecord> =
+    let private playThrough (options: RunOptions) (toxiproxy: Uri) =
         task {
             let started = DateTimeOffset.UtcNow
-            let! server = ToxiproxyServer.StartAsync(Some options.Seed, System.Threading.CancellationToken.None)
-            use _ = server
             let clock = RunClock()
             let journal = Journal(clock, fun what -> options.Say $"%7.1f{clock.Seconds} s  %s{what}")
             let recorder = Recorder clock
@@ -257,7 +253,7 @@ module Run =
                   Engine = options.Engine
                   ChangelogRevisions = 1200L }
 
-            use! fleet = Fleet.Open(fleetOptions, defaultArg options.Toxiproxy server.Url, journal)
+            use! fleet = Fleet.Open(fleetOptions, toxiproxy, journal)
             use connections = new NodeConnections(fleet)
             let! isReady = fleet.Ready()
 
@@ -295,3 +291,6 @@ module Run =
             Page.write (Path.Combine(options.Output, "report.html")) record
             return record
         }
+
+    /// Runs everything, and writes run.json and report.html.
+    let play (options: RunOptions) : Task<RunRecord> = ProxyServer.run options.Toxiproxy options.Seed options.Output (playThrough options)

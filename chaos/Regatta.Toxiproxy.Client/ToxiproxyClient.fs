@@ -10,7 +10,7 @@ open System.Threading.Tasks
 
 /// A client for Toxiproxy's HTTP API. Errors of the server are a ToxiproxyError. If there is no server, or it does not implement the API,
 /// methods throw (HttpRequestException, InvalidDataException, JsonException). Thread-safe. The caller owns the HttpClient, whose Timeout
-/// limits each call.
+/// limits each call. Updates use POST, because Toxiproxy 2.1 has no PATCH.
 type ToxiproxyClient(http: HttpClient, server: Uri) =
     let path (segments: string list) = "/" + (segments |> List.map Uri.EscapeDataString |> String.concat "/")
 
@@ -40,7 +40,6 @@ type ToxiproxyClient(http: HttpClient, server: Uri) =
 
     let get segments read token = call HttpMethod.Get segments None (Json.parse >> read) token
     let post segments (body: JsonNode) read token = call HttpMethod.Post segments (Some body) (Json.parse >> read) token
-    let patch segments (body: JsonNode) read token = call HttpMethod.Patch segments (Some body) (Json.parse >> read) token
     let delete segments token = call HttpMethod.Delete segments None ignore token
 
     /// The server's version.
@@ -60,7 +59,7 @@ type ToxiproxyClient(http: HttpClient, server: Uri) =
 
     /// 404 if it does not exist, 500 if it cannot listen: then it is disabled.
     member _.UpdateProxyAsync(name: string, change: ProxyChange, token: CancellationToken) : Task<Result<Proxy, ToxiproxyError>> =
-        patch [ "proxies"; name ] (Json.ofChange change) Json.proxy token
+        post [ "proxies"; name ] (Json.ofChange change) Json.proxy token
 
     /// Closes its connections. 404 when there is none.
     member _.DeleteProxyAsync(name: string, token: CancellationToken) : Task<Result<unit, ToxiproxyError>> =
@@ -82,7 +81,7 @@ type ToxiproxyClient(http: HttpClient, server: Uri) =
     member _.UpdateToxicAsync
         (proxy: string, name: string, toxic: Toxic, toxicity: float32, token: CancellationToken)
         : Task<Result<ProxyToxic, ToxiproxyError>> =
-        patch [ "proxies"; proxy; "toxics"; name ] (Json.ofToxicUpdate toxic toxicity) Json.proxyToxic token
+        post [ "proxies"; proxy; "toxics"; name ] (Json.ofToxicUpdate toxic toxicity) Json.proxyToxic token
 
     /// 404 without the proxy or the toxic.
     member _.RemoveToxicAsync(proxy: string, name: string, token: CancellationToken) : Task<Result<unit, ToxiproxyError>> =

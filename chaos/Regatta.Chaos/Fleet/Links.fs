@@ -30,13 +30,25 @@ module Link =
 
         $"{from}>{Place.name link.To}"
 
-/// All links of a run and their faults, using the Toxiproxy server in this process or, with TOXIPROXY_URL, another one. Thread-safe.
-type Links private (http: HttpClient, client: ToxiproxyClient, ports: Map<Link, int>) =
+/// All links of a run and their faults, on a Toxiproxy server. Thread-safe.
+type Links private (http: HttpClient, client: ToxiproxyClient, ports: Map<Link, int>, canReset: bool) =
     static let must what (call: Task<Result<'a, ToxiproxyError>>) =
         task {
             match! call with
             | Ok value -> return value
             | Error error -> return failwith $"Toxiproxy refused to %s{what}: {error.Status} {error.Message}"
+        }
+
+    /// Tries the toxic on a disabled proxy. Toxiproxy 2.1 does not have it.
+    static let hasResetPeer (client: ToxiproxyClient) =
+        task {
+            let probe: NewProxy = { Name = "probe"; Listen = "127.0.0.1:0"; Upstream = "127.0.0.1:1"; Enabled = false }
+            let! _ = must "make a proxy" (client.CreateProxyAsync(probe, CancellationToken.None))
+
+            match! client.AddToxicAsync(probe.Name, NewToxic.on Upstream (Toxic.ResetPeer 0L), CancellationToken.None) with
+            | Ok _ -> return true
+            | Error error when error.Message.Contains "invalid toxic type" -> return false
+            | Error error -> return failwith $"Toxiproxy refused to add a toxic: {error.Status} {error.Message}"
         }
 
     let mutable toxics = 0
@@ -71,11 +83,15 @@ type Links private (http: HttpClient, client: ToxiproxyClient, ports: Map<Link, 
                 let! _ = must $"make {proxy.Name}" (client.CreateProxyAsync(proxy, CancellationToken.None))
                 ()
 
-            return new Links(http, client, Map [ for link, listen, _ in upstreams -> link, listen ])
+            let! canReset = hasResetPeer client
+            return new Links(http, client, Map [ for link, listen, _ in upstreams -> link, listen ], canReset)
         }
 
     /// The address of a node for a link.
     member _.Port(link: Link) = ports[link]
+
+    /// Whether the server has the toxic reset_peer.
+    member _.CanReset = canReset
 
     member _.All = ports.Keys |> List.ofSeq
 

@@ -76,6 +76,7 @@ let all =
                 Obstacle =
                   fun fleet ->
                       match kind with
+                      | _ when name = "reset" && not fleet.Links.CanReset -> Some "this Toxiproxy server has no toxic reset_peer"
                       | "node" -> Nemesis.needsThree fleet
                       | "site" -> Nemesis.needsFollowers fleet
                       | _ -> None
