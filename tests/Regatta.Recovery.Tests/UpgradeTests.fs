@@ -1,4 +1,4 @@
-/// Data, nodes and sites of another format version are refused. `tests/run upgrade` also tries that with a real older build.
+/// Data, nodes and sites of another format version are refused. `tests/run upgrade` also upgrades from a real older build.
 module Regatta.Recovery.Tests.UpgradeTests
 
 open System
@@ -109,77 +109,63 @@ let private sites =
             do! put (stating current)
         })
 
-/// The program of a build with an older format version.
+/// The program of an older build.
 let private olderBuild () =
     match Environment.GetEnvironmentVariable "REGATTA_TEST_PREVIOUS" with
     | null
     | "" -> skiptest "REGATTA_TEST_PREVIOUS does not name the program of an older build; use tests/run upgrade"
     | path -> path
 
-let private startOlder (start: NodeStart) = NodeProcess.Start { start with Regatta = olderBuild () }
-let private runOlder (line: string) = Machine.run patience (olderBuild ()) [ yield! line.Split ' ' ]
-let private logs (text: string) (node: NodeProcess) = until $"the log has '{text}'" (fun () -> Task.FromResult(node.Output.Contains text))
+/// Upgrades a leader site of three nodes and a follower site, in the given order. Node 4 is the follower site.
+let private rolling (order: int list) (fleet: Fleet) =
+    task {
+        let older = olderBuild ()
+        let leaders = fleet.LeaderSite(3, named "eu")
+        let nodes = leaders @ fleet.FollowerSite(leaders, 1, named "us")
+        let place = fleet.Path "backups"
+        let written = ResizeArray<string>()
+        let runOlder (line: string) = Machine.must older ($"{line} --timeout 60s --endpoints {nodes[0].Endpoint}".Split ' ') |> ignore
 
-let private olderData =
-    drill "its data directory and backups are refused untouched, and a dump moves its data" (fun fleet ->
-        task {
-            let data, place, dump = fleet.Path "older", fleet.Path "backups", fleet.Path "dump"
-            use ports = Ports.Take()
-            use older = startOlder (Launch.leader data ports [])
-            do! older.Ready()
-            let! node = fleet.Leader()
-            let atOlder (line: string) = $"{line} --endpoints 127.0.0.1:{ports.Clients}"
+        for node in nodes do
+            node.Program <- older
 
-            let! copied = regatta (atOlder $"backup create {place}")
-            Expect.stringContains copied.Errors "the build that the node runs" "a backup of the older node by this build"
+        do! Fleet.Start nodes
+        runOlder "kv put saved 1"
+        runOlder $"backup create {place}"
 
-            for line in [ $"kv put a 1 -t {Launch.table}"; $"backup create {place}" ] do
-                Expect.equal (runOlder (atOlder line)).ExitCode 0 line
+        for id in order do
+            let upgraded = nodes[id - 1]
+            let! code = upgraded.Process.Terminate patience
+            Expect.equal code 0 "the older node's exit code"
+            upgraded.Program <- Build.regatta
+            do! upgraded.Start()
+            do! nodes[0].Run "status --wait 80s" |> succeeds
 
-            File.WriteAllText(dump, (runOlder (atOlder $"kv dump -t {Launch.table}")).Out)
-            do! older.Kill()
-            do! refuseUntouched "older" data (openingData fleet data)
-            do! refuseUntouched "older" place (openingBackups node place)
-            let restored = runOlder $"backup restore {place} --replace --yes --endpoints 127.0.0.1:{node.Ports.Clients}"
-            Expect.stringContains restored.Error "format version" "a restore at this node by the older build"
+            // Each build leads the other, and forwards writes to it.
+            for leader in 1..3 do
+                do! nodes[0].Run $"table move-leader -t default --to {leader}" |> succeeds
 
-            do! node.Run $"import {dump}" |> succeeds
-            let! value = node.Run "kv get a" |> output
-            Expect.equal value "1" "the moved value"
-        })
+                for node in nodes do
+                    let key = $"key-{written.Count}"
+                    do! node.Run $"kv put {key} 1 --timeout 60s" |> succeeds
+                    written.Add key
 
-let private olderNode =
-    drill "its node forms no site with nodes of this build" (fun fleet ->
-        task {
-            use first = Ports.Take()
-            use second = Ports.Take()
-            use third = Ports.Take()
-            let node (id: int) = Launch.siteNode id (fleet.Path $"node-{id}") [ first; second; third ] []
-            // The lower id dials, so each build has to refuse the other.
-            use dialling = NodeProcess.Start(node 1)
-            use older = startOlder (node 2)
-            use dialled = NodeProcess.Start(node 3)
-            do! dialled |> logs "has the older format version"
-            do! older |> logs $"version {current}"
-            do! dialling |> logs "Check that the build"
-        })
+            runOlder $"kv put by-older-command {id}"
+            let! revision = upgraded.Put("last", string id)
 
-let private olderSites =
-    drill "its sites neither lead nor follow a site of this build" (fun fleet ->
-        task {
-            use leading = Ports.Take()
-            use olderLeader = startOlder (Launch.leader (fleet.Path "leader") leading [])
-            do! olderLeader.Ready()
-            use waiting = Ports.Take()
-            let upstream = $"http://127.0.0.1:{leading.Replication}"
-            use follower = NodeProcess.Start(Launch.followerNode [ upstream ] 1 (fleet.Path "new") [ waiting ] [])
-            do! follower |> logs "run the same build at all sites"
+            for node in nodes do
+                do! node.Reaches revision
+                let! keys = node.Run "kv list -o simple" |> output
+                Expect.containsAll (keys.Split('\n', '\t')) written $"the keys after the upgrade of node {id}"
 
-            let! leader = fleet.Leader()
-            use following = Ports.Take()
-            use olderFollower = startOlder (Launch.followerNode [ leader.AddressForSites ] 1 (fleet.Path "follower") [ following ] [])
-            do! olderFollower |> logs "run the same build at all sites"
-        })
+            do! nodes[0].Run "table hash -t default" |> succeeds
 
-let tests =
-    testList "upgrade" [ directories; backups; sites; Tier.long (testList "an older build" [ olderData; olderNode; olderSites ]) ]
+        do! nodes[0].Run $"backup restore {place} --tables default --as restored --yes" |> succeeds
+        do! nodes[0].Run "kv get saved -t restored" |> succeeds
+    }
+
+let private fromOlder =
+    [ onProcesses "is upgraded node by node, the leader site first" (rolling [ 1; 2; 3; 4 ])
+      onProcesses "is upgraded node by node, the follower site first" (rolling [ 4; 3; 2; 1 ]) ]
+
+let tests = testList "upgrade" [ directories; backups; sites; Tier.long (testList "an older build" fromOlder) ]

@@ -40,6 +40,9 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
     /// For `OwnProcesses`: the program that runs the node, such as `env` or `prlimit`, with its arguments.
     member val Prefix: string list = [] with get, set
 
+    /// For `OwnProcesses`: the path of `regatta`. Applies from the next start.
+    member val Program = Build.regatta with get, set
+
     /// The process of the latest start.
     member _.Process: NodeProcess =
         child |> Option.defaultWith (fun () -> failtest "the node has no process: start it with `OwnProcesses`")
@@ -147,7 +150,7 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
 
             let start =
                 { Prefix = node.Prefix
-                  Regatta = Build.regatta
+                  Regatta = node.Program
                   Arguments = command :: arguments
                   Rest = ports.Rest }
 
