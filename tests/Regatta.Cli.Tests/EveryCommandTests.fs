@@ -221,6 +221,7 @@ let private everyCommand (directory: string) =
         let etcd = etcdEndpoint dev
         let leases = Collections.Generic.Dictionary<string, string>()
         let problems = ResizeArray()
+        let printed = ResizeArray()
 
         for command, target, arguments in steps do
             if target = Stopped then do! stopped.Value :> Tasks.Task
@@ -242,9 +243,12 @@ let private everyCommand (directory: string) =
 
                 let! result = run environment command (if format = "" then filled else $"{filled} -o {format}")
                 problem command format result |> Option.iter (fun text -> problems.Add $"{command} {filled} -o {format}: {text}")
+                if format.StartsWith "json" then printed.Add($"{command} -o {format}", result.Output)
 
         Expect.isEmpty problems (String.concat "\n" problems)
+        BaselineTests.checkJson printed
     }
 
 let all =
-    testCaseTask "every command succeeds and prints well-formed output in every output format" (fun () -> inDirectory everyCommand)
+    testCaseTask "every command succeeds and prints well-formed output in every format, and the JSON of the baseline" (fun () ->
+        inDirectory everyCommand)

@@ -10,6 +10,7 @@ let main argv =
             "cli"
             [ TextTests.all
               RecordTests.all
+              BaselineTests.all
               TxnTextTests.all
               SettingsTests.all
               Tier.medium ClientFailoverTests.all

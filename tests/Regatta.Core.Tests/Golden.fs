@@ -1,11 +1,10 @@
-/// Golden files of the stored formats. golden/README.md explains how to inspect and accept a difference.
+/// Golden files of the stored formats. golden/README.md explains how to inspect a difference.
 module Regatta.Core.Tests.Golden
 
 open System
 open System.IO
 open Expecto
-
-let private rewrite = Environment.GetEnvironmentVariable "REGATTA_WRITE_GOLDEN" = "1"
+open Regatta.Testing
 
 let rec private sourceDirectory (directory: DirectoryInfo | null) =
     match directory with
@@ -37,10 +36,7 @@ let private difference (expected: byte array) (actual: byte array) =
 /// The bytes of the file, which the current encoding must equal.
 let check name (actual: ReadOnlyMemory<byte>) =
     let actual = actual.ToArray()
-
-    if rewrite then File.WriteAllBytes(path name, actual)
-
-    let expected = File.ReadAllBytes(path name)
+    let expected = Baseline.golden (path name) actual
 
     if expected <> actual then
         failtestf "golden/%s differs (see golden/README.md):%s%s" name Environment.NewLine (difference expected actual)

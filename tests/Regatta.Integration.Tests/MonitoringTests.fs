@@ -115,30 +115,46 @@ let private checkRules (prometheus: Prometheus) =
             Expect.isTrue (DocumentTests.leadsSomewhere (file parts[0]) parts[1]) $"a page and its heading: {runbook}"
     }
 
-let private monitored =
-    onProcesses "a real Prometheus has data for every expression of the dashboards, and healthy nodes fire no alert" (fun fleet ->
+let private metricsAddresses (dev: NodeProcess) =
+    [ for found in Regex.Matches(dev.Output, @"^metrics: http://(.*)/metrics$", RegexOptions.Multiline) -> found.Groups[1].Value ]
+
+/// The type and each label of the metrics in the reference.
+let private promises (metrics: string) =
+    [ for row in Regex.Matches(metrics, @"^\| `(\w+)` \| (\w+) \| (?:`(\w+)`,? )*", RegexOptions.Multiline) do
+          $"{row.Groups[1]}: {row.Groups[2]}"
+
+          for label in row.Groups[3].Captures do
+              $"{row.Groups[1]}: label {label}" ]
+
+let private listed =
+    onProcesses "the metrics of nodes match the baseline and the reference, and alerts use no others" (fun fleet ->
         task {
-            Machine.needsCommand "monitoring" "prometheus"
             use scratch = new Scratch()
             let! dev, clients = DocumentTests.startDev scratch "regatta dev --sites eu,us"
             use _ = dev
             stageTable scratch clients["8443"]
+            let nodes = metricsAddresses dev
             let! other = withEverything fleet
-
-            let nodes =
-                [ for found in Regex.Matches(dev.Output, @"^metrics: http://(.*)/metrics$", RegexOptions.Multiline) ->
-                      found.Groups[1].Value ]
-
             let! texts = Task.WhenAll [ metricsOf $"http://{nodes[0]}"; metricsOf $"http://{nodes[3]}"; metricsOf other.Rest ]
-
-            // The list of metrics, and those that the rules use.
             let metrics = reference (List.ofArray texts)
+            Baseline.check "metrics" (promises metrics)
             let page = file "docs/reference/metrics.md"
             if Environment.GetEnvironmentVariable "REGATTA_TEST_WRITE_METRICS" = "1" then File.WriteAllText(page, metrics)
             Expect.equal (File.ReadAllText page) metrics "docs/reference/metrics.md is out of date: run with REGATTA_TEST_WRITE_METRICS=1"
 
             for used in Regex.Matches(read "docs/monitoring/alerts.yaml", @"\b(regatta|process)_\w+?(?=(_sum|_count)?\{)") do
                 Expect.stringContains metrics $"| `{used.Value}` |" "a metric of an alert"
+        })
+
+let private monitored =
+    testCaseTask "a real Prometheus has data for every expression of the dashboards, and healthy nodes fire no alert" (fun () ->
+        task {
+            Machine.needsCommand "monitoring" "prometheus"
+            use scratch = new Scratch()
+            let! dev, clients = DocumentTests.startDev scratch "regatta dev --sites eu,us"
+            use _ = dev
+            stageTable scratch clients["8443"]
+            let nodes = metricsAddresses dev
 
             // The documented command, with the ports of these nodes, and more often than every 15 seconds.
             Expect.stringContains
@@ -219,4 +235,5 @@ let private tiles =
                 if panel.GetProperty("type").ValueEquals "stat" then
                     Expect.stringContains (panel.GetRawText()) "\"instant\": true" "an instant query")
 
-let tests = testList "monitoring" [ Tier.medium rules; Tier.medium monitored; Tier.medium schema; tiles ]
+let tests =
+    testList "monitoring" [ Tier.medium rules; Tier.medium listed; Tier.medium monitored; Tier.medium schema; tiles ]

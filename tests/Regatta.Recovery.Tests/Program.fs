@@ -9,7 +9,12 @@ let private revisions = [ RevisionTests.tests; RetirementTests.tests; SessionTes
 let private missingData = [ ArrivalTests.tests; Tier.medium PromotionTests.tests; ForcedPromotionTests.tests ]
 
 let private commands =
-    [ PlanTests.tests; BackupTests.tests; KeyCommandTests.tests; NodeRemovalTests.tests; UpgradeTests.tests ]
+    [ PlanTests.tests
+      BackupTests.tests
+      KeyCommandTests.tests
+      NodeRemovalTests.tests
+      StoredDataTests.tests
+      UpgradeTests.tests ]
 
 let private access = [ AccessTests.tests; SiteRightsTests.tests; EdgeTrustTests.tests ]
 

@@ -1,4 +1,4 @@
-/// Every stored format, byte for byte. A change here is a change of format: raise FormatVersion.Current.
+/// Every stored format, byte for byte. A change here breaks compatibility: see CONTRIBUTING.md.
 module Regatta.Storage.Tests.GoldenTests
 
 open System
@@ -13,18 +13,15 @@ open Regatta.Storage.DataDirectory
 open Regatta.Storage.Formats
 open Regatta.Storage.Tests
 
-/// The golden files are next to this source. REGATTA_GOLDEN=rewrite writes them again after a deliberate change.
+/// The golden files are next to this source.
 let private file name = Path.Combine(__SOURCE_DIRECTORY__, "golden", name)
 
 let private hex (bytes: byte array) =
     bytes |> Array.chunkBySize 16 |> Array.map Convert.ToHexStringLower |> String.concat "\n" |> fun text -> text + "\n"
 
 let private isGolden name (actual: string) =
-    if Environment.GetEnvironmentVariable "REGATTA_GOLDEN" = "rewrite" then
-        Directory.CreateDirectory(Path.Combine(__SOURCE_DIRECTORY__, "golden")) |> ignore
-        File.WriteAllText(file name, actual)
-
-    Expect.equal actual (File.ReadAllText(file name)) name
+    let expected = Regatta.Testing.Baseline.golden (file name) (Encoding.UTF8.GetBytes actual)
+    Expect.equal actual (Encoding.UTF8.GetString expected) name
 
 let private golden name bytes = isGolden (name + ".hex") (hex bytes)
 let private ofGolden name = File.ReadAllLines(file (name + ".hex")) |> String.concat "" |> Convert.FromHexString
