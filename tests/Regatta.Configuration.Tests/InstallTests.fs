@@ -15,22 +15,6 @@ let private here = "tests/Regatta.Configuration.Tests"
 let private commands (scratch: Scratch) heading =
     [ for line in Page.commands "docs/how-to/install.md" heading -> line.Replace("/tmp/", scratch.Path + "/") ]
 
-/// Runs a section's commands but the first, which has made what they use. They have a network of their own, because they use default ports.
-let private useMade scratch (setup: string list) heading =
-    Page.run scratch [ "unshare"; "-mn" ] ("ip link set lo up" :: setup @ (commands scratch heading).Tail)
-
-let private nativeProgram =
-    testCase "the archive's program runs without .NET, and with a read-only home directory" (fun () ->
-        Machine.needsRoot "the archive's program"
-        use scratch = new Scratch()
-        let withoutDotnet = "mount -t tmpfs none \"$(dirname \"$(readlink -f \"$(command -v dotnet)\")\")\""
-        Page.run scratch [] [ (commands scratch "Archive").Head ]
-        useMade scratch [ withoutDotnet; $"export HOME={scratch.Path}" ] "Archive"
-        let regatta = scratch.Sub "regatta-install/regatta"
-        let nobody = [ "--reuid=65534"; "--regid=65534"; "--clear-groups"; "env"; "-i"; "HOME=/proc" ]
-        Machine.must "chmod" [ "755"; scratch.Path ] |> ignore
-        Expect.isMatch (Machine.must "setpriv" (nobody @ [ regatta; "--version" ])) @"^\d+\.\d+\.\d+" "its version")
-
 /// Environment variables that keep everything of Podman in the scratch directory.
 let private podman (scratch: Scratch) =
     let images, containers = scratch.Sub "images", scratch.Sub "containers"
@@ -45,27 +29,85 @@ let private podman (scratch: Scratch) =
 
     [ $"""CONTAINERS_STORAGE_CONF={scratch.Sub "storage.conf"}"""; $"""CONTAINERS_CONF={scratch.Sub "containers.conf"}""" ]
 
-let private archiveName = "regatta-image.tar"
-
-let private makeArchive () =
+let private build () =
     for name in [ "podman"; "docker-registry"; "apt-get" ] do
-        Machine.needsCommand "the image" name
+        Machine.needsCommand "the packages" name
 
     use scratch = new Scratch()
     use ports = Ports.Take()
     let withBase = Path.Combine(Build.repository, here, "with-base-image")
-    Page.run scratch ("env" :: podman scratch @ [ withBase; string ports.Base ]) [ (commands scratch "Container image").Head ]
-    File.ReadAllBytes(scratch.Sub archiveName)
+    Page.run scratch ("env" :: podman scratch @ [ withBase; string ports.Base ]) (commands scratch "Build the packages")
+    [ for file in DirectoryInfo(scratch.Sub "packages").GetFiles() -> file.Name, File.ReadAllBytes file.FullName ]
 
-/// The image, which is made once for all tests.
-let private archive = lazy (makeArchive ())
+/// The packages, which are built once for all tests.
+let private packages = lazy (build ())
+
+let private copyPackages (scratch: Scratch) =
+    let directory = Directory.CreateDirectory(scratch.Sub "packages").FullName
+
+    for name, content in packages.Value do
+        File.WriteAllBytes(Path.Combine(directory, name), content)
+
+/// Runs a section's commands. They have a network of their own, because they use default ports.
+let private useMade scratch (setup: string list) heading =
+    copyPackages scratch
+    Page.run scratch [ "unshare"; "-mn" ] ("ip link set lo up" :: setup @ commands scratch heading)
+
+let private contents =
+    testCase "the packages have this version, the bill of materials and the licences" (fun () ->
+        use scratch = new Scratch()
+        copyPackages scratch
+
+        Page.run
+            scratch
+            []
+            [ $"cd {scratch.Path}/packages"
+              "[ $(ls | wc -l) = $(($(wc -l < SHA256SUMS) + 1)) ]"
+              for bundled in [ "Google.Protobuf"; "Microsoft.NETCore.App.Runtime"; "zstd"; "@codemirror/view" ] do
+                  $"grep -q '^{bundled}' THIRD-PARTY-NOTICES.txt"
+                  $"grep -q '{bundled}' regatta.cdx.json"
+              for file in [ "THIRD-PARTY-NOTICES.txt"; "regatta.cdx.json" ] do
+                  $"tar -xOf regatta-*.tar.gz regatta/{file} | cmp - {file}"
+                  $"grep -q {file} Regatta.Tool.{Baseline.version}.nupkg"
+              "dpkg-deb -x regatta_*.deb unpacked"
+              "cat LICENSE THIRD-PARTY-NOTICES.txt | cmp - unpacked/usr/share/doc/regatta/copyright"
+              $"dpkg-deb -f regatta_*.deb Version | grep -F '{Baseline.version.Replace('-', '~')}+'"
+              for field in [ "version"; "appVersion" ] do
+                  $"tar -xOf regatta-*.tgz regatta/Chart.yaml | grep -Fx '{field}: {Baseline.version}'" ])
+
+let private unknownLicence =
+    testCase "nothing is built with an unknown licence, or with a native library that nobody has reviewed" (fun () ->
+        use scratch = new Scratch()
+
+        Page.run
+            scratch
+            []
+            [ $"git clone -q . {scratch.Path}/clone"
+              $"cd {scratch.Path}/clone"
+              "rm src/packaging/sbom/licenses/BSD-3-Clause.txt"
+              "sed -i s/RocksDB@/RocksDB@0./ src/packaging/sbom/reviewed.json"
+              "git -c user.name=test -c user.email=test@localhost commit -qam test"
+              "if src/packaging/build packages chart 2> errors; then false; fi"
+              "grep 'Google.Protobuf .* unknown licence' errors"
+              "grep 'RocksDB.* has a native library' errors"
+              "rmdir packages" ])
+
+let private nativeProgram =
+    testCase "the archive's program runs without .NET, and with a read-only home directory" (fun () ->
+        Machine.needsRoot "the archive's program"
+        use scratch = new Scratch()
+        let withoutDotnet = "mount -t tmpfs none \"$(dirname \"$(readlink -f \"$(command -v dotnet)\")\")\""
+        useMade scratch [ withoutDotnet; $"export HOME={scratch.Path}" ] "Archive"
+        let regatta = scratch.Sub "regatta-install/regatta"
+        let nobody = [ "--reuid=65534"; "--regid=65534"; "--clear-groups"; "env"; "-i"; "HOME=/proc" ]
+        Machine.must "chmod" [ "755"; scratch.Path ] |> ignore
+        Expect.isMatch (Machine.must "setpriv" (nobody @ [ regatta; "--version" ])) @"^\d+\.\d+\.\d+" "its version")
 
 let private image =
     testCase "the image runs as an ordinary user with a read-only file system, and keeps its data in a volume" (fun () ->
         Machine.needsRoot "the image"
         Machine.needsCommand "the image" "crun"
         use scratch = new Scratch()
-        File.WriteAllBytes(scratch.Sub archiveName, archive.Value)
 
         useMade
             scratch
@@ -147,7 +189,7 @@ let private site =
             Machine.needsCommand "a site of the Helm chart" name
 
         use scratch = new Scratch()
-        File.WriteAllBytes(scratch.Sub archiveName, archive.Value)
+        copyPackages scratch
         let page = File.ReadAllText(Path.Combine(Build.repository, "docs/how-to/install.md"))
         let forOneMachine = Regex.Match(page, "`(--set antiAffinity=.*?)`").Groups[1].Value
         // For the commands that run in pods, and against elections because the machine is busy.
@@ -158,7 +200,7 @@ let private site =
 
         inCluster
             scratch
-            [ $"start_machine {scratch.Sub archiveName}"
+            [ $"start_machine {scratch.Path}/packages/regatta-*-image.tar"
               $"regatta() {{ {Build.regatta} \"$@\"; }}"
               for line in commands scratch "Kubernetes" do
                   if line.StartsWith "helm install" then $"{line} {forOneMachine} {patient}" else line
@@ -167,4 +209,4 @@ let private site =
               $"openssl x509 -noout -in {certificate} -checkhost $name | grep 'does match'"
               "remove_pods" ])
 
-let tests = testList "installation" [ chartValues; labels; apiserver; nativeProgram; image; site ]
+let tests = testList "installation" [ chartValues; labels; apiserver; contents; unknownLicence; nativeProgram; image; site ]

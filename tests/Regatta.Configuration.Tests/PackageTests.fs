@@ -29,7 +29,9 @@ let private ofDotnet =
             let result = Machine.run (TimeSpan.FromMinutes 8.) "sh" [ "-c"; $"cd '{Build.repository}' && {command}" ]
             Expect.equal result.ExitCode 0 $"{command}: {result.Error} {result.Out}"
 
-        let packages = [ for file in Directory.GetFiles(place, "*.nupkg") -> (Path.GetFileName file |> nonNull).Split(".0.")[0] ]
+        let packages =
+            [ for file in Directory.GetFiles(place, "*.nupkg") ->
+                  (Path.GetFileName file |> nonNull).Replace($".{Baseline.version}.nupkg", "") ]
 
         Expect.equal
             (List.sort packages)
