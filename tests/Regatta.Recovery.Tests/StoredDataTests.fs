@@ -52,6 +52,7 @@ let private write (archive: string) (fleet: Fleet) =
                 [ "access grant * * admin"
                   "access grant reader default read"
                   "access token create reader"
+                  "limit set write-rate reader 100/s"
                   "table create dropped"
                   "table delete dropped --yes"
                   "table create staged"
@@ -72,7 +73,7 @@ let private write (archive: string) (fleet: Fleet) =
         let! revision = leader.Put("logged", "last")
         do! follower.Reaches revision
 
-        for name, node, more in [ "us", follower, []; "eu", leader, [ "release log staged" ] ] do
+        for name, node, more in [ "us", follower, []; "eu", leader, [ "release log staged"; "limit list write-rate" ] ] do
             for question in questions @ more do
                 let! answer = ask node question
                 File.AppendAllLines(Path.Combine(stored, name + ".txt"), answer)
@@ -109,8 +110,11 @@ let private read (archive: string) (fleet: Fleet) =
         do! follower.Reaches revision
 
         let! empty = fleet.Leader()
-        do! regatta $"backup verify {stored}/backups" |> succeeds
-        do! empty.Run $"backup restore {stored}/backups --replace --yes" |> succeeds
+        // By name, because the default ignores a backup that is newer than this machine's clock.
+        let! listed = regatta $"backup list {stored}/backups -o json" |> output
+        let name = Map(Baseline.jsonValues listed)["$[0].backup"]
+        do! regatta $"backup verify {stored}/backups --backup {name}" |> succeeds
+        do! empty.Run $"backup restore {stored}/backups --backup {name} --replace --yes" |> succeeds
 
         for key, expected in [ "flushed", "second"; "flag -t staged@draft", "on" ] do
             let! value = empty.Run $"kv get {key}" |> output

@@ -143,7 +143,7 @@ let private rolling (order: int list) (fleet: Fleet) =
 
             // Each build leads the other, and forwards writes to it.
             for leader in 1..3 do
-                do! nodes[0].Run $"table move-leader -t default --to {leader}" |> succeeds
+                do! nodes[0].Run $"table move-leader default --to {leader}" |> succeeds
 
                 for node in nodes do
                     let key = $"key-{written.Count}"
@@ -158,7 +158,7 @@ let private rolling (order: int list) (fleet: Fleet) =
                 let! keys = node.Run "kv list -o simple" |> output
                 Expect.containsAll (keys.Split('\n', '\t')) written $"the keys after the upgrade of node {id}"
 
-            do! nodes[0].Run "table hash -t default" |> succeeds
+            do! nodes[0].Run "table hash default" |> succeeds
 
         do! nodes[0].Run $"backup restore {place} --tables default --as restored --yes" |> succeeds
         do! nodes[0].Run "kv get saved -t restored" |> succeeds
