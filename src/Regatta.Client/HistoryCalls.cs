@@ -3,7 +3,7 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Client;
 
 /// <summary>
-/// Client for the History service: lists a key's changes, and compares a table with an earlier state or reverts it. Throws the same
+/// Client for the History service: lists changes, and compares a table with an earlier state or reverts it. Throws the same
 /// exceptions as <see cref="KeyValueCalls"/>.
 /// </summary>
 public sealed class HistoryCalls
@@ -24,6 +24,10 @@ public sealed class HistoryCalls
     public Task<PurgeResponse> PurgeAsync(PurgeRequest request, CancellationToken token) => request.DryRun
         ? _runner.ReadAsync((invoker, options) => new History.HistoryClient(invoker).PurgeAsync(request, options), token)
         : _runner.WriteAsync((invoker, options) => new History.HistoryClient(invoker).PurgeAsync(request, options), token);
+
+    /// <summary>One page of a table's revisions, newest first. Continue until <see cref="TableLogResponse.NextBefore"/> is 0.</summary>
+    public Task<TableLogResponse> LogAsync(TableLogRequest request, CancellationToken token) =>
+        _runner.ReadAsync((invoker, options) => new History.HistoryClient(invoker).LogAsync(request, options), token);
 
     /// <summary>The changes of a key that the changelog has, oldest first, in pages.</summary>
     public IAsyncEnumerable<KeyHistoryResponse> KeyAsync(KeyHistoryRequest request, CancellationToken token) =>

@@ -55,6 +55,7 @@ let private steps =
       "kv del", LeaderSite, "key --prev-kv"
       "table revert", LeaderSite, "default --to 1 --dry-run"
       "table revert", LeaderSite, "default --to 1 --yes"
+      "table log", LeaderSite, "default"
       "table purge", LeaderSite, "table-{format} --through 0 --dry-run"
       "export", LeaderSite, "--dir {dir}/exported"
       "apply", LeaderSite, "{dir}/exported --table table-{format} --yes"

@@ -17,6 +17,17 @@ let private historyOf key (table: TableUnderTest) =
     stepsUntil (fun () -> not (history.Advance(1, found))) |> ignore
     [ for change in found -> change.Revision, describe change.Record, Option.ofObj change.Origin ]
 
+let private logOf (log: RevisionLog) =
+    [ while log.Next > 0L do
+          match log.Advance() with
+          | null -> ()
+          | found -> found.Revision, found.Changes, [ for one in found.Keys -> (if one.IsDeleted then "-" else "+") + text one.Key ] ]
+
+/// Revision 2 deletes a range whose keys take several reads.
+let private hugeDelete () =
+    let keys = [ for number in 1000..1999 -> $"k{number}".PadRight(1000, 'x') ]
+    keys, tableAfter [ doing [ for key in keys -> putOp key "" ]; doing [ putOp "z" ""; deleteOp everything; putOp "z" "" ]; put "a" "" ]
+
 let private pastOf (table: TableUnderTest) revision until =
     let past = PastRecords(table.Store, revision, until)
     stepsUntil (fun () -> not (past.Advance 1)) |> ignore
@@ -64,6 +75,21 @@ let tests =
                   Expect.equal (historyOf "saved" table) [ 1L, "old@1", None; 6L, "new@6", None ] "the changes"
 
               Expect.equal (historyOf "save" (compacted ())) [] "another key")
+
+          testCase "the log counts all changes of a huge revision, and names the first ones in order" (fun () ->
+              let keys, table = hugeDelete ()
+              let deleted, written = List.map ((+) "-") keys[..98], List.map ((+) "+") keys[..99]
+              let whole = logOf (RevisionLog(table.Store, bytes "", 9L))
+              Expect.equal whole [ 3L, 1L, [ "+a" ]; 2L, 1003L, "+z" :: deleted; 1L, 1000L, written ] "all keys"
+              Expect.equal (logOf (RevisionLog(table.Store, bytes "z", 2L))) [ 2L, 3L, [ "+z"; "-z"; "+z" ]; 1L, 0L, [] ] "a prefix")
+
+          testCase "the log leaves out a revision that is compacted while it is being read" (fun () ->
+              let _, table = hugeDelete ()
+              let log = RevisionLog(table.Store, bytes "", 2L)
+              log.Advance() |> ignore
+              table.Memory.CompactChangelog 1L
+              Expect.isEmpty (logOf log) "the revisions"
+              Expect.equal log.CompactedBefore 3L "where the log ends")
 
           testCase "earlier records come from the changelog or from saved values, up to the given revision" (fun () ->
               Expect.equal (pastOf (compacted ()) 4L 6L) ([ "k", "2@4"; "saved", "old@1" ], 6L, 4L) "up to 6"

@@ -23,7 +23,10 @@ let private placement: Test list =
 
 let private joining: Test list = [ Regatta.Fleet.Tests.JoinTests.all; Regatta.Fleet.Tests.JoinAttackTests.all ]
 
-let private reports: Test list = [ Regatta.Fleet.Tests.ReportDeltaTests.tests; Regatta.Fleet.Tests.ReportTests.tests ]
+let private reports: Test list =
+    [ Regatta.Fleet.Tests.ReportDeltaTests.tests
+      Regatta.Fleet.Tests.ReportTests.tests
+      Regatta.Fleet.Tests.LogTests.tests ]
 
 let private quotas: Test list = [ Regatta.Fleet.Tests.QuotaRuleTests.tests; Regatta.Fleet.Tests.QuotaTests.tests ]
 

@@ -10,7 +10,7 @@ namespace Regatta.Api.V1;
 
 /// <summary>
 /// Implements the gRPC service regatta.v1ext.History: compares a table with an earlier state, reverts it to one, lists the changes of a
-/// key, and purges history.
+/// key or a table, and purges history.
 /// </summary>
 internal sealed class HistoryService(TableHistory history, KeyReverts keys, PurgeAdmin purges) : History.HistoryBase
 {
@@ -62,6 +62,9 @@ internal sealed class HistoryService(TableHistory history, KeyReverts keys, Purg
             await responseStream.WriteAsync(reply, context.CancellationToken);
         }
     }
+
+    public override Task<TableLogResponse> Log(TableLogRequest request, ServerCallContext context) =>
+        history.LogAsync(GrpcCall.Of(context), request);
 
     public override Task<PurgeResponse> Purge(PurgeRequest request, ServerCallContext context) =>
         purges.PurgeAsync(GrpcCall.Of(context), request);

@@ -21,7 +21,7 @@ namespace Regatta.Api.V1;
 /// </summary>
 internal sealed class SiteService(
     TableMaintenance maintenance, Promotion promotion, NodeChanges changes, SiteReports reports, HealthCheck health, NodeStatus status,
-    RevisionSites revisions, RecentMetrics metrics, WitnessAdmin witnesses, Authorizer access)
+    RevisionSites revisions, RecentMetrics metrics, Timeline timeline, WitnessAdmin witnesses, Authorizer access)
     : Site.SiteBase
 {
     public override async Task<MoveLeaderResponse> MoveLeader(MoveLeaderRequest request, ServerCallContext context) => new()
@@ -83,6 +83,9 @@ internal sealed class SiteService(
         access.AuthorizeListing(GrpcCall.Of(context));
         return Task.FromResult(metrics.Read());
     }
+
+    public override Task<TimelineResponse> Timeline(TimelineRequest request, ServerCallContext context) =>
+        timeline.ReadAsync(GrpcCall.Of(context));
 
     public override async Task Surplus(
         SurplusRequest request, IServerStreamWriter<SurplusResponse> responseStream, ServerCallContext context)

@@ -13,7 +13,7 @@ internal static class TableCommands
     public static Command Create(CommonOptions common) =>
         common.Connected(new Command("table", "Create, delete, list and revert tables, and compare them across nodes.")
         {
-            MakeCreate(common), MakeDelete(common), TableListCommand.Create(common),
+            MakeCreate(common), MakeDelete(common), TableListCommand.Create(common), TableLogCommand.Create(common),
             TableHashCommand.Create(common), TableRevertCommand.Create(common), MakeAdopt(common), MakeMoveLeader(common),
             TablePurgeCommand.Create(common),
         });

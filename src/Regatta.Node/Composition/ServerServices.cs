@@ -158,7 +158,7 @@ internal static class ServerServices
         .Add<ReadPipeline>().Add<LocalReads>().Add<SortedReads>().Add<TxnCost>().Add<WatchHub>()
         .Add<Listings>().Add<BlockingReads>().Add<ConditionalWrites>().Add<RingAlias>().Add<RingReads>()
         .Add<LeaseOperations>().Add<Lessor>().Add<WaitQueue>().Add<TableHistory>().Add<PastComparison>()
-        .Add<KeyReverts>()
+        .Add<KeyReverts>().Add<LogPages>()
         .AddSingleton(static _ => ReadScheduler.ForThisMachine())
         .AddLoop<RingAlias>(static alias => alias.RunAsync)
         .AddLoop<TableSizes>(static sizes => sizes.RunAsync)
@@ -180,7 +180,7 @@ internal static class ServerServices
             .Add<SiteInventory>().Add<PromotionCatchUp>().Add<GoHandover>().Add<GoComparison>()
             .Add<Readiness>().Add<NodeStatus>().Add<SiteReports>().Add<NodeTables>().Add<TableCopies>().Add<TableRestores>()
             .Add<StagedRestores>().Add<HiddenTables>().Add<TableRetirement>()
-            .Add<TablePositions>().Add<RevisionSites>().Add<RecentMetrics>()
+            .Add<TablePositions>().Add<RevisionSites>().Add<RecentMetrics>().Add<ElectionLog>().Add<Timeline>()
             .Add<HealthCheck>().Add<LatestReports>()
             .Add<SiteReporter>().Add<PeerReports>().Add<UpstreamReports>().Add<DownstreamReports>()
             .Add<PurgeAdmin>().Add<TablePurger>().Add<NodeRemnants>()
@@ -197,6 +197,7 @@ internal static class ServerServices
             .AddLoop<NodeRemnants>(static remnants => remnants.RunAsync)
             .AddLoop<SiteReporter>(static reporter => reporter.RunAsync)
             .AddLoop<PeerReports>(static reports => reports.RunAsync)
+            .AddLoop<ElectionLog>(static elections => elections.RunAsync)
             .AddLoop<RecentMetrics>(static metrics => metrics.RunAsync);
         return options.Backup.Storage.Length == 0
             ? services

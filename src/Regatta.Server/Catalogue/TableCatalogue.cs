@@ -138,7 +138,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     public async ValueTask<ProposalOutcome> BeginEpochAsync(
         SiteEpoch epoch, long bump, PutCommand[] more, CancellationToken cancellationToken)
     {
-        EpochCommand begin = new(epoch, Incarnation);
+        EpochCommand begin = new(epoch, Incarnation) { Origin = new CommandOrigin(Author: "", time.GetUtcNow().ToUnixTimeMilliseconds()) };
         while (true)
         {
             long revision = Group.Reader.Revision;
@@ -315,6 +315,9 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
 
     /// <summary>The same, and the nodes without an address. The array stays the same while the catalogue does.</summary>
     public ImmutableArray<SiteNodeRecord> AllSiteNodes() => Parsed().All;
+
+    /// <summary>A site's name, or its id if the catalogue does not list it.</summary>
+    public string NameOf(Guid site) => AllSiteNodes().FirstOrDefault(node => node.Site == site)?.Name ?? site.ToString("N");
 
     /// <summary>The nodes that serve other sites, in a view of the catalogue.</summary>
     public static ImmutableArray<SiteNodeRecord> SiteNodes(ITableView view) => AllSiteNodes(view).RemoveAll(LacksAddress);

@@ -14,4 +14,17 @@ public static class FreeSpace
         if (!Path.Exists(full)) throw new DirectoryNotFoundException($"{full} does not exist: its free space cannot be measured");
         return new DriveInfo(full).AvailableFreeSpace;
     }
+
+    /// <summary><see cref="BytesAvailable"/> and the size of the file system; null if it cannot be queried.</summary>
+    public static (long Available, long Total)? Measure(string path)
+    {
+        try
+        {
+            return (BytesAvailable(path), new DriveInfo(Path.GetFullPath(path)).TotalSize);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            return null;
+        }
+    }
 }

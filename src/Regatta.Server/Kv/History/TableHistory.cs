@@ -12,6 +12,8 @@ using Regatta.Server.Sites;
 using Regatta.Server.Sites.Members;
 using Regatta.Server.Sites.Routing;
 using Regatta.Tables;
+using TableLogRequest = Regatta.Protocol.V1Ext.TableLogRequest;
+using TableLogResponse = Regatta.Protocol.V1Ext.TableLogResponse;
 
 namespace Regatta.Server.Kv.History;
 
@@ -28,11 +30,11 @@ internal abstract record EarlierState
     public sealed record OfTable(string Name) : EarlierState;
 }
 
-/// <summary>Compares a table with an earlier state, reverts it to one, and lists the changes of a key. Thread-safe.</summary>
+/// <summary>Compares a table with an earlier state, reverts it to one, and lists its changes or those of a key. Thread-safe.</summary>
 internal sealed class TableHistory(
     Authorizer access, ServedTables tables, ISiteCalls site, SiteLeadership leadership, PastComparison comparison, ReadScheduler scheduler,
     WriteOrigins origins, ReadOnlyCheck readOnly, QuotaCheck quotas, RingAlias alias, CallDeadlines deadlines, TimeProvider time,
-    Sessions sessions)
+    Sessions sessions, LogPages log)
 {
     private const int PageBytes = 1 << 20;
 
@@ -144,6 +146,14 @@ internal sealed class TableHistory(
             yield return [.. found.Select(change => (change, RevisionTimes.TimeOf(change.Revision, times, oldest)))];
             found.Clear();
         }
+    }
+
+    /// <summary>One page of the table's revisions, newest first.</summary>
+    public async Task<TableLogResponse> LogAsync(Call call, TableLogRequest request)
+    {
+        KeyRange keys = KeyRange.WithPrefix(request.Prefix.Memory);
+        access.Authorize(call, new RequiredAccess(AccessRights.Read, request.Table.ToStringUtf8(), keys));
+        return await log.ReadAsync(call, (await CurrentSourceAsync(call, tables.Get(request.Table))).Group.Reader, request);
     }
 
     /// <summary>Refuses a table that accepts no writes, such as a staged one.</summary>

@@ -22,14 +22,13 @@ internal sealed partial class BackupSchedule(
 
     private readonly BackupOptions _options = server.Backup;
     private readonly DateTimeOffset _start = time.GetUtcNow();
-    private long _newest = time.GetUtcNow().UtcTicks;
     private DateTimeOffset _lastOwn = DateTimeOffset.MinValue;
 
     /// <summary>Age of the data of the newest complete backup; time since this node's start if there is none. Thread-safe.</summary>
-    public TimeSpan Age => time.GetUtcNow() - new DateTimeOffset(Volatile.Read(ref _newest), TimeSpan.Zero);
+    public TimeSpan Age => time.GetUtcNow() - (Newest?.Manifest.AsOf ?? _start);
 
-    /// <summary>Whether <see cref="Age"/> is that of a backup. Thread-safe.</summary>
-    public bool HasBackup { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+    /// <summary>The newest complete backup when this node last read the storage; null: it knows of none. Thread-safe.</summary>
+    public StoredBackup? Newest { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
     /// <summary>Why the last attempt failed; null if it did not. Thread-safe.</summary>
     public string? Failure { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
@@ -91,8 +90,7 @@ internal sealed partial class BackupSchedule(
         // The backups of a deposed leader site do not count.
         if (last is null || await backups.NewestOfNodesAsync((ulong)catalogue.Group.Reader.Epoch.Number, token) is not { } newest)
             return (_lastOwn > _start ? _lastOwn + _options.Interval : _start + rank * turn) - time.GetUtcNow();
-        Volatile.Write(ref _newest, newest.Manifest.AsOf.UtcTicks);
-        HasBackup = true;
+        Newest = newest;
         // A stale node would otherwise repeat its backup without a pause.
         bool isFresh = tables.IsFresherThan(_options.Interval);
         BackupManifest counted = (isFresh ? newest : last).Manifest;

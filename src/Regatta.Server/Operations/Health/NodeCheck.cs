@@ -12,6 +12,8 @@ using Regatta.Server.Sites.Promotions;
 using Regatta.Server.Sites.Reports;
 using Regatta.Server.Sites.Staleness;
 using Regatta.Server.Sites.Witnesses;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Files;
 using Regatta.Tables.Hosting;
 using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
@@ -24,7 +26,7 @@ internal sealed class NodeCheck(
     Func<IEnumerable<(string File, DateTimeOffset NotAfter)>> certificates, Readiness readiness, ServedTables served, Freshness freshness,
     IGroupHost groups, EpochGossip gossip, NodeAddresses addresses, TablePositions positions, ServerOptions options, TimeProvider time,
     ReaderFeedback feedback, StartCheck start, LeaseRenewal renewal, WitnessChanges witnesses, NodeRemnants remnants,
-    BackupSchedule? backups = null, IssuerKeys? issuer = null)
+    NodeDirectory directory, BackupSchedule? backups = null, IssuerKeys? issuer = null)
 {
     private const string LostDisks =
         "a site with other data (another history id) is trying to follow this one. If this site has lost its disks, "
@@ -33,10 +35,13 @@ internal sealed class NodeCheck(
     // The same as in the alert RegattaCertificateExpires.
     private static readonly TimeSpan CertificateNotice = TimeSpan.FromDays(7);
 
+    private readonly long _started = time.GetTimestamp();
+
     public NodeHealth Run()
     {
         NodeHealth health = new() { Endpoint = addresses.Advertised, Findings = { Findings.Ranked(Problems()) } };
         health.AcceptsWrites = start.IsSure;
+        health.Details = Details();
         health.Purges = remnants.Report();
         health.WantedTables.AddRange(positions.Wanted());
         health.Feedback.AddRange(feedback.Report());
@@ -47,9 +52,29 @@ internal sealed class NodeCheck(
             health.CertificateExpiryMs = expiry.ToUnixTimeMilliseconds();
         if (backups is not null)
             health.IsBackupOverdue = backups.Age > 2 * options.Backup.Interval;
-        if (backups is { HasBackup: true })
+        if (backups is { Newest: not null })
             health.BackupAgeMs = (ulong)Freshness.Milliseconds(backups.Age);
         return health;
+    }
+
+    private NodeDetails Details()
+    {
+        (long free, long total) = FreeSpace.Measure(directory.Root) ?? default;
+        return new NodeDetails
+        {
+            Version = NodeStatus.Version,
+            UptimeMs = (ulong)time.GetElapsedTime(_started).TotalMilliseconds,
+            DiskFreeBytes = (ulong)free,
+            DiskTotalBytes = (ulong)total,
+            Backups = backups is not { Newest: var newest } ? null : new ScheduledBackups
+            {
+                Storage = options.Backup.Storage,
+                IntervalMs = (ulong)options.Backup.Interval.TotalMilliseconds,
+                Keep = (ulong)options.Backup.Keep,
+                NewestId = newest?.Id ?? "",
+                NewestBytes = (ulong)(newest?.Manifest.Bytes ?? 0),
+            },
+        };
     }
 
     private List<HealthFinding> Problems()

@@ -40,6 +40,8 @@ internal sealed class SiteCheck(
         await Task.WhenAll(replication, asking);
         (FollowingResponse tables, Dictionary<long, NodeHealth> answers) = (await replication, await asking);
         SiteNode[] nodes = [.. members.List()];
+        foreach (SiteNode node in nodes)
+            node.Details = withDetails ? answers.GetValueOrDefault((long)node.NodeId)?.Details : null;
 
         SiteReport report = Summarize(answers);
         List<HealthFinding> found = [.. OfSite(nodes, answers), .. OfNodes(answers), .. Findings.Of(Kind.DiskLow, readiness.LowDisks())];

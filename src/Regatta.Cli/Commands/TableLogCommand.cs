@@ -1,0 +1,82 @@
+using System.CommandLine;
+using Google.Protobuf;
+using Regatta.Cli.Input;
+using Regatta.Cli.Output;
+using Regatta.Cli.Running;
+using Regatta.Protocol.V1Ext;
+
+namespace Regatta.Cli.Commands;
+
+/// <summary><c>regatta table log</c>: lists a table's revisions, newest first.</summary>
+internal static class TableLogCommand
+{
+    private const int KeysInTable = 3;
+
+    public static Command Create(CommonOptions common)
+    {
+        Positional<string> table = new("TABLE", "Name of the table.");
+        ValueOption<string?> prefix = new("--prefix", "PREFIX", "Only changes to keys that begin with this.");
+        ValueOption<ulong?> newest = new("--to-revision", "REVISION", "The newest revision to list.");
+        ValueOption<uint> limit = new("--limit", "N", "Maximum number of revisions; 0 means no limit.", 20);
+        Flag escaped = BytesArgument.MakeEscapedOption();
+        Command command = new(
+            "log",
+            "List a table's revisions at this site with time, author, message and keys, newest first. The log goes back as far as the "
+                + "table's changelog. It names three keys of each revision, or 100 with another --output.")
+        {
+            table, prefix, newest, limit, escaped,
+        };
+        return common.Runs(command, async (run, token) =>
+        {
+            OutputFormat format = run.Format(OutputFormat.Table);
+            TableLogRequest request = new()
+            {
+                Table = ByteString.CopyFromUtf8(run.Get(table)),
+                Prefix = BytesArgument.Parse(run.Get(prefix) ?? "", prefix.Name, run.Get(escaped)),
+                Before = run.Get(newest) is { } revision and < ulong.MaxValue ? revision + 1 : 0,
+                Limit = run.Get(limit) is > 0 and var most ? most : uint.MaxValue,
+            };
+            List<object?[]> rows = [];
+            TableLogResponse page;
+            do
+            {
+                page = await run.Client.History.LogAsync(request, token);
+                rows.AddRange(page.Entries.Select(entry => Row(entry, format)));
+                request.Before = page.NextBefore;
+                request.Limit -= (uint)page.Entries.Count;
+            }
+            while (request is { Before: > 0, Limit: > 0 });
+
+            await run.PrintRowsAsync(["revision", "time", "author", "message", "changes", "keys"], rows);
+            if (page.NextBefore > 0)
+                run.Warn($"for older revisions, add --to-revision {page.NextBefore - 1}");
+            else if (page.CompactedBefore > 0)
+                run.Warn($"the log ends here: this node's changelog has no revisions before {page.CompactedBefore}");
+        });
+    }
+
+    private static object?[] Row(TableLogEntry entry, OutputFormat format) =>
+    [
+        entry.Revision,
+        entry.TimeMs > 0 ? Records.TimeText(DateTimeOffset.FromUnixTimeMilliseconds(entry.TimeMs)) : null,
+        entry.Author.Length > 0 ? entry.Author : null,
+        entry.Message.Length > 0 ? entry.Message : null,
+        entry.Changes,
+        format is OutputFormat.Json or OutputFormat.JsonLines
+            ? entry.Keys.Select(static one => new (string, object?)[] { ("key", one.Key), ("change", Verb(one)) })
+            : KeysText(entry, format == OutputFormat.Table ? KeysInTable : entry.Keys.Count),
+    ];
+
+    /// <summary>Bytes, because a key need not be UTF-8.</summary>
+    private static ByteString? KeysText(TableLogEntry entry, int most)
+    {
+        List<byte> text = [];
+        foreach (ChangedKey one in entry.Keys.Take(most))
+            text.AddRange(ByteString.CopyFromUtf8($"{(text.Count > 0 ? ", " : "")}{Verb(one)} ").Concat(one.Key));
+        if (entry.Changes > (ulong)most)
+            text.AddRange(", ..."u8);
+        return text.Count > 0 ? ByteString.CopyFrom(text.ToArray()) : null;
+    }
+
+    private static string Verb(ChangedKey key) => key.IsDeleted ? "delete" : "put";
+}

@@ -1,0 +1,145 @@
+using System.Collections.Immutable;
+using Regatta.Core.Changes;
+
+namespace Regatta.Core.Queries;
+
+/// <summary>Reads the changelog backwards, and summarizes each revision. Not thread-safe.</summary>
+/// <param name="prefix">Only keys with this prefix count.</param>
+/// <param name="newest">The revision to start at. The table need not have it.</param>
+public sealed class RevisionLog(ITableReader table, ReadOnlyMemory<byte> prefix, long newest)
+{
+    /// <summary>The most keys that a summary names.</summary>
+    public const int MostKeys = 100;
+
+    private const int PartBytes = 1 << 16;
+
+    /// <summary>A seek takes about as long as reading this many bytes.</summary>
+    private const int SeekBytes = 1 << 10;
+
+    private OpenRevision? _open;
+
+    /// <summary>All revisions above this one are done. 0: the log has ended.</summary>
+    public long Next { get; private set; } = Math.Min(newest, table.Revision);
+
+    /// <summary>The log has ended because the changelog has nothing before this revision. Otherwise 0.</summary>
+    public long CompactedBefore { get; private set; }
+
+    /// <summary>The bytes that were read for the revisions that are done, with an allowance for each seek.</summary>
+    public long Cost { get; private set; }
+
+    /// <summary>Reads the changelog once. Requires <c>Next &gt; 0</c>.</summary>
+    /// <returns>The next older revision; null if it takes further reads, or the log has ended.</returns>
+    /// <exception cref="TableClosedException">The table was closed.</exception>
+    public RevisionSummary? Advance()
+    {
+        IChangeReader changes = _open?.Changes ?? table.OpenChanges(Next, ChangeParts.RemovedKeys);
+        switch (changes.Read(_open is null ? 1 : PartBytes))
+        {
+            case ChangelogRead.Compacted compacted:
+                (Next, CompactedBefore) = (0, compacted.Oldest);
+                return null;
+            case ChangelogRead.Records { Items: var parts } when _open is not null && parts[0].Revision == Next:
+                foreach (StoredChange part in parts.TakeWhile(one => one.Revision == Next))
+                    _open.AddRemovedKeys(part.Record);
+                break;
+            // A history break or a release has skipped the revision.
+            case ChangelogRead.Records { Items: [var first, ..] } when _open is null && first.Revision > Next:
+                Next = Previous(first);
+                return null;
+            case ChangelogRead.Records { Items: [var first, ..] } when _open is null:
+                _open = new OpenRevision(changes, first, prefix);
+                break;
+            default:
+                throw new TableClosedException("The table was replaced while its log was being read.");
+        }
+
+        if (_open.UnreadKeys > 0)
+            return null;
+        RevisionSummary summary = _open.Summarize();
+        (Next, Cost, _open) = (Previous(_open.First), Cost + SeekBytes + _open.Bytes, null);
+        return summary;
+    }
+
+    private static long Previous(in StoredChange first) => ChangeCodec.ReadPrevious(first.Record.Span) ?? first.Revision - 1;
+
+    /// <summary>The revision that is being read. The keys of its range deletes are in further parts, of which there may be many.</summary>
+    private sealed class OpenRevision
+    {
+        private readonly ReadOnlyMemory<byte> _prefix;
+        private readonly ImmutableArray<Change> _changes;
+        private readonly List<(int Position, LoggedKey Key)> _named = [];
+        private readonly List<(int Position, LoggedKey Key)> _removed = [];
+        private long _count;
+
+        public OpenRevision(IChangeReader changes, StoredChange first, ReadOnlyMemory<byte> prefix)
+        {
+            (Changes, First, Bytes) = (changes, first, first.Record.Length);
+            (_prefix, _changes) = (prefix, ChangeCodec.Read(first.Record).Changes);
+            foreach ((int position, Change change) in _changes.Index())
+            {
+                if (change is Change.Put put)
+                    Add(_named, position, new LoggedKey(put.Key, IsDeleted: false));
+                else if (change is Change.Delete delete)
+                    Add(_named, position, new LoggedKey(delete.Key, IsDeleted: true));
+                else if (change is Change.DeleteRange range)
+                    UnreadKeys += range.Removed;
+            }
+        }
+
+        public IChangeReader Changes { get; }
+
+        public StoredChange First { get; }
+
+        public long UnreadKeys { get; private set; }
+
+        public long Bytes { get; private set; }
+
+        public void AddRemovedKeys(ReadOnlyMemory<byte> part)
+        {
+            RemovedKeys removed = ChangeCodec.ReadRemovedKeys(part);
+            UnreadKeys -= removed.Keys.Length;
+            Bytes += part.Length;
+            foreach (RemovedKey one in removed.Keys)
+                Add(_removed, removed.Position, new LoggedKey(one.Key, IsDeleted: true));
+        }
+
+        public RevisionSummary Summarize() => new(
+            First.Revision, ChangeCodec.ReadOrigin(First.Record),
+            [.. _named.Concat(_removed).OrderBy(static one => one.Position).Take(MostKeys).Select(static one => one.Key)], _count)
+        {
+            BreakAfter = _changes is [Change.Break skip] ? skip.Previous : null,
+            Epoch = _changes switch
+            {
+                [Change.Epoch epoch] => epoch.Begun,
+                [Change.Break jump] => jump.Begun,
+                [Change.Release { Command.Records: [] } release] => release.Command.Epoch,
+                _ => default,
+            },
+        };
+
+        private void Add(List<(int, LoggedKey)> keys, int position, LoggedKey key)
+        {
+            if (!key.Key.Span.StartsWith(_prefix.Span))
+                return;
+            _count++;
+            if (keys.Count < MostKeys)
+                keys.Add((position, key));
+        }
+    }
+}
+
+/// <summary>What one revision has changed, without the values.</summary>
+/// <param name="Origin">Who made the change, and when; null: unknown.</param>
+/// <param name="Keys">The first <see cref="RevisionLog.MostKeys"/> changes, in the order in which they were made.</param>
+/// <param name="Changes">The number of all puts and deleted keys.</param>
+public sealed record RevisionSummary(long Revision, CommandOrigin? Origin, ImmutableArray<LoggedKey> Keys, long Changes)
+{
+    /// <summary>For a history break, the revision before it.</summary>
+    public long? BreakAfter { get; init; }
+
+    /// <summary>The site epoch that begins with this revision; number 0: none.</summary>
+    public SiteEpoch Epoch { get; init; }
+}
+
+/// <summary>A key that a revision has put or deleted.</summary>
+public readonly record struct LoggedKey(ReadOnlyMemory<byte> Key, bool IsDeleted);

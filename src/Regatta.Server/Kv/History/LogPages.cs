@@ -1,0 +1,89 @@
+using Google.Protobuf;
+using Regatta.Core;
+using Regatta.Core.Queries;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Kv.Reads;
+using Regatta.Server.Sites.Members;
+
+namespace Regatta.Server.Kv.History;
+
+/// <summary>Reads one page of a table's log, with bounded work and size. The caller checks the rights. Thread-safe.</summary>
+internal sealed class LogPages(TableCatalogue catalogue, ReadScheduler scheduler, CallDeadlines deadlines)
+{
+    private const uint MostEntries = 1000;
+    private const int PageBytes = 1 << 20;
+
+    // In the units of RevisionLog.Cost: a page searches about 15,000 small revisions.
+    private const long PageCost = 16 << 20;
+    private const long SliceCost = 1 << 18;
+
+    public async Task<TableLogResponse> ReadAsync(Call call, ITableReader table, TableLogRequest request)
+    {
+        long newest = request.Before is 0 or > long.MaxValue ? long.MaxValue : (long)request.Before - 1;
+        RevisionLog log = new(table, request.Prefix.Memory, newest);
+        uint limit = request.Limit is 0 or > MostEntries ? MostEntries : request.Limit;
+        IReadOnlyList<RevisionTime> times = table.Times;
+        TableLogResponse page = new();
+        int bytes = 0;
+        await ScanAsync(call, log, found =>
+        {
+            // Only readers of a revision's keys may see its message. Breaks and epochs concern all keys.
+            if (found.Changes > 0 || found.BreakAfter is not null || found.Epoch.Number > 0)
+            {
+                page.Entries.Add(Entry(found, times));
+                bytes += page.Entries[^1].CalculateSize();
+            }
+
+            return page.Entries.Count < limit && bytes < PageBytes;
+        });
+        page.NextBefore = log.Next > 0 ? (ulong)log.Next + 1 : 0;
+        page.CompactedBefore = (ulong)log.CompactedBefore;
+        return page;
+    }
+
+    /// <summary>Passes revisions to <paramref name="take"/> until it returns false, the log ends, or a page's work is done.</summary>
+    public async Task ScanAsync(Call call, RevisionLog log, Func<RevisionSummary, bool> take)
+    {
+        using CallDeadline deadline = deadlines.Start(call);
+        try
+        {
+            await scheduler.RunAsync(_ => ReadSlice(), isLarge: true, deadline.Token);
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw deadline.Expired("the log could not be read in time; set a later deadline");
+        }
+
+        bool ReadSlice()
+        {
+            long end = log.Cost + SliceCost;
+            while (log.Next > 0 && log.Cost < end && log.Advance() is { } found)
+            {
+                if (!take(found))
+                    return true;
+            }
+
+            return log.Next == 0 || log.Cost >= PageCost;
+        }
+    }
+
+    private TableLogEntry Entry(RevisionSummary found, IReadOnlyList<RevisionTime> times) => new()
+    {
+        Revision = (ulong)found.Revision,
+        TimeMs = found.Origin?.Time ?? RevisionTimes.TimeOf(found.Revision, times, oldest: 0)?.ToUnixTimeMilliseconds() ?? 0,
+        Author = found.Origin?.Author ?? "",
+        Message = found.Origin?.Message ?? string.Join("; ", Explain(found)),
+        Keys = { found.Keys.Select(static one => new ChangedKey { Key = ByteString.CopyFrom(one.Key.Span), IsDeleted = one.IsDeleted }) },
+        Changes = (ulong)found.Changes,
+    };
+
+    private IEnumerable<string> Explain(RevisionSummary found)
+    {
+        if (found.Epoch.Number > 0)
+            yield return $"the leader site is {catalogue.NameOf(found.Epoch.Site)} from here on";
+        if (found.BreakAfter is { } previous)
+            yield return previous == 0 ? "the table begins here" : $"revisions jump from {previous} after a restore or a forced promotion";
+    }
+}
