@@ -41,16 +41,20 @@ for (let second = 0; second < seconds; second++) {
 const browser = await chromium.launch({ executablePath: process.env.CHROME_PATH })
 const page = await browser.newPage({ viewport: { width: 1200, height: 780 }, deviceScaleFactor: 1.5, locale: 'en-GB' })
 await page.goto(url)
-await page.getByText('All 3 sites are up to date').waitFor()
+await page.getByText('All 3 sites are healthy').waitFor()
 await page.screenshot({ path: `${directory}/console.png`, fullPage: true })
 await page.goto(`${url}#/tables/config/key/checkout/payments.json`)
 await page.getByText('is confirmed at 3 of 3 sites').waitFor()
 await page.screenshot({ path: `${directory}/console-editor.png`, fullPage: true })
+await page.setViewportSize({ width: 1200, height: 420 })
+await page.goto(`${url}#/nodes`)
+await page.getByText('3 of 3 nodes are up').waitFor()
+await page.screenshot({ path: `${directory}/console-nodes.png`, fullPage: true })
 
 const rings = [
   { name: 'canary', sites: ['singapore'], bakeMs: 600_000 }, { name: 'america', sites: ['virginia'], bakeMs: 1_800_000 }, { name: 'world', approve: true },
 ]
-await call('v1ext.Releases/Init', { table: 'config', plan: { rings } })
+await call('v1ext.Releases/Init', { table: 'config', plan: { rings, thresholds: { minReaders: 0 } } })
 await kv('Put', 'config@draft', 'checkout/limits.yaml', 'cart:\n  items: 100\nrequestsPerMinute: 900\n')
 await call('v1ext.Releases/Start', { table: 'config' }, 'Raise the rate limit')
 await page.goto(`${url}#/releases/config`)

@@ -37,7 +37,7 @@ let all =
                       uses [ "releases"; "fleet" ] leader.Rest
                       // Under a sub-path.
                       use nginx = new Proxy.Nginx(follower.Rest)
-                      uses [ "browse"; "edit"; "formats"; "overview" ] nginx.Guided
+                      uses [ "browse"; "edit"; "formats"; "log"; "overview" ] nginx.Guided
                       do! leader.Stop()
 
                       // Meanwhile the leader site's last report grows old.
@@ -49,7 +49,16 @@ let all =
                       let saves = File.ReadAllLines audit |> Array.filter (fun line -> line.Contains "alice" && line.Contains "KV.Txn")
                       Expect.equal [ for line in saves -> line.Contains "\"OK\"" ] [ true; false ] "one save and one refusal are audited"
 
-                      uses [ "alone" ] follower.Rest
+                      uses [ "alone"; "promoted" ] follower.Rest
+                      do! follower.Stop()
+
+                      // Only node 1 makes backups. Node 3 fails while it leads a table.
+                      let west = fleet.LeaderSite(3, named "west")
+                      let backups = [ "--backup.storage"; fleet.Path "backups" ]
+                      let! _ = Threading.Tasks.Task.WhenAll [| west[0].Start backups; west[1].Start(); west[2].Start() |]
+                      uses [ "healthy" ] west[0].Rest
+                      do! west[2].Stop()
+                      uses [ "degraded" ] west[0].Rest
                   }))
 
           testCase "people sign in with a real OpenID Connect provider, as docs/how-to/sign-in.md says" (fun () ->

@@ -31,6 +31,7 @@ const holds = async (key, value) => assert.equal((await record(key)).value, btoa
 const see = text => page.getByText(text).filter({ visible: true }).first().waitFor()
 const link = name => page.getByRole('link', { name, exact: true })
 const click = name => page.getByRole('button', { name, exact: true }).click()
+const row = name => page.getByRole('row', { name }).first().waitFor()
 const dialog = page.getByRole('dialog')
 const editor = page.getByRole('textbox', { name: 'Value' })
 const listed = () => page.getByRole('list', { name: 'Keys' }).getByRole('link').allInnerTexts()
@@ -216,9 +217,75 @@ const steps = {
       await page.getByRole('img', { name: new RegExp(`${title}: peak [0.]*[1-9]`) }).waitFor()
     }
     await accessible('sites')
+    for (const [name, text] of [
+      ['Nodes', '1 of 1 node is up'], ['Timeline', 'knows of no such events'], ['Backups', 'Not scheduled'], ['Access', 'has full access'],
+    ]) {
+      await link(name).click()
+      await see(text)
+      await see('Site south')
+      assert.equal(await page.title(), `south – ${name} – Regatta`)
+    }
+  },
+
+  async log() {
+    for (let number = 0; number < 51; number++) await put(`counted/${number}`, '')
+    await page.goto(`${url}#/tables/default/folder/counted/`)
+    await link('Log').click()
+    await link('counted/1').waitFor()
+    await click('Load older')
+    await see('There are no older changes')
+    assert.deepEqual(await page.getByRole('table').getByRole('link').allInnerTexts(), Array.from({ length: 51 }, (_, at) => `counted/${50 - at}`))
+    await page.getByRole('searchbox').fill('shop/')
+    await page.keyboard.press('Enter')
+    await row('Tea for 3 € shop/tea.json')
+    await row('shop/tea.json deleted')
+    await page.goto(`${url}#/log/default/prefix/many/`)
+    await page.getByText('247 more changes').click()
+    await see('150 changes not listed')
+    await accessible('the log')
+  },
+
+  async healthy() {
+    await page.goto(`${url}#/tables`)
+    await click('New table')
+    await page.getByLabel('Name').pressSequentially('default\n')
+    await dialog.getByText('exists').waitFor()
+    await page.getByLabel('Name').fill('orders')
+    await confirm('Create')
+    await page.getByRole('heading', { name: 'orders' }).waitFor()
     await link('Nodes').click()
-    await page.getByRole('rowheader', { name: '1 (' }).waitFor()
+    await row(/Node 3 .*Up \d+\.\d+\.\d+\S* [\d.]+ (s|min) \d+% full, [\d.]+ .iB free/)
+    await link('Backups').click()
+    await row('west On schedule')
+    await link('Timeline').click()
+    for (const nodeId of [2, 3]) await api('v1ext.Site/MoveLeader', { table: btoa('orders'), nodeId })
+    await row(/Node 3 became the leader of .*orders/)
+  },
+
+  async degraded() {
+    await page.goto(`${url}#/nodes`)
+    await see('2 of 3 nodes are up')
+    await row(/Node 3 .*Unreachable unknown unknown unknown/)
     await accessible('nodes')
+    await link('Backups').click()
+    await row(/Node 1 .*backups every 60 min, keeps 168 backups \d{8}T/)
+    await row('Node 2 none')
+    await row('Node 3 unknown')
+    await accessible('backups')
+    await link('Timeline').click()
+    await page.getByRole('row', { name: 'orders' }).first().getByText(/Node [12] became the leader/).waitFor()
+  },
+
+  async promoted() {
+    await page.goto('about:blank')
+    await page.unrouteAll()
+    await page.goto(`${url}#/backups`)
+    await row('north Unknown')
+    await api('v1ext.Site/Promote', { force: true })
+    await link('Timeline').click()
+    await row('south became the leader site Forced')
+    await page.getByLabel('Show').selectOption('Elections')
+    await see('knows of no such events')
   },
 
   async fleet() {
@@ -287,6 +354,9 @@ const steps = {
     await see(`Release ${second} was aborted: <b>too high`)
     await page.getByRole('region', { name: 'Log' }).getByText('<b>too high').waitFor()
     await ring('canary').getByText('Stable release').waitFor()
+    await link('Timeline').click()
+    await row(new RegExp(`release ${second} aborted.*<b>too high`))
+    await accessible('the timeline')
     await page.goto('about:blank')
     await release('Remove', { discardDraft: true })
     await api('v1.Tables/Delete', { name: 'flags' })
@@ -321,8 +391,26 @@ const steps = {
     await holds('theirs/key', '1')
     await confirm('Cancel')
     await click('Discard changes')
+
+    await page.goto(`${url}#/log/default`)
+    await see('You may not read all of these keys')
+    await page.getByRole('searchbox').pressSequentially('ours/\n')
+    await row('alice 100% für uns ours/key')
+    await link('Nodes').click()
+    await row('Up hidden hidden hidden')
+    await link('Timeline').click()
+    await see('may not read')
+    await link('Backups').click()
+    await row('Node 1 hidden')
+    await link('Access').click()
+    await see('may not')
+    await see('Site east')
     await click('Sign out')
-    await page.getByLabel('Token').waitFor()
+    await page.getByLabel('Token').fill(rootToken)
+    await confirm('Continue')
+    await row('alice default ours/… read write')
+    await see('tokens to alice and root')
+    await accessible('the rules')
   },
 
   async alone() {

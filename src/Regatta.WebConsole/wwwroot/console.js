@@ -1,9 +1,13 @@
 // Chooses the page by the address, and keeps it fresh.
 // A page has `content`, `refresh(signal)` and `interval`, and may have `navigate(route)`, `isDirty()` and `close()`.
 
+import { access } from './access.js'
 import { call } from './api.js'
+import { backups } from './backups.js'
 import { shown } from './bytes.js'
+import { nameSite, showTitle } from './header.js'
 import { keys } from './keys.js'
+import { log } from './log.js'
 import { nodes } from './nodes.js'
 import { button, element, modal, notice, write } from './page.js'
 import { releases } from './releases.js'
@@ -11,6 +15,7 @@ import { currentRoute } from './routes.js'
 import { beginSignIn, finishSignIn, hasToken, signOut, useToken } from './session.js'
 import { sites } from './sites.js'
 import { tables } from './tables.js'
+import { timeline } from './timeline.js'
 
 const failedSignIn = await finishSignIn().catch(error => error)
 const main = document.querySelector('main')
@@ -19,12 +24,22 @@ const problem = notice('bad')
 const patience = 10_000
 let page, pageName, polling
 
+function choose({ section, table }) {
+  switch (section) {
+    case 'nodes': return ['Nodes', nodes]
+    case 'timeline': return ['Timeline', timeline]
+    case 'backups': return ['Backups', backups]
+    case 'access': return ['Access', access]
+    case 'tables': return table ? [table, keys] : ['Tables', tables]
+    case 'log': return table ? [`Log of ${table}`, log] : ['Tables', tables]
+    case 'releases': return table ? [`Releases of ${table}`, releases] : ['Tables', tables]
+    default: return ['Sites', sites]
+  }
+}
+
 function show() {
   const route = currentRoute()
-  const [title, create] = route.section === 'nodes' ? ['Nodes', nodes]
-    : route.section === 'releases' && route.table ? [`Releases of ${route.table}`, releases]
-    : route.section !== 'tables' ? ['Sites', sites]
-    : route.table ? [route.table, keys] : ['Tables', tables]
+  const [title, create] = choose(route)
   if (pageName !== `${route.section}/${route.table}`) {
     pageName = `${route.section}/${route.table}`
     if (page) main.focus({ preventScroll: true })
@@ -33,8 +48,9 @@ function show() {
     main.replaceChildren(problem.node, ...page.content)
   }
   page.navigate?.(route)
-  document.title = [shown(route.path), title, 'Regatta'].filter(Boolean).join(' – ')
-  for (const link of document.querySelectorAll('nav a')) link.setAttribute('aria-current', link.hash === `#/${route.section}` && 'page')
+  showTitle(shown(route.path), title)
+  const current = route.table ? '#/tables' : `#/${route.section}`
+  for (const link of document.querySelectorAll('nav a')) link.setAttribute('aria-current', link.hash === current && 'page')
   poll()
 }
 
@@ -46,6 +62,7 @@ async function poll() {
     const error = await page.refresh(AbortSignal.any([signal, AbortSignal.timeout(patience)])).then(() => null, failure => failure)
     if (signal.aborted) return
     problem.show(error?.message)
+    if (error?.code !== 'unauthenticated') nameSite()
     // What the page shows may no longer be true. Unsaved edits must stay within reach, though.
     main.classList.toggle('failed', !!error && !page.isDirty?.())
     if (error?.code === 'unauthenticated') return signIn(hasToken() && error.message)

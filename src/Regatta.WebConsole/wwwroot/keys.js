@@ -5,7 +5,7 @@ import { folderPane } from './folder.js'
 import { keyPane, newKeyPane } from './key.js'
 import { listing } from './listing.js'
 import { element } from './page.js'
-import { linkTo, linkToReleases } from './routes.js'
+import { linkTo, linkToLog, linkToReleases } from './routes.js'
 import { draftOf, isStaged, tableOf } from './staging.js'
 import { openTable } from './store.js'
 import { allTables } from './tables.js'
@@ -20,6 +20,7 @@ export function keys(name) {
   const table = openTable(name)
   const headline = element('h1', { class: 'crumbs' })
   const create = element('a', { class: 'button' }, 'New key')
+  const log = element('a', { class: 'button' }, 'Log')
   const entries = listing(table)
   const details = element('section', { class: 'card pane', 'aria-label': 'Details' })
   const browser = element('div', { class: 'browser' }, entries.node, details)
@@ -39,6 +40,7 @@ export function keys(name) {
     const folder = key ? folderOf(key) : path
     headline.replaceChildren(...breadcrumbs(name, folder))
     browser.classList.toggle('editing', !!key || view === 'new')
+    log.href = linkToLog(name, folder)
     entries.open(folder, key)
     pane?.close()
     pane = undefined
@@ -61,7 +63,7 @@ export function keys(name) {
   }
 
   return {
-    content: [element('div', { class: 'title' }, headline, create), staging, browser],
+    content: [element('div', { class: 'title bar' }, headline, element('div', { class: 'bar' }, log, create)), staging, browser],
     navigate,
     refresh: signal => Promise.all([entries.refresh(signal), refreshPane(signal)]),
     interval: 1500,

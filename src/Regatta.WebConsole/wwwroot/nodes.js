@@ -1,35 +1,53 @@
-// The nodes of this site, and what they lead.
+// The nodes of this site: whether they answer, their version, disk and uptime, and what they lead.
 
-import { ApiError, call } from './api.js'
-import { element, table, write } from './page.js'
-import { count } from './text.js'
+import { call } from './api.js'
+import { checkHealth, hiddenDetails, sentence } from './health.js'
+import { badge, element, notice, table, twoLines, write } from './page.js'
+import { count, duration, size } from './text.js'
 
-const states = { MEMBER: 'member', JOINING: 'joining', LEAVING: 'leaving' }
+const changes = { JOINING: 'Joining', LEAVING: 'Leaving' }
+const ofNodes = ['NO_MAJORITY', 'NODE_UNREACHABLE', 'NOT_READY', 'DISK_LOW', 'CERTIFICATE']
+
+function status({ hasAnswered, isConnected, state }) {
+  if (hasAnswered) return changes[state] ? badge('late', changes[state]) : badge('good', 'Up')
+  return twoLines(isConnected ? badge('late', 'No answer') : badge('bad', 'Unreachable'), changes[state])
+}
+
+function disk({ diskFreeBytes = 0, diskTotalBytes }) {
+  if (!diskTotalBytes) return 'unknown'
+  const value = (1 - diskFreeBytes / diskTotalBytes).toFixed(2)
+  return element('div', {}, `${Math.round(100 * value)}% full, ${size(diskFreeBytes)} free`,
+    element('meter', { value, low: .8, high: .95, optimum: 0, 'aria-label': 'Disk space used' }))
+}
+
+/** Shortens the commit hash. */
+const version = details => details.version.replace(/(\+\w{8})\w+$/, '$1')
 
 export function nodes() {
   const headline = element('h1', {}, 'Nodes')
-  const more = element('p', { class: 'soft' })
-  const rows = table('Nodes', [['Node'], ['Connected'], ['Leads', 'number'], ['State', 'wide'], ['Client address', 'wide'], ['Peer address', 'wide']])
+  const [problems, mixed, hidden] = [notice('bad'), notice('late'), notice('soft')]
+  const rows = table('Nodes', [['Node'], ['Status'], ['Version'], ['Uptime'], ['Disk'], ['Leads'], ['Addresses']], 'stacked')
   const refresh = async signal => {
-    const [{ nodes: all = [] }, { members = [], cluster }, status] = await Promise.all([
-      call('regatta.v1ext.Site/Nodes', {}, signal), call('regatta.v1.Cluster/MemberList', {}, signal), call('regatta.v1.Cluster/Status', {}, signal).catch(forbidden)])
-    // A site of one node has no list.
-    const listed = all.length ? all : members.map(member => ({ nodeId: member.id, state: 'MEMBER', isConnected: true }))
-    const tables = Object.values(status?.tables ?? {})
-    const gone = listed.filter(node => !node.isConnected).length
-    write(headline, gone ? `${count(gone, 'node')} of site ${cluster} cannot be reached` : `All nodes of site ${cluster} are connected`)
-    write(more, `As seen by ${status ? `node ${status.id}` : 'this node'}. ${(status?.errors ?? []).join('. ')}`)
-    rows.show(listed, node => node.nodeId, node => {
-      const member = members.find(one => one.id === node.nodeId)
-      return [`${node.nodeId}${member?.name ? ` (${member.name})` : ''}`, node.isConnected ? 'yes' : 'no', status ? count(tables.filter(one => one.leader === node.nodeId).length, 'table') : '', states[node.state] ?? 'unknown',
-        (member?.clientURLs ?? []).join(' '), node.address ?? '']
+    const [{ sites: [site], nodes: all, tables }, { members = [] }] =
+      await Promise.all([checkHealth(signal), call('regatta.v1.Cluster/MemberList', {}, signal)])
+    const up = all.filter(node => node.hasAnswered).length
+    write(headline, `${up} of ${count(all.length, 'node')} ${up === 1 ? 'is' : 'are'} up`)
+    problems.show(site.findings.filter(one => ofNodes.includes(one.kind)).map(sentence).join(' '))
+    mixed.show(new Set(all.flatMap(node => node.details?.version ?? [])).size > 1 && 'The nodes run different versions.')
+    hidden.show(hiddenDetails(all))
+    rows.show(all, node => node.nodeId, node => {
+      const { nodeId, details, missing, address } = node
+      const member = members.find(one => one.id === nodeId)
+      return [twoLines(`Node ${nodeId}`, member?.name), status(node),
+        missing || version(details), missing || duration(Number(details.uptimeMs ?? 0)), missing || disk(details),
+        node.hasAnswered ? count(tables.filter(one => one.leader === nodeId).length, 'table') : missing,
+        twoLines(member?.clientURLs?.join(' ') ?? '', address && `peers: ${address}`)]
     })
   }
-  return { content: [headline, more, rows.whole], refresh, interval: 2000 }
-}
-
-/** Null for a user who may not see it. */
-export function forbidden(error) {
-  if (error instanceof ApiError && error.code === 'permission_denied') return null
-  throw error
+  return {
+    content: [headline, element('p', { class: 'soft' }, 'The nodes of this site, as seen by the one that serves this page.'),
+      problems.node, mixed.node, hidden.node, rows.whole],
+    refresh,
+    interval: 2000,
+  }
 }

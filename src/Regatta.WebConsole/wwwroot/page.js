@@ -17,6 +17,12 @@ function fill(made, properties = {}, ...children) {
 
 export const button = (text, onclick, kind) => element('button', { type: 'button', class: kind, onclick }, text)
 
+export const badge = (color, text) => element('span', { class: `badge ${color}` }, text)
+
+export const section = (title, ...content) => element('section', { class: 'part' }, element('h2', {}, title), ...content)
+
+export const twoLines = (first, second) => element('div', {}, first, element('div', { class: 'soft small' }, second ?? ''))
+
 const icons = { folder: 'M1.5 3h4.5l1.5 2h7v8h-13z', key: 'M3.5 1.5h6l3 3v10h-9zM6 8h4M6 11h4' }
 
 export const icon = name => svg('svg', { class: `icon ${name}`, viewBox: '0 0 16 16', 'aria-hidden': 'true' }, svg('path', { d: icons[name] }))
@@ -80,17 +86,21 @@ export function list(parent, items, keyOf, make) {
   })
 }
 
-/** A table with a heading for each column: its text, and whether it has numbers, and whether small screens leave it out. */
-export function table(caption, columns) {
+/**
+ * A table with a heading for each column: its text, and whether it has numbers, and whether small screens leave it out.
+ * @param look With 'stacked', small screens show the cells of a row one below the other.
+ */
+export function table(caption, columns, look = '') {
   const body = element('tbody')
   const head = columns.map(([text, kind = '']) => element('th', { scope: 'col', class: kind }, text))
-  const whole = element('div', { class: 'card scroll', tabindex: 0, role: 'region', 'aria-label': caption }, element('table', {}, element('thead', {}, element('tr', {}, ...head)), body))
+  const whole = element('div', { class: `card scroll ${look}`, tabindex: 0, role: 'region', 'aria-label': caption }, element('table', {}, element('thead', {}, element('tr', {}, ...head)), body))
   /** @param cells The cells of an item; the first one names it. */
   const show = (items, keyOf, cells) => list(body, items, keyOf, item => {
-    const made = cells(item).map((_, index) => element(index === 0 ? 'th' : 'td', { class: columns[index][1] ?? '', ...(index === 0 && { scope: 'row' }) }))
+    const made = cells(item).map((_, index) => element(index === 0 ? 'th' : 'td',
+      { class: columns[index][1] ?? '', 'data-label': columns[index][0], ...(index === 0 && { scope: 'row' }) }))
     const update = next => cells(next).forEach((content, index) => {
       if (!(content instanceof Node)) write(made[index], content)
-      else if (!made[index].firstChild) made[index].append(content)
+      else if (!content.isEqualNode(made[index].firstChild)) made[index].replaceChildren(content)
     })
     return { node: element('tr', {}, ...made), update }
   })

@@ -2,15 +2,13 @@
 
 import { call, withMessage } from './api.js'
 import { changeList } from './changes.js'
-import { button, element, list, modal, notice, table, write } from './page.js'
+import { badge, button, element, list, modal, notice, section, table, write } from './page.js'
 import { messageInput } from './review.js'
 import { linkTo } from './routes.js'
 import { draftOf } from './staging.js'
 import { duration, time } from './text.js'
 
 const word = name => name[0] + name.slice(1).toLowerCase()
-const badge = (color, text) => element('span', { class: `badge ${color}` }, text)
-const section = (title, ...content) => element('section', { class: 'release' }, element('h2', {}, title), ...content)
 
 /** @returns A color, and the end of a sentence about the release. */
 function progress({ table, phase, ring, plan, judgement, log, bakeMs = 0, isApproved }, release) {
@@ -83,9 +81,9 @@ export function releases(name) {
   const overridden = notice('late')
   const abort = element('button', { class: 'danger', hidden: true, onclick: () => confirmAbort(name, latest) }, 'Abort release')
   const rings = element('ol', { class: 'rings', 'aria-label': 'Rings' })
-  const evidence = table('Evidence', [['Source'], ['Ring', 'wide'], ['Verdict'], ['Detail']])
+  const evidence = table('Evidence', [['Source'], ['Ring', 'wide'], ['Verdict'], ['Detail']], 'release')
   const evidenceSection = section('Evidence', evidence.whole)
-  const log = table('Log', [['Event'], ['Release'], ['Ring', 'wide'], ['Time', 'wide'], ['Author', 'wide'], ['Message']])
+  const log = table('Log', [['Event'], ['Release'], ['Ring', 'wide'], ['Time', 'wide'], ['Author', 'wide'], ['Message']], 'release')
   const changes = changeList(name)
   const tabs = [button('This release', () => select(0)), button('Draft', () => select(1))]
   let latest
@@ -127,7 +125,7 @@ export function releases(name) {
         element('div', {}, element('h1', {}, 'Releases of ', element('a', { href: linkTo(name) }, name)), facts),
         element('div', { class: 'bar' }, element('a', { class: 'button', href: linkTo(draftOf(name)) }, 'Edit the draft'), abort)),
       summary, overridden.node, section('Rings', rings), evidenceSection,
-      section('Changes', element('div', { class: 'card pane' }, element('div', { class: 'tabs' }, ...tabs), changes.node)),
+      section('Changes', element('div', { class: 'card pane release' }, element('div', { class: 'tabs' }, ...tabs), changes.node)),
       section('Log', log.whole)],
     refresh,
     interval: 1000,

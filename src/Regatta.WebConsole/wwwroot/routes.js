@@ -1,4 +1,5 @@
-// The console's addresses: #/, #/nodes, #/tables, #/releases/TABLE, and #/tables/TABLE/VIEW/PATH, where VIEW is folder, key or new.
+// The console's addresses: #/, #/SECTION, #/releases/TABLE, #/log/TABLE/prefix/PATH, and #/tables/TABLE/VIEW/PATH,
+// where VIEW is folder, key or new.
 
 import { encode, hex, shown } from './bytes.js'
 
@@ -9,6 +10,8 @@ const unescaped = text => encode(text).replace(/%([\da-f]{2})/gi, (_, digits) =>
 export const linkTo = (table, view, path) => `#/tables/${encodeURIComponent(table)}${view ? `/${view}/${escaped(path)}` : ''}`
 
 export const linkToReleases = table => `#/releases/${encodeURIComponent(table)}`
+
+export const linkToLog = (table, prefix) => `#/log/${encodeURIComponent(table)}${prefix ? `/prefix/${escaped(prefix)}` : ''}`
 
 export function currentRoute() {
   const [section, table = '', view, ...path] = location.hash.slice(2).split('/')

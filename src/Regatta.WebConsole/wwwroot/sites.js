@@ -2,6 +2,7 @@
 
 import { call } from './api.js'
 import { graphs } from './graphs.js'
+import { has, sentence } from './health.js'
 import { button, element, list, searchBox, write } from './page.js'
 import { count, duration, size } from './text.js'
 import { arrange, link, pathFrom, tally } from './tree.js'
@@ -15,9 +16,6 @@ const looks = {
   UNKNOWN: { word: 'Unknown', color: 'late', weight: 1 },
   UNHEALTHY: { word: 'Unhealthy', color: 'bad', weight: 4 },
 }
-
-const has = (site, ...kinds) => site.findings.some(one => kinds.includes(one.kind))
-const sentence = ({ message }) => `${message.replace(/^./, first => first.toUpperCase()).replace(/\.$/, '')}.`
 
 /** A site's late tables. The catalogue is replicated like a table, but users do not count it as one. */
 function lateTablesOf({ stalest = [], lateTables = 0 }) {

@@ -59,6 +59,8 @@ export function openTable(name) {
       return last.reverse().map(({ kv, ...change }) => ({ ...change, record: recordOf(kv) }))
     },
 
+    log: (prefix, before, limit, signal) => call('regatta.v1ext.History/Log', { table, prefix: btoa(prefix), before, limit }, signal),
+
     /** Batches of changes. The first one arrives when the watch has started. */
     async* watch(prefix, signal) {
       for await (const { events = [], end } of stream('regatta.v1.KV/Watch', { create: { watchId: 1, table, ...range(prefix) } }, signal)) {

@@ -1,14 +1,13 @@
 // All tables of this site. A staged table's draft and rings are on its release page.
 
 import { call } from './api.js'
-import { forbidden } from './nodes.js'
-import { element, searchBox, table, write } from './page.js'
+import { button, element, modal, notice, searchBox, table, write } from './page.js'
 import { linkTo, linkToReleases } from './routes.js'
 import { isStaged, tableOf } from './staging.js'
 import { count, duration, size } from './text.js'
 
 export async function allTables(signal) {
-  const status = await call('regatta.v1.Cluster/Status', {}, signal).catch(forbidden)
+  const status = await call('regatta.v1.Cluster/Status', {}, signal).catch(error => error.code === 'permission_denied' ? null : Promise.reject(error))
   return status
     ? Object.entries(status.tables ?? {}).map(([name, state]) => ({ name, ...state }))
     : ((await call('regatta.v1.Tables/List', {}, signal)).tables ?? []).map(({ name }) => ({ name, isListed: true }))
@@ -16,6 +15,22 @@ export async function allTables(signal) {
 
 const links = one => element('div', { class: 'bar' }, element('a', { href: linkTo(one.name) }, one.name),
   one.isStaged ? element('a', { class: 'badge', href: linkToReleases(one.name) }, 'Releases') : '')
+
+function newTable() {
+  const problem = notice('bad')
+  const name = element('input', { class: 'mono', required: true, autocomplete: 'off', spellcheck: 'false' })
+  const submit = element('button', { class: 'primary' }, 'Create')
+  async function create() {
+    const request = { name: name.value.trim() }
+    submit.disabled = true
+    await call('regatta.v1.Tables/Create', request, AbortSignal.timeout(30_000))
+      .then(() => location.assign(linkTo(request.name)), error => problem.show(error.message))
+    submit.disabled = false
+  }
+  const dialog = modal('New table', create, problem.node,
+    element('p', { class: 'soft' }, 'The table is replicated to every site that may have it.'), element('label', {}, 'Name', name),
+    element('div', { class: 'bar end' }, button('Cancel', () => dialog.close()), submit))
+}
 
 export function tables() {
   const headline = element('h1', {}, 'Tables')
@@ -26,8 +41,8 @@ export function tables() {
   const show = () => {
     const found = all.filter(one => one.name.includes(filter.value))
     write(more, filter.value ? `${count(found.length, 'table')} of ${all.length}.` : `${count(all.length, 'table')} at this site.`)
-    rows.show(found, one => `${one.name} ${one.isStaged}`, one => [
-      links(one), one.revision ?? (one.isListed ? '' : 0), one.isListed ? '' : size(one.dbSize), one.leader === '0' ? 'none' : one.leader ?? '',
+    rows.show(found, one => `${one.name} ${one.isStaged}`, one => one.isListed ? [links(one), ...Array(4).fill('hidden')] : [
+      links(one), one.revision ?? 0, size(one.dbSize), one.leader === '0' ? 'none' : one.leader ?? '',
       one.following?.stalenessMs === undefined ? '' : duration(Number(one.following.stalenessMs))])
   }
   const refresh = async signal => {
@@ -37,5 +52,6 @@ export function tables() {
     all.sort((a, b) => a.name < b.name ? -1 : 1)
     show()
   }
-  return { content: [element('div', { class: 'title' }, element('div', {}, headline, more), find), rows.whole], refresh, interval: 3000 }
+  const actions = element('div', { class: 'bar' }, find, button('New table', newTable))
+  return { content: [element('div', { class: 'title bar' }, element('div', {}, headline, more), actions), rows.whole], refresh, interval: 3000 }
 }

@@ -1,0 +1,48 @@
+// Who has which rights.
+
+import { call } from './api.js'
+import { shown } from './bytes.js'
+import { badge, element, notice, searchBox, section, table, write } from './page.js'
+import { count, exactTime } from './text.js'
+
+const rights = ['admin', 'read', 'write', 'release', 'hotfix', 'reject', 'follow', 'forward', 'promote']
+
+const rightsOf = rule => rights.filter(right => rule[right])
+
+const row = rule => [
+  rule.who === '*' ? '* (everyone)' : rule.who, rule.tables === '*' ? 'all tables' : element('code', {}, rule.tables),
+  rule.prefix ? element('code', {}, `${shown(atob(rule.prefix))}…`) : 'all keys',
+  element('div', { class: 'bar' }, ...rightsOf(rule).map(right => badge(right === 'admin' ? 'late' : 'soft', right)))]
+
+export function access() {
+  const more = element('p', { class: 'soft' })
+  const open = notice('late')
+  const search = searchBox('Search rules', () => show())
+  const rows = table('Access rules', [['Who'], ['Tables'], ['Keys'], ['Rights']], 'stacked')
+  const owners = element('p')
+  let all
+
+  function show() {
+    const found = all?.filter(rule => [rule.who, rule.tables, ...rightsOf(rule)].some(text => text.includes(search.input.value.trim())))
+    rows.show(found ?? [], rule => JSON.stringify(rule), row)
+  }
+
+  // Asks only once, because each call is a line in the audit log.
+  async function refresh(signal) {
+    if (all) return
+    const { rules = [], tokens = [] } = await call('regatta.v1ext.Access/List', {}, signal)
+    all = rules
+    write(more, `${count(rules.length, 'rule')} as of ${exactTime(Date.now())}. A user also has the rights of their groups and of everyone.`)
+    open.show(!rules.length && 'There are no access rules, so anyone who can connect has full access. Add one with regatta access grant.')
+    rows.whole.hidden = search.node.hidden = !rules.length
+    write(owners, tokens.length ? `Regatta has issued tokens to ${new Intl.ListFormat('en').format(tokens)}.` : 'Regatta has issued no tokens.')
+    show()
+  }
+
+  return {
+    content: [element('div', { class: 'title bar' }, element('div', {}, element('h1', {}, 'Access'), more), search.node),
+      open.node, rows.whole, section('Tokens', owners)],
+    refresh,
+    interval: 3000,
+  }
+}

@@ -1,0 +1,50 @@
+// Scheduled backups: how recent they are at each site, and where the nodes of this site store them.
+
+import { checkHealth, has, hiddenDetails, sentence } from './health.js'
+import { badge, element, notice, section, table, twoLines, write } from './page.js'
+import { count, duration, size } from './text.js'
+
+const colors = ['bad', 'late', 'good', 'soft']
+
+/** @returns A color, a word, and the reason. */
+function judge(site) {
+  if (has(site, 'SITE_SILENT', 'NO_REPORT')) return ['late', 'Unknown', 'There is no recent report from this site.']
+  const problems = site.findings.filter(one => one.kind === 'BACKUP')
+  if (problems.length) return ['bad', 'Failing', problems.map(one => `${sentence(one)} ${one.detail ?? ''}`).join(' ')]
+  if (site.schedulesBackups) return site.backupAgeMs ? ['good', 'On schedule'] : ['late', 'No backup yet']
+  return has(site, 'NODE_UNREACHABLE', 'UNCHECKED') ? ['late', 'Unknown', 'The site was not fully checked.'] : ['soft', 'Not scheduled']
+}
+
+const siteRow = ({ site, state: [color, word, reason] }) => [site.name, twoLines(badge(color, word), reason),
+  site.backupAgeMs ? `${duration(Number(site.backupAgeMs))} old` : word === 'Unknown' ? 'unknown' : 'none']
+
+function nodeRow({ nodeId, details, missing }) {
+  if (!details?.backups) return [`Node ${nodeId}`, ...Array(3).fill(missing || 'none')]
+  const { storage, intervalMs, keep, newestId, newestBytes } = details.backups
+  return [`Node ${nodeId}`, storage, `every ${duration(Number(intervalMs))}, keeps ${keep ? count(keep, 'backup') : 'all'}`,
+    newestId ? twoLines(newestId, size(newestBytes)) : 'none yet']
+}
+
+export function backups() {
+  const headline = element('h1', {}, 'Backups')
+  const hidden = notice('soft')
+  const ofSites = table('Backups by site', [['Site'], ['Status'], ['Newest data']], 'stacked')
+  const ofNodes = table('Backups by node', [['Node'], ['Storage'], ['Schedule'], ['Last backup seen']], 'stacked')
+  const refresh = async signal => {
+    const { sites, nodes } = await checkHealth(signal)
+    const ages = sites.flatMap(site => site.backupAgeMs ?? [])
+    write(headline, ages.length ? `The newest backup has data from ${duration(Math.min(...ages))} ago` : 'No scheduled backup is known')
+    const judged = sites.map(site => ({ site, state: judge(site) })).sort((a, b) => colors.indexOf(a.state[0]) - colors.indexOf(b.state[0]))
+    ofSites.show(judged, one => one.site.id, siteRow)
+    ofNodes.show(nodes, node => node.nodeId, nodeRow)
+    hidden.show(hiddenDetails(nodes))
+  }
+  return {
+    content: [headline,
+      element('p', { class: 'soft' }, 'Nodes make backups if ', element('code', {}, 'backup.storage'), ' is set. To see older and manual backups, run ',
+        element('code', {}, 'regatta backup list'), '.'),
+      ofSites.whole, section('At this site', hidden.node, ofNodes.whole)],
+    refresh,
+    interval: 3000,
+  }
+}

@@ -1,0 +1,22 @@
+// Names the site in the header and in the tab's title. The address stands in for it until the node has answered.
+
+import { call } from './api.js'
+import { write } from './page.js'
+
+let site, isAsking
+let titles = []
+
+export function showTitle(...parts) {
+  titles = parts
+  write(document.getElementById('site'), site ? `Site ${site}` : location.host)
+  document.title = [site ?? location.host, ...parts, 'Regatta'].filter(Boolean).join(' – ')
+}
+
+/** Call it after each refresh: a site with access rules tells its name only to a user who has signed in. */
+export async function nameSite() {
+  if (site || isAsking) return
+  isAsking = true
+  site = await call('regatta.v1.Cluster/MemberList', {}, AbortSignal.timeout(10_000)).then(reply => reply.cluster, () => undefined)
+  isAsking = false
+  showTitle(...titles)
+}

@@ -1,0 +1,23 @@
+// The server's health check, and its findings.
+
+import { call } from './api.js'
+
+export const has = (site, ...kinds) => site.findings.some(one => kinds.includes(one.kind))
+
+export const sentence = ({ message }) => `${message.replace(/^./, first => first.toUpperCase()).replace(/\.$/, '')}.`
+
+/** This site comes first. A node without details has `missing`, which says why. */
+export async function checkHealth(signal) {
+  const { sites, nodes, checkedNodes, tables = [] } = await call('regatta.v1ext.Site/Health', {}, signal)
+  return {
+    sites: sites.map(site => ({ findings: [], ...site })),
+    nodes: nodes.map(node => {
+      const hasAnswered = checkedNodes.includes(node.nodeId)
+      return { ...node, hasAnswered, missing: !node.details && (hasAnswered ? 'hidden' : 'unknown') }
+    }),
+    tables,
+  }
+}
+
+export const hiddenDetails = nodes =>
+  nodes.some(node => node.missing === 'hidden') && 'Some details are hidden. To see them, you need the right to read all tables.'

@@ -1,0 +1,78 @@
+// The log of a table: its revisions, newest first.
+
+import { encode, shown } from './bytes.js'
+import { button, element, notice, searchBox, table, write } from './page.js'
+import { linkTo, linkToLog } from './routes.js'
+import { openTable } from './store.js'
+import { count, exactTime } from './text.js'
+
+const pageSize = 50
+const keysInSight = 3
+
+function changedKeys(name, { keys = [], changes = 0 }) {
+  const line = ({ key, isDeleted }) => element('div', { class: 'changed' }, element('a', { class: 'mono', href: linkTo(name, 'key', atob(key)) }, shown(atob(key))),
+    isDeleted ? element('span', { class: 'bad' }, ' deleted') : '')
+  const lines = keys.map(line)
+  if (changes > keys.length) lines.push(`${count(changes - keys.length, 'change')} not listed. Enter a longer prefix to see more.`)
+  const rest = lines.splice(keysInSight)
+  return element('div', { class: 'small soft' }, ...keys.length ? lines : ['none'],
+    rest.length ? element('details', {}, element('summary', {}, count(changes - keysInSight, 'more change')), ...rest) : '')
+}
+
+function ending({ nextBefore, compactedBefore }, isEmpty) {
+  if (nextBefore) return `Searched back to revision ${nextBefore}.`
+  if (compactedBefore) return `The log ends here: this node's changelog has no revisions before ${compactedBefore}.`
+  return isEmpty ? 'No changes.' : 'There are no older changes.'
+}
+
+export function log(name) {
+  const more = element('p', { class: 'soft' })
+  const problem = notice('bad')
+  const search = searchBox('Key prefix', undefined, () => location.assign(linkToLog(name, encode(search.input.value))))
+  const rows = table('Log', [['Revision', 'tight'], ['Time', 'tight'], ['Author'], ['Message'], ['Keys']], 'stacked')
+  const end = element('span', { class: 'soft', role: 'status' })
+  const older = button('Load older', () => load(AbortSignal.timeout(30_000)).catch(error => problem.show(error.message)))
+  let query
+
+  const row = entry => [entry.revision, exactTime(entry.timeMs), entry.author ?? '–', entry.message ?? '–', entry.list ??= changedKeys(name, entry)]
+
+  function navigate({ path }) {
+    query = { prefix: path, entries: [] }
+    search.input.value = shown(path)
+    rows.whole.hidden = older.hidden = true
+    problem.show()
+    write(end, '')
+  }
+
+  async function load(signal) {
+    const asked = query
+    const page = await openTable(name).log(asked.prefix, asked.before, pageSize, signal)
+    if (query !== asked) return
+    query = { ...asked, isDone: true, before: page.nextBefore, entries: [...asked.entries, ...page.entries ?? []] }
+    if (!asked.before) write(more, `The revisions that had reached this site by ${exactTime(Date.now())}.`)
+    rows.show(query.entries, entry => entry, row)
+    rows.whole.hidden = !query.entries.length
+    older.hidden = !page.nextBefore
+    problem.show()
+    write(end, ending(page, !query.entries.length))
+  }
+
+  // Asks only once, so that rows do not move while they are being read.
+  async function refresh(signal) {
+    if (query.isDone) return
+    await load(signal).catch(error => {
+      if (error.code !== 'permission_denied') throw error
+      query.isDone = true
+      problem.show('You may not read all of these keys. If your rights cover a prefix, type it and press Enter.')
+    })
+  }
+
+  return {
+    content: [
+      element('div', { class: 'title bar' }, element('div', {}, element('h1', {}, 'Log of ', element('a', { href: linkTo(name) }, name)), more), search.node),
+      problem.node, rows.whole, element('div', { class: 'bar below' }, older, end)],
+    navigate,
+    refresh,
+    interval: 3000,
+  }
+}

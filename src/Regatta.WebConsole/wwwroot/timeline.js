@@ -1,0 +1,60 @@
+// Elections, promotions and releases, and how far back the node knows them.
+
+import { call } from './api.js'
+import { badge, element, notice, table, twoLines, write } from './page.js'
+import { linkToReleases } from './routes.js'
+import { count, exactTime } from './text.js'
+
+const kinds = { election: 'Elections', promotion: 'Promotions', release: 'Releases' }
+const releaseColors = { ABORTED: 'bad', STUCK: 'bad', HELD: 'late', PAUSED: 'late', INTERRUPTED: 'late', HOTFIXED: 'late' }
+const ofTable = { PLANNED: 'release plan set', HOTFIXED: 'hotfix applied', LIFTED: 'hotfix lifted' }
+
+function electionCells({ leader, tables, moreTables }) {
+  const names = [...tables.map(name => name === '$catalogue' ? 'the catalogue' : name), ...moreTables ? [count(moreTables, 'more table')] : []]
+  return [badge('soft', 'Election'), `Node ${leader} became the leader of ${new Intl.ListFormat('en').format(names)}`]
+}
+
+const promotionCells = ({ site, isForced }) =>
+  [badge(isForced ? 'bad' : 'late', 'Promotion'), twoLines(`${site} became the leader site`, isForced ? 'Forced promotion' : 'Planned handover')]
+
+function releaseCells(name, { kind = 'PLANNED', release, rollbackTo, ring, author = 'automatic', message }) {
+  const step = ofTable[kind] ?? `${rollbackTo ? 'rollback' : 'release'} ${release} ${kind.toLowerCase()}${ring ? ` in ring ${ring}` : ''}`
+  return [badge(releaseColors[kind] ?? 'good', 'Release'),
+    twoLines(element('span', {}, element('a', { href: linkToReleases(name) }, name), `: ${step}`), [author, message].filter(Boolean).join(' · '))]
+}
+
+const row = ({ timeMs, election, promotion, release, table }) =>
+  [exactTime(timeMs), ...election ? electionCells(election) : promotion ? promotionCells(promotion) : releaseCells(table, release)]
+
+export function timeline() {
+  const coverage = element('p', { class: 'soft' })
+  const gaps = notice('late')
+  const kind = element('select', { onchange: () => show() },
+    ...Object.entries({ '': 'All events', ...kinds }).map(([value, text]) => element('option', { value }, text)))
+  const rows = table('Timeline', [['Time', 'tight'], ['Kind', 'tight'], ['Event']], 'stacked')
+  const empty = element('p', { class: 'empty', hidden: true }, 'This node knows of no such events.')
+  let all = []
+
+  function show() {
+    const found = all.filter(event => !kind.value || event[kind.value])
+    rows.show([...found.entries()], ([at]) => found.length - at, ([, event]) => row(event))
+    empty.hidden = found.length > 0
+  }
+
+  async function refresh(signal) {
+    const { events = [], nodeId, electionsSinceMs, lacksOlderPromotions, unreadTables } = await call('regatta.v1ext.Site/Timeline', {}, signal)
+    write(coverage, `Elections: the new leaders that node ${nodeId} has seen at this site since ${exactTime(electionsSinceMs)}. `
+      + 'Promotions and releases: those that have reached this node, up to 200 release steps and 100 per table.')
+    gaps.show([lacksOlderPromotions && 'Older promotions may be missing.',
+      unreadTables && `This node cannot read ${unreadTables.join(', ')}, so releases may be missing.`].filter(Boolean).join(' '))
+    all = events
+    show()
+  }
+
+  return {
+    content: [element('div', { class: 'bar apart' }, element('h1', {}, 'Timeline'), element('label', { class: 'inline' }, 'Show', kind)),
+      coverage, gaps.node, rows.whole, empty],
+    refresh,
+    interval: 3000,
+  }
+}
