@@ -57,6 +57,8 @@ const rings = [
 await call('v1ext.Releases/Init', { table: 'config', plan: { rings, thresholds: { minReaders: 0 } } })
 await kv('Put', 'config@draft', 'checkout/limits.yaml', 'cart:\n  items: 100\nrequestsPerMinute: 900\n')
 await call('v1ext.Releases/Start', { table: 'config' }, 'Raise the rate limit')
+// The editor lays out only what is in the viewport.
+await page.setViewportSize({ width: 1200, height: 1100 })
 await page.goto(`${url}#/releases/config`)
 for (const text of ['is baking', '900']) await page.getByText(text).first().waitFor()
 await page.screenshot({ path: `${directory}/console-release.png`, fullPage: true })
