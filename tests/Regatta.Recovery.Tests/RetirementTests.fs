@@ -90,6 +90,23 @@ let private draft =
                 Expect.isTrue (write.Code <> 0 || (removal.Code <> 0 && read.Code = 0)) $"a write after {delay} ms is kept and reported"
         })
 
+let private imported =
+    onlySimulated "a write that completes after an import has retired its empty table is not acknowledged" (fun fleet ->
+        task {
+            let! node = fleet.Leader()
+            node.DelayCommits("default", lag)
+            let writing = node.Run "kv put a late"
+            do! sleep 200.
+            use load = Regatta.Protocol.V1Ext.Import.ImportClient(node.V1).Load(patiently ())
+            do! load.RequestStream.WriteAsync(Regatta.Protocol.V1Ext.ImportLoadRequest(Table = "default", Source = "etcd", Revision = 1L))
+            let! write = writing
+            Expect.stringContains write.Errors "is being replaced" "the write"
+
+            // This write came just early enough to stop the import.
+            do! load.ResponseStream.MoveNext Threading.CancellationToken.None |> expectStatus Grpc.Core.StatusCode.AlreadyExists "the import"
+            do! node.Run "kv put b later" |> succeeds
+        })
+
 let private damaged (count: int) (asked: int) =
     drill $"a table that is damaged at the first {count} of 3 nodes can be replaced at node {asked}" (fun fleet ->
         task {
@@ -114,6 +131,7 @@ let tests =
         "retirement"
         [ lagging "a deletion" (fun _ -> "table delete default --yes") 0
           lagging "a restore" (fun place -> $"backup restore {place} --replace --yes") 3
+          imported
           Tier.medium abort
           Tier.medium draft
           Tier.medium (damaged 1 1)

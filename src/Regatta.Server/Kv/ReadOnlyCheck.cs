@@ -37,6 +37,27 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
         throw new ServerException(ErrorKind.Unknown, $"table '{draft.Name}' is being deleted: {Failures.FateUnknown}");
     }
 
+    /// <summary>
+    /// After a write to a retiring table: an import may have found the table empty, and be about to replace it. The write has passed a
+    /// read barrier on the catalogue (see <see cref="ListedGroup"/>), so this node knows of such an import.
+    /// </summary>
+    /// <exception cref="ServerException">The write must not be acknowledged.</exception>
+    public void ConfirmNoImport(ServedTable table)
+    {
+        try
+        {
+            CatalogueState state = catalogue.Read();
+            if (state.Tables.Any(listed => listed.GroupId == table.Group.GroupId && !state.IsReadOnly(listed)))
+                return;
+        }
+        catch (TableClosedException)
+        {
+            // Swallowed, because it would wrongly tell the client that nothing was written.
+        }
+
+        throw new ServerException(ErrorKind.Unknown, $"table '{table.Name}' is being replaced: {Failures.FateUnknown}");
+    }
+
     private static async ValueTask ConfirmStagedAsync(ServedTable table, CallDeadline deadline)
     {
         await table.Group.BarrierBeforeWriteAsync(deadline);

@@ -55,6 +55,8 @@ internal sealed class LocalWrites(
         };
         if (reader.IsRetiring && StagedName.IsDraft(table.Name))
             await readOnly.ConfirmDraftAsync(table, deadline);
+        else if (reader.IsRetiring)
+            readOnly.ConfirmNoImport(table);
         return new WriteResult(table.Header(result.Revision), result);
     }
 
