@@ -13,14 +13,19 @@ internal static class JsonErrors
         ("end of data", "unexpected end"),
         ("end of the JSON payload", "unexpected end"),
         ("any JSON tokens", "unexpected end"),
+        ("could not be converted", "value of the wrong type"),
+        ("missing required properties", "missing field"),
     ];
 
     /// <returns>What is wrong and where, with columns in bytes. For an error that is not about syntax: its own message.</returns>
-    public static string Describe(Exception error)
+    public static string Describe(Exception error) => error switch
     {
-        if (error is not JsonException json)
-            return error.Message;
-        string what = Array.Find(Known, known => json.Message.Contains(known.Part, StringComparison.Ordinal)).Meaning ?? "syntax error";
-        return json.LineNumber is { } line ? $"{what} at line {line + 1}, column {json.BytePositionInLine + 1}" : what;
-    }
+        JsonException { LineNumber: { } line } json => $"{Problem(json)} at line {line + 1}, column {json.BytePositionInLine + 1}",
+        JsonException json => Problem(json),
+        _ => error.Message,
+    };
+
+    /// <summary>What is wrong, for a caller that says where.</summary>
+    public static string Problem(JsonException error) =>
+        Array.Find(Known, known => error.Message.Contains(known.Part, StringComparison.Ordinal)).Meaning ?? "syntax error";
 }

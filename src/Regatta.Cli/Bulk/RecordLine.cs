@@ -1,7 +1,7 @@
 using System.Text.Json;
 using Google.Protobuf;
-using Regatta.Cli.Input;
 using Regatta.Cli.Output;
+using Regatta.Protocol;
 
 namespace Regatta.Cli.Bulk;
 
@@ -25,7 +25,7 @@ internal static class RecordLine
         }
         catch (JsonException e)
         {
-            error = $"this is not JSON: {JsonErrors.Describe(e)}";
+            error = $"this is not JSON: {JsonErrors.Problem(e)} at column {e.BytePositionInLine + 1}";
         }
         (key, value) = (foundKey ?? ByteString.Empty, foundValue ?? ByteString.Empty);
         return error ?? (foundKey is null || foundValue is null ? $"{(foundKey is null ? "key" : "value")} is missing; {Form}" : null);

@@ -2,7 +2,6 @@ using System.CommandLine;
 using Google.Protobuf;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
-using Regatta.Cli.Running;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;

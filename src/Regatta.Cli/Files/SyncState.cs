@@ -1,7 +1,7 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
-using Regatta.Cli.Input;
 using Regatta.Cli.Running;
+using Regatta.Protocol;
 using Regatta.Storage.Files;
 
 namespace Regatta.Cli.Files;

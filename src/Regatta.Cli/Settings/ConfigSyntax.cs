@@ -1,7 +1,7 @@
 using System.Runtime.CompilerServices;
 using System.Text.Json;
 using System.Text.RegularExpressions;
-using Regatta.Cli.Input;
+using Regatta.Protocol;
 using YamlDotNet.Core;
 using YamlDotNet.Core.Events;
 using YamlDotNet.RepresentationModel;
@@ -40,7 +40,7 @@ internal static partial class ConfigSyntax
         catch (JsonException e)
         {
             string place = e.LineNumber is { } line ? $"{path}, line {line + 1}" : path;
-            throw new FormatException($"{place}: this is not JSON: {JsonErrors.Describe(e)}", e);
+            throw new FormatException($"{place}: this is not JSON: {JsonErrors.Problem(e)}", e);
         }
     }
 

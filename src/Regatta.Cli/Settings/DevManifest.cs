@@ -1,7 +1,7 @@
 using System.Text.Json;
 using Regatta.Cli.Bulk;
-using Regatta.Cli.Input;
 using Regatta.Cli.Running;
+using Regatta.Protocol;
 
 namespace Regatta.Cli.Settings;
 

@@ -3,6 +3,7 @@ using System.Text.Json.Serialization;
 using Regatta.Cli.Bulk;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
+using Regatta.Protocol;
 
 namespace Regatta.Cli.Settings;
 
