@@ -117,7 +117,7 @@ let private json =
         task {
             use! site = FakeSite.start ()
             let! result = Run.atWithInput site (Bytes.ofText """{"key":"a","value":"b",}""") [ "import"; "-" ]
-            Expect.stringContains result.Errors "this is not JSON: trailing comma\n" "the message"
+            Expect.stringContains result.Errors "this is not JSON: trailing comma at column 24\n" "the message"
         })
 
 let all = testList "mistakes" [ reported; refused; wrongPort; json ]

@@ -235,7 +235,7 @@ let private readers =
             do! purge edge replaced |> refusedWith "leader site"
             do! says secret[..15] home.Run "kv history password"
             do! purge home replaced |> succeeds
-            do! says $"through revision {replaced}, which was ordered" home.Run "table purge default --through 1 --yes"
+            do! says $"through revision {replaced}, which was started" home.Run "table purge default --through 1 --yes"
 
             for node in [ home; edge ] do
                 let! history = node.Run "kv history password" |> output

@@ -215,7 +215,7 @@ let private links =
                   Path.GetRelativePath(root.FullName, file.FullName) ]
 
         Expect.isNonEmpty pages "pages"
-        Expect.isEmpty (List.collect brokenLinks pages) "broken links")
+        Expect.equal (List.collect brokenLinks pages) [] "broken links")
 
 /// Starts `regatta dev` as the README does, but on free ports; when it is ready, the ports of its nodes by those that the documents name.
 let startDev (scratch: Scratch) (command: string) =

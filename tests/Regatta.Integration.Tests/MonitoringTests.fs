@@ -116,7 +116,7 @@ let private checkRules (prometheus: Prometheus) =
     }
 
 let private metricsAddresses (dev: NodeProcess) =
-    [ for found in Regex.Matches(dev.Output, @"^metrics: http://(.*)/metrics$", RegexOptions.Multiline) -> found.Groups[1].Value ]
+    [ for found in Regex.Matches(dev.Output, @":\d+ +http://(\S+:\d+)") -> found.Groups[1].Value ]
 
 /// The type and each label of the metrics in the reference.
 let private promises (metrics: string) =

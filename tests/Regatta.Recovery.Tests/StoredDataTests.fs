@@ -112,7 +112,7 @@ let private read (archive: string) (fleet: Fleet) =
         let! empty = fleet.Leader()
         // By name, because the default ignores a backup that is newer than this machine's clock.
         let! listed = regatta $"backup list {stored}/backups -o json" |> output
-        let name = Map(Baseline.jsonValues listed)["$[0].backup"]
+        let name = Baseline.jsonValues listed |> Map.ofList |> Map.find "$[0].backup"
         do! regatta $"backup verify {stored}/backups --backup {name}" |> succeeds
         do! empty.Run $"backup restore {stored}/backups --backup {name} --replace --yes" |> succeeds
 

@@ -34,7 +34,12 @@ internal sealed class KvHandlers(
         if (!request.Preconditions.PassesIfMatch(tag))
             throw new ServerException(ErrorKind.ConditionFailed, "the key has changed; read it without If-Match");
         Reply reply = request.Preconditions.IsKnown(tag) ? Reply.NotModified : Reply.OfValue(read.Page!.Records[0].Value);
-        return reply with { ETag = Preconditions.Quote(tag), Revision = read.Header.Revision, ContentType = request.Preferences.ContentType };
+        return reply with
+        {
+            ETag = Preconditions.Quote(tag),
+            Revision = read.Header.Revision,
+            ContentType = request.Preferences.ContentType,
+        };
 
         static string? TagOf(RangePage page) => page.Records is [var record] ? RecordTag.Of(record) : null;
     }
