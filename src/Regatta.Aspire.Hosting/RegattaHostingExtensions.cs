@@ -20,8 +20,8 @@ public static class RegattaHostingExtensions
         return builder.AddNode(name, command).Leads();
     }
 
-    /// <summary>As <see cref="AddRegatta"/>, in a container.</summary>
-    /// <param name="image">With its registry, if it has one, and its tag.</param>
+    /// <summary>Runs a leader site like <see cref="AddRegatta"/>, but in a container.</summary>
+    /// <param name="image">The container image, including its tag and any registry.</param>
     public static IResourceBuilder<IRegattaSite> AddRegattaContainer(
         this IDistributedApplicationBuilder builder, [ResourceName] string name, string image)
     {
@@ -44,8 +44,8 @@ public static class RegattaHostingExtensions
             .WithEnvironment("REGATTA_REPLICATION_LEADER_ADDRESS", leader.GetEndpoint(RegattaEndpoints.Replication)).WaitFor(leader);
     }
 
-    /// <summary>Keeps the site's data for the next time.</summary>
-    /// <param name="volume">Its name; null: one that is made of the site's.</param>
+    /// <summary>Stores the site's data in a volume, so that it survives restarts of the application.</summary>
+    /// <param name="volume">The name of the volume. Defaults to the site's name followed by <c>-data</c>.</param>
     public static IResourceBuilder<IRegattaSite> WithDataVolume(this IResourceBuilder<IRegattaSite> site, string? volume = null)
     {
         ArgumentNullException.ThrowIfNull(site);
@@ -76,7 +76,7 @@ public static class RegattaHostingExtensions
         IResourceBuilder<RegattaContainer> node = builder.AddResource(new RegattaContainer(name));
         foreach ((string endpoint, int port) in RegattaEndpoints.InContainer)
             node.WithHttpEndpoint(name: endpoint, targetPort: port);
-        // Only this machine reaches what runs here. Elsewhere the node needs certificates.
+        // In a local run, only this machine can reach the container, so TLS is optional. A deployed node needs certificates.
         if (builder.ExecutionContext.IsRunMode)
             node.WithEnvironment("REGATTA_INSECURE", "true");
         return node.WithHttpHealthCheck("/readyz", endpointName: RegattaEndpoints.Rest);

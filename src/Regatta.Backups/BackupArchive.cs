@@ -10,7 +10,7 @@ namespace Regatta.Backups;
 /// </summary>
 public sealed class BackupArchive : IAsyncDisposable
 {
-    /// <summary>Of the archive's headers and contents, in bytes.</summary>
+    /// <summary>The tar block size in bytes. Headers and file contents are padded to a multiple of it.</summary>
     private const int Block = 512;
 
     private readonly ICopiedTable _copy;
@@ -71,7 +71,7 @@ public sealed class BackupArchive : IAsyncDisposable
 
         public override bool CanRead => true;
 
-        // The archive asks for the length first.
+        // Claim to be seekable, because TarWriter needs the stream's length before it writes the content.
         public override bool CanSeek => true;
 
         public override long Length => file.Bytes;

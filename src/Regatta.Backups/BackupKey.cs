@@ -3,7 +3,7 @@ using System.Text;
 
 namespace Regatta.Backups;
 
-/// <summary>The secret that encrypts and authenticates the backups of one place. Immutable and thread-safe.</summary>
+/// <summary>The secret that encrypts and authenticates the backups in one directory or bucket. Immutable and thread-safe.</summary>
 internal sealed class BackupKey
 {
     public const int IdBytes = 8;
@@ -15,7 +15,7 @@ internal sealed class BackupKey
 
     private BackupKey(byte[] secret) => (_secret, Id) = (secret, HKDF.Expand(HashAlgorithmName.SHA256, secret, IdBytes, [.. "id"u8]));
 
-    /// <summary>Tells a wrong key from a damaged file. Not secret.</summary>
+    /// <summary>A public fingerprint of the key. It is stored in each file, so that a wrong key can be distinguished from damage.</summary>
     public byte[] Id { get; }
 
     /// <summary>Reads a file with 32 random bytes in base64. Passwords are refused: they could be guessed from a stolen backup.</summary>
@@ -39,7 +39,7 @@ internal sealed class BackupKey
     }
 
     /// <summary>The cipher of one file. It depends on the name, so a file that is moved to another name cannot be read.</summary>
-    /// <param name="salt">Random, and new whenever the file is written: no key and nonce are used twice.</param>
+    /// <param name="salt">Must be newly generated each time a file is written, so that no pair of key and nonce is ever reused.</param>
     public AesGcm CipherOf(string name, byte[] salt) =>
         new(HKDF.DeriveKey(HashAlgorithmName.SHA256, _secret, KeyBytes, salt, Encoding.UTF8.GetBytes(name)), EncryptedFile.TagBytes);
 }

@@ -3,10 +3,10 @@ namespace Regatta.Backups;
 /// <summary>A backup whose manifest is damaged, or needs another key or version.</summary>
 public sealed record UnreadableBackup(string Id, string Problem);
 
-/// <summary>The backups in a storage at one time, and which of them are the newest. Immutable.</summary>
+/// <summary>An immutable listing of the backups in one storage, which also determines which backups are the newest.</summary>
 /// <remarks>
-/// A later site epoch always wins: a deposed leader site goes on making backups of writes that are given up. Backups that a wrong clock has
-/// dated in the future are never the newest.
+/// A backup from a later site epoch (a later leader site) always counts as newer, because a deposed leader site keeps backing up writes
+/// that will be discarded. Backups that a wrong clock has dated in the future never count as the newest.
 /// </remarks>
 public sealed class BackupList
 {
@@ -16,19 +16,19 @@ public sealed class BackupList
         NewestFirst = [.. Counted.Reverse().OrderByDescending(static backup => (backup.Manifest.Epoch, backup.Manifest.AsOf))];
     }
 
-    /// <summary>All that can be read, in the order in which they were made.</summary>
+    /// <summary>All readable backups, in the order in which they were created.</summary>
     public IReadOnlyList<StoredBackup> All { get; }
 
     public IReadOnlyList<UnreadableBackup> Unreadable { get; }
 
-    /// <summary>By epoch, and then by data time.</summary>
+    /// <summary>The backups from newest to oldest: by site epoch (change of the leader site), then by the time of their data.</summary>
     public IReadOnlyList<StoredBackup> NewestFirst { get; }
 
     /// <summary>The backup with the latest state of the access rules; null: none records them.</summary>
     public StoredBackup? NewestRules => Counted.Reverse().Where(static backup => backup.Manifest.Catalogue is not null)
         .MaxBy(static backup => (backup.Manifest.Catalogue!.Epoch, backup.Manifest.Catalogue.Revision));
 
-    /// <summary>Those that may be the newest, in the order in which they were made.</summary>
+    /// <summary>The backups considered when choosing the newest, in creation order. Excludes those dated in the future.</summary>
     internal IReadOnlyList<StoredBackup> Counted { get; }
 
     /// <summary>The copies of each table, newest first.</summary>
@@ -37,13 +37,15 @@ public sealed class BackupList
         .OrderByDescending(static copy => copy.Table.Position)
         .ToLookup(static copy => copy.Table.Name);
 
-    /// <summary>The unreadable backups that were made after a backup's data time, and so may have more.</summary>
-    /// <param name="backup">Null: all unreadable ones.</param>
+    /// <summary>
+    /// The unreadable backups that might hold newer data than the given backup, because they were created after its <c>AsOf</c> time.
+    /// </summary>
+    /// <param name="backup">The backup to compare with, or null to get all unreadable backups.</param>
     public IEnumerable<UnreadableBackup> UnreadableAfter(StoredBackup? backup) =>
         Unreadable.Where(other => backup is null || string.CompareOrdinal(other.Id, BackupSet.IdOf(backup.Manifest.AsOf)) >= 0);
 
-    /// <summary>Returns a choice of the newest backup, unless one that cannot be read may be newer.</summary>
-    /// <exception cref="BackupException">There is such a backup.</exception>
+    /// <summary>Returns the given backup after checking that no unreadable backup could be newer.</summary>
+    /// <exception cref="BackupException">An unreadable backup could be newer.</exception>
     public StoredBackup? Certain(StoredBackup? newest) =>
         UnreadableAfter(newest).LastOrDefault() is { } doubt ? throw new BackupException(doubt.Problem) : newest;
 }

@@ -12,25 +12,27 @@ namespace Regatta.Backups;
 /// <param name="Node">Name of the node that made this backup automatically; null if a user requested the backup.</param>
 public sealed record BackupManifest(int Format, DateTimeOffset Created, string? Node, ImmutableArray<BackedUpTable> Tables)
 {
-    /// <summary>Its tables have every write that was acknowledged before this time. The start of 1970: no such time is known.</summary>
+    /// <summary>The backup contains every write that was acknowledged before this time. The Unix epoch if no such time is known.</summary>
     public required DateTimeOffset AsOf { get; init; }
 
-    /// <summary>Null: the backup has only some tables.</summary>
+    /// <summary>The site's access rules, tokens and quotas. Null if the backup covers only selected tables.</summary>
     public BackedUpCatalogue? Catalogue { get; init; }
 
-    /// <summary>Whether it has all tables of the site.</summary>
+    /// <summary>Whether this backup covers all tables of the site.</summary>
     [JsonIgnore]
     public bool IsComplete => Catalogue is not null;
 
-    /// <summary>Number of the site epoch that all its parts have reached.</summary>
+    /// <summary>
+    /// The lowest site epoch among the backup's tables and catalogue. The epoch increases with each change of the leader site.
+    /// </summary>
     [JsonIgnore]
     public ulong Epoch => Tables.Select(static table => (ulong?)table.Epoch).Append(Catalogue?.Epoch).Min() ?? 0;
 
-    /// <summary>Size of all its files in bytes. Backups share those that are the same.</summary>
+    /// <summary>The total size of this backup's files in bytes, including files shared with other backups.</summary>
     [JsonIgnore]
     public long Bytes => Tables.Sum(static table => table.Bytes);
 
-    /// <param name="catalogue">Null: the backup has only some tables.</param>
+    /// <param name="catalogue">The site's access rules, tokens and quotas. Null if the backup covers only selected tables.</param>
     internal static BackupManifest Of(
         DateTimeOffset created, string? node, ImmutableArray<BackedUpTable> tables, BackedUpCatalogue? catalogue)
     {
@@ -45,8 +47,8 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
     }
 
     /// <summary>
-    /// Takes over the data time of an earlier backup whose every write this one has. Staleness is only an upper bound, and a node that was
-    /// restarted while its site was cut off knows none.
+    /// Raises <c>AsOf</c> to that of an earlier backup if this backup contains all its writes. The computed <c>AsOf</c> can be too early:
+    /// it comes from an upper bound on staleness, and a node that restarted while its site was cut off has no bound at all.
     /// </summary>
     internal BackupManifest NoOlderThan(BackupManifest earlier)
     {
@@ -59,12 +61,12 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
 
     internal byte[] Encode() => JsonSerializer.SerializeToUtf8Bytes(this, ManifestJson.Default.BackupManifest);
 
-    /// <exception cref="BackupException">It is damaged, or has another format version.</exception>
+    /// <exception cref="BackupException">The manifest is damaged, or has another format version.</exception>
     internal static BackupManifest Decode(string name, ReadOnlySpan<byte> json)
     {
         try
         {
-            // First only the version: the other fields depend on it.
+            // Read the format version on its own first, because the other fields depend on it.
             int version = JsonSerializer.Deserialize(json, ManifestJson.Default.ManifestVersion)?.Format ?? 0;
             return FormatVersion.Mismatch(name, version) is { } mismatch
                 ? throw new BackupException($"{mismatch}: {FormatVersion.HowToMove}") { IsOfOtherVersion = true }
@@ -77,12 +79,12 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
     }
 }
 
-/// <summary>What a complete backup has besides its tables: the site's access rules and the hashes of its tokens.</summary>
+/// <summary>The site-wide data in a backup of all tables: the access rules, token hashes and quotas.</summary>
 /// <param name="Revision">The catalogue's revision when the tables were listed.</param>
-/// <param name="Rules">As in <see cref="AccessCopy"/>, like the tokens.</param>
+/// <param name="Rules">The access rules. They and the tokens have the same format as in <see cref="AccessCopy"/>.</param>
 public sealed record BackedUpCatalogue(ulong Revision, ImmutableArray<string> Rules, IReadOnlyDictionary<string, string> Tokens)
 {
-    /// <summary>Number of the catalogue's site epoch.</summary>
+    /// <summary>The site epoch when the tables were listed. The epoch increases with each change of the leader site.</summary>
     public ulong Epoch { get; init; }
 
     /// <summary>A <see cref="QuotaList"/> as JSON; null: the site had no quotas.</summary>
@@ -101,29 +103,29 @@ public sealed record BackedUpTable(
     string Name, string HistoryId, ulong Incarnation, ulong Revision, string ChainHash, ulong LogIndex, ulong LogTerm,
     ImmutableArray<BackedUpFile> Files)
 {
-    /// <summary>The staleness of a copy that may be of any age.</summary>
+    /// <summary>The <c>StalenessMs</c> value that means that the table's data could be arbitrarily old.</summary>
     public const ulong UnknownStaleness = ulong.MaxValue;
 
     /// <summary>Upper bound of the table's staleness when it was copied. Null: it was not measured, and counts as 0.</summary>
     public ulong? StalenessMs { get; init; }
 
-    /// <summary>Number of the site epoch that the table had reached.</summary>
+    /// <summary>The table's site epoch when it was copied. The epoch increases with each change of the leader site.</summary>
     public ulong Epoch { get; init; }
 
-    /// <summary>The files have no history up to this revision; 0: not known.</summary>
+    /// <summary>The revision up to which history had been purged from the backed-up files, or 0 if no purge is known.</summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
     public ulong PurgedThrough { get; init; }
 
     [JsonIgnore]
     public long Bytes => Files.Sum(static file => file.Bytes);
 
-    /// <summary>Orders the copies of a table.</summary>
+    /// <summary>The sort key that orders the backups of one table from oldest to newest.</summary>
     internal (ulong Epoch, ulong Incarnation, ulong Revision) Position => (Epoch, Incarnation, Revision);
 
-    /// <summary>Whether it is a later state than another copy of the same table.</summary>
+    /// <summary>Whether this backup of a table holds a later state than another backup of the same table.</summary>
     public bool IsNewerThan(BackedUpTable other) => Position.CompareTo(other.Position) > 0;
 
-    /// <param name="stored">The name in the storage for the file of a hash.</param>
+    /// <param name="stored">Maps a file's content hash to its name in the backup storage.</param>
     internal static BackedUpTable Of(string name, TableFiles files, Func<string, string> stored) => new(
         name, Hex(files.HistoryId), files.Incarnation, files.Revision, Hex(files.ChainHash), files.LogIndex, files.LogTerm,
         [.. files.Files.Select(file => new BackedUpFile(file.Name, (long)file.Bytes, Hex(file.Hash), stored(Hex(file.Hash))))])
@@ -161,7 +163,7 @@ public sealed record BackedUpTable(
 /// <param name="Stored">The file's name in the backup storage.</param>
 public sealed record BackedUpFile(string Name, long Bytes, string Hash, string Stored);
 
-/// <summary>The field that the manifests of all format versions have.</summary>
+/// <summary>A manifest reduced to its format version, the one field that can be read in every version.</summary>
 internal sealed record ManifestVersion(int Format);
 
 /// <summary>Source-generated JSON serialization for backup manifests.</summary>

@@ -5,9 +5,13 @@ public sealed partial class BackupSet
 {
     private static readonly TimeSpan AbandonedAfter = TimeSpan.FromDays(7);
 
-    /// <summary>Deletes the backups that <see cref="Retention"/> does not keep, and then the files that no backup has.</summary>
-    /// <param name="onlyOfNodes">Leaves alone, and does not count, what commands have made.</param>
-    /// <exception cref="BackupException">One is damaged, so its files are unknown. Nothing was deleted.</exception>
+    /// <summary>Deletes the backups that <see cref="Retention"/> does not keep, and then the files that no backup references.</summary>
+    /// <param name="onlyOfNodes">
+    /// If true, considers only the nodes' automatic backups. Manual backups are then neither deleted nor counted.
+    /// </param>
+    /// <exception cref="BackupException">
+    /// A backup's manifest is unreadable, so the files it needs are unknown. Nothing was deleted.
+    /// </exception>
     public async Task<DeletedBackups> DeleteAsync(int keep, bool onlyOfNodes, CancellationToken token)
     {
         DateTimeOffset now = time.GetUtcNow();
@@ -34,7 +38,9 @@ public sealed partial class BackupSet
         return new DeletedBackups(old.Length, bytes);
     }
 
-    /// <summary>The paths of the files that none of these backups has: those of pruned, unfinished and later ones.</summary>
+    /// <summary>
+    /// The paths of the stored files that none of the given backups references. They belong to pruned, unfinished or newer backups.
+    /// </summary>
     public async Task<string[]> ListOtherFilesAsync(BackupList backups, CancellationToken token) =>
     [
         .. (await storage.ListAsync(Files, token)).Select(static file => file.Name).Except(FilesOf(backups.All))
@@ -44,7 +50,7 @@ public sealed partial class BackupSet
     private static IEnumerable<string> FilesOf(IEnumerable<StoredBackup> backups) => backups
         .SelectMany(static backup => backup.Manifest.Tables).SelectMany(static table => table.Files).Select(static file => file.Stored);
 
-    /// <summary>The files of all backups, also of those that are being made.</summary>
+    /// <summary>The names of the files that any backup references, including backups still in progress.</summary>
     private async Task<HashSet<string>> NeededAsync(CancellationToken token)
     {
         while (true)
@@ -52,7 +58,7 @@ public sealed partial class BackupSet
             IReadOnlyList<string> before = await NamesAsync(token);
             // List pending backups first: one that completes in between then appears in the second list.
             IEnumerable<StoredBackup> found = [.. await ListPendingAsync(token), .. await ListSoundAsync(token)];
-            // If another process deleted a backup meanwhile, a pending backup that began after our listing may need its files.
+            // Retry if another process deleted a backup meanwhile, because a new backup that the listing missed might reuse its files.
             if (!before.Except(await NamesAsync(token)).Any())
                 return [.. FilesOf(found)];
         }
@@ -65,7 +71,7 @@ public sealed partial class BackupSet
         {
             if (time.GetUtcNow() - file.Written > AbandonedAfter)
             {
-                // Its process was killed.
+                // This backup has been pending for so long that the process that started it must have died.
                 await storage.DeleteAsync($"{Pending}/{file.Name}", token);
                 continue;
             }

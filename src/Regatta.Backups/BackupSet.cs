@@ -38,13 +38,16 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     internal const string Files = "files";
     private const string IdFormat = "yyyyMMdd'T'HHmmss.fff'Z'";
 
-    /// <summary>A new backup reuses unreferenced files younger than this; pruning deletes those older than twice this.</summary>
+    /// <summary>
+    /// The maximum duration of a backup. A new backup reuses unreferenced files younger than this, so pruning deletes only those that are
+    /// at least twice as old.
+    /// </summary>
     private static readonly TimeSpan LongestBackup = TimeSpan.FromHours(12);
 
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
 
     /// <summary>Backs up tables, each at one revision, and sends only files that the storage does not have.</summary>
-    /// <param name="tables">Empty: all.</param>
+    /// <param name="tables">The names of the tables to back up, or empty for all tables.</param>
     /// <exception cref="IOException">The site cannot be read, or the storage cannot be written.</exception>
     /// <exception cref="BackupException">There is no such table, or a file was damaged on the way.</exception>
     public async Task<CreatedBackup> CreateAsync(
@@ -62,7 +65,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             byte[] json = manifest.Encode();
             string manifestName = NameOf(id, json);
             await storage.WriteAsync($"{Pending}/{manifestName}", stream => stream.WriteAsync(json, token).AsTask(), token);
-            // From now on pruning sees this backup and keeps its files. An earlier prune may have deleted some of them.
+            // The pending manifest now protects this backup's files from pruning. Check that no earlier prune can have deleted any of them.
             bool isLate = time.GetUtcNow() - created > LongestBackup;
             bool isSure = !isLate && !earlier.Except(await NamesAsync(token)).Any();
             if (isSure)
@@ -98,9 +101,9 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         return new BackupList(found, unreadable, backup => IsPast(backup.Id));
     }
 
-    /// <summary>The intact backup that a node has made last by itself; null if there is none.</summary>
+    /// <summary>The most recently created automatic backup whose manifest is readable, or null if there is none.</summary>
     /// <param name="history">History id of the node's site.</param>
-    /// <exception cref="BackupException">It is of another site.</exception>
+    /// <exception cref="BackupException">The backup belongs to another site.</exception>
     public async Task<StoredBackup?> LastOfNodesAsync(Guid history, CancellationToken token)
     {
         foreach (string name in Past(await NamesAsync(token)).Reverse())
@@ -115,13 +118,15 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         return null;
     }
 
-    /// <summary>Of the intact backups that nodes have made in an epoch or later, the one with the latest data time; null: none.</summary>
+    /// <summary>
+    /// Finds the readable automatic backup with the newest data, among those from the given site epoch or later. Null if there is none.
+    /// </summary>
     public async Task<StoredBackup?> NewestOfNodesAsync(ulong epoch, CancellationToken token)
     {
         StoredBackup? newest = null;
         foreach (string name in Past(await NamesAsync(token)).Reverse())
         {
-            // AsOf <= Created: the remaining backups have no newer data.
+            // Stop early: a backup's data is never newer than its creation time, so the remaining backups cannot have newer data.
             if (newest is not null && string.CompareOrdinal(name, IdOf(newest.Manifest.AsOf)) < 0)
                 break;
             if (await LoadIntactAsync(name, token) is { Manifest.Node: not null } found && found.Manifest.Epoch >= epoch
@@ -140,8 +145,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             $"there is no backup {id}; `regatta backup list` shows the backups");
     }
 
-    /// <summary>Reads all files of a backup.</summary>
-    /// <returns>What is wrong with them; empty: nothing.</returns>
+    /// <summary>Reads all files of a backup and checks their hashes.</summary>
+    /// <returns>One message for each missing or damaged file. Empty if the backup is intact.</returns>
     public async Task<IReadOnlyList<string>> VerifyAsync(StoredBackup backup, IProgress<BackupProgress> progress, CancellationToken token)
     {
         List<string> problems = [];
@@ -167,7 +172,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     }
 
     /// <summary>Creates a table from a backup.</summary>
-    /// <param name="name">The new table's.</param>
+    /// <param name="name">The name of the table to create.</param>
     /// <param name="replaces">Whether an existing table of that name may be replaced.</param>
     /// <exception cref="BackupException">A file is missing or damaged; nothing was changed.</exception>
     public async Task<RestoredTable> RestoreAsync(
@@ -193,7 +198,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
 
     internal static string PathOf(BackedUpFile file) => $"{Files}/{file.Stored}";
 
-    /// <summary>The place of a manifest.</summary>
+    /// <summary>The path of a backup's manifest in the storage.</summary>
     internal static string PathOf(string id, ReadOnlySpan<byte> json) => $"{Manifests}/{NameOf(id, json)}";
 
     internal static string IdOf(DateTimeOffset created) => created.UtcDateTime.ToString(IdFormat, CultureInfo.InvariantCulture);
@@ -212,7 +217,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
 
     private bool IsPast(string name) => string.CompareOrdinal(name, IdOf(time.GetUtcNow() + TimeSpan.FromDays(1))) < 0;
 
-    /// <returns>Null also if it cannot be read.</returns>
+    /// <returns>The backup, or null if its manifest is missing or unreadable.</returns>
     private async Task<StoredBackup?> LoadIntactAsync(string name, CancellationToken token)
     {
         try
@@ -231,7 +236,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         foreach (StoredFile file in await storage.ListAsync(Files, token))
         {
             sending.Present.Add(file.Name, file.Bytes);
-            // Other names are those of encrypted files, which only their key's storage lists without the suffix.
+            // Reusable names end in the backup id's "Z". Any further suffix marks a file encrypted with a key that is not in use here.
             if (now - file.Written < LongestBackup && file.Name.EndsWith('Z'))
                 sending.Names[file.Name[..Math.Max(0, file.Name.IndexOf('-'))]] = file.Name;
         }
@@ -255,19 +260,19 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             {
                 if (e.IsOfOtherVersion)
                     throw new BackupException($"{e.Message}. Use another location for new backups", e);
-                // A new backup does not need one that is damaged.
+                // Skip an unreadable manifest, which the new backup does not need, but remember a key mismatch.
                 otherKey = e.IsOfOtherKey ? e : otherKey;
             }
         }
 
-        // If other backups here have this key, one with another key id is treated as damaged.
+        // Fail on a key mismatch only if no manifest was readable. Otherwise the key is right, and the mismatch counts as damage.
         if (otherKey is not null && sending.Earlier.Count == 0)
             throw new BackupException(
                 $"{otherKey.Message}; all backups in one location must have the same key, or none: use another location", otherKey);
     }
 
-    /// <returns>Null: it was deleted, or completed, after its name was listed.</returns>
-    /// <exception cref="BackupException">It is damaged.</exception>
+    /// <returns>The backup, or null if its manifest is gone because the backup was deleted, or is no longer pending.</returns>
+    /// <exception cref="BackupException">The manifest is damaged, or needs another key or format version.</exception>
     private async Task<StoredBackup?> LoadAsync(string folder, string name, CancellationToken token)
     {
         string path = $"{folder}/{name}";
@@ -307,7 +312,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
 
         if (listed is null)
             return BackupManifest.Of(created, source.Node, [.. copied], catalogue: null);
-        // After the tables: the rules must not be older than the data that they protect.
+        // Copy the access rules after the tables, so that the rules are not older than the data that they protect.
         AccessCopy access = (await RetriedAsync(() => source.CopyCatalogueAsync(token), token)).Access ?? new AccessCopy();
         BackedUpCatalogue catalogue = new(listed.Revision, [.. access.Rules], access.Tokens.ToDictionary())
         {
@@ -317,7 +322,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         return BackupManifest.Of(created, source.Node, [.. copied], catalogue);
     }
 
-    /// <returns>Null: it was deleted after it was listed.</returns>
+    /// <returns>The table's manifest entry, or null if the table was deleted after it was listed.</returns>
     private async Task<BackedUpTable?> CopyTableAsync(
         ITableSource source, string name, bool isListed, Sending sending, CancellationToken token)
     {
@@ -331,7 +336,9 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             : null;
     }
 
-    /// <summary>Tries again after a failure, also at another node; what was sent is not sent again.</summary>
+    /// <summary>
+    /// Retries a read from the site after a temporary failure, possibly on another node. Files already uploaded are not sent again.
+    /// </summary>
     private async Task<T> RetriedAsync<T>(Func<Task<T>> read, CancellationToken token)
     {
         for (int attempt = 1; ; attempt++)
@@ -371,7 +378,10 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         return table;
     }
 
-    /// <summary>Refuses a second site: its backups would count as newer ones of the first site, and displace them.</summary>
+    /// <summary>
+    /// Throws if this location holds another site's backups. If two sites shared it, one site's backups would count as newer and displace
+    /// the other's.
+    /// </summary>
     private static void ThrowIfOther(string known, string history)
     {
         if (known != history)
@@ -402,7 +412,10 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     {
         public string Id => id;
 
-        /// <summary>File names by hash. A missing or truncated file is sent again, which also repairs older backups.</summary>
+        /// <summary>
+        /// The stored file name for each content hash. A missing or truncated file is uploaded again under that name, which also repairs
+        /// older backups.
+        /// </summary>
         public Dictionary<string, string> Names { get; } = [];
 
         /// <summary>Sizes of the files in the storage, by their name.</summary>
@@ -415,7 +428,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
 
         public long Bytes { get; set; }
 
-        /// <summary>Of the site whose backups are here; null: there are none.</summary>
+        /// <summary>The history id (the deployment's random id) of the existing backups. Null if there are no backups.</summary>
         public string? HistoryId { get; set; }
     }
 }

@@ -7,14 +7,14 @@ public static class BackupStorage
 
     /// <param name="place">A directory, or <c>s3://BUCKET/PREFIX</c>.</param>
     /// <param name="keyFile">The file with the key that encrypts and authenticates the backups; empty: they are plain.</param>
-    /// <exception cref="BackupException">The place is neither, or the key cannot be read.</exception>
+    /// <exception cref="BackupException">The location is not a directory path or an S3 URL, or the key cannot be read.</exception>
     public static IBackupStorage Open(string place, string keyFile, TimeProvider time)
     {
         BackupKey? key = keyFile.Length > 0 ? BackupKey.Read(keyFile) : null;
         return key is null ? OpenPlain(place, time) : new EncryptedStorage(OpenPlain(place, time), key);
     }
 
-    /// <summary>What is wrong with a name for <see cref="Open"/>; null: nothing.</summary>
+    /// <summary>Validates a backup location for <see cref="Open"/>. Returns an error message, or null if it is valid.</summary>
     public static string? Problem(string place) =>
         place.Length == 0 || place.StartsWith("s3:///", StringComparison.Ordinal) || place == Scheme
             || (place.Contains("://", StringComparison.Ordinal) && !place.StartsWith(Scheme, StringComparison.Ordinal))

@@ -70,7 +70,7 @@ internal sealed class DirectoryStorage(string root, TimeProvider time) : IBackup
     {
     }
 
-    /// <summary>Deletes what killed processes have left.</summary>
+    /// <summary>Deletes the partial files left by processes that were killed while writing.</summary>
     private void DeleteLeftovers(DirectoryInfo incomplete)
     {
         foreach (FileInfo file in incomplete.EnumerateFiles())

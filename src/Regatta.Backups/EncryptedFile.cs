@@ -21,7 +21,7 @@ internal static class EncryptedFile
     /// <summary>The first bytes of every encrypted file; the digit is the version of the layout.</summary>
     public static ReadOnlySpan<byte> Magic => "RGTENC1\n"u8;
 
-    /// <summary>The size of the content of a file; -1: no encrypted file has this size.</summary>
+    /// <summary>The plaintext size for a given encrypted size, or -1 if no valid encrypted file can have that size.</summary>
     public static long ContentBytes(long storedBytes)
     {
         (long full, long last) = Math.DivRem(storedBytes - HeaderBytes, StoredChunkBytes);
@@ -39,7 +39,9 @@ internal static class EncryptedFile
         await content.EndChunkAsync(token);
     }
 
-    /// <summary>Returns the content, which owns <paramref name="stored"/>. A read throws at any damage.</summary>
+    /// <summary>
+    /// Returns a decrypting stream that takes ownership of <paramref name="stored"/>. Its reads throw if the file is damaged.
+    /// </summary>
     /// <exception cref="BackupException">The file was not written with this key, or is damaged.</exception>
     public static async Task<Stream> OpenAsync(Stream stored, BackupKey key, string name, CancellationToken token)
     {

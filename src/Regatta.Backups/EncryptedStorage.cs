@@ -2,7 +2,8 @@ namespace Regatta.Backups;
 
 /// <summary>Encrypts and authenticates every file of another storage, and refuses files that were not written with its key.</summary>
 /// <remarks>
-/// The names of table files end with the key's id. So a backup never reuses what an interrupted backup with another key, or none, has left.
+/// The names of table files end with the key's id, so that a backup never reuses files that an interrupted backup wrote with another key or
+/// unencrypted.
 /// </remarks>
 internal sealed class EncryptedStorage(IBackupStorage storage, BackupKey key) : IBackupStorage
 {

@@ -7,7 +7,7 @@ public interface IBackupStorage : IDisposable
     /// <exception cref="IOException">The storage cannot be reached.</exception>
     Task<IReadOnlyList<StoredFile>> ListAsync(string folder, CancellationToken cancellationToken);
 
-    /// <summary>The content, from any position. The caller disposes the stream.</summary>
+    /// <summary>Opens a file as a seekable stream, which the caller disposes.</summary>
     /// <exception cref="FileNotFoundException">There is no such file.</exception>
     /// <exception cref="IOException">The storage cannot be reached.</exception>
     Task<Stream> ReadAsync(string name, CancellationToken cancellationToken);

@@ -5,14 +5,16 @@ namespace Regatta.Backups;
 /// <summary>The source of a backup: lists the tables of a running site and takes snapshots of them.</summary>
 public interface ITableSource
 {
-    /// <summary>Name of the node that the files come from; null: any.</summary>
+    /// <summary>The name of the node that the files come from, or null if they can come from any node of the site.</summary>
     string? Node { get; }
 
-    /// <summary>The names of all tables and the access rules, as they are after this call.</summary>
+    /// <summary>Reads the names of all tables and the access rules. The result is at least as recent as the start of this call.</summary>
     /// <exception cref="TryAgainException">The site cannot be reached now.</exception>
     Task<CatalogueCopy> CopyCatalogueAsync(CancellationToken cancellationToken);
 
-    /// <summary>Copies a table as it is after this call; null if there is none of that name.</summary>
+    /// <summary>
+    /// Takes a snapshot of a table that is at least as recent as the start of this call. Null if the table does not exist.
+    /// </summary>
     /// <exception cref="TryAgainException">The site cannot be reached now.</exception>
     Task<ICopiedTable?> CopyAsync(string table, CancellationToken cancellationToken);
 }

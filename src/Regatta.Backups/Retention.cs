@@ -4,16 +4,16 @@ namespace Regatta.Backups;
 internal static class Retention
 {
     /// <summary>
-    /// The ids of the newest complete backups, of those with the newest copies of each table that still exists, of the one with the newest
-    /// access rules, and of the one that was made last: the schedule reads its time.
+    /// Returns the ids of the backups to keep: the newest backups of the whole site, those with the newest copies of each existing table,
+    /// and the one with the newest access rules. The last backup created is kept too, because the backup schedule depends on its time.
     /// </summary>
-    /// <param name="keep">How many complete backups, and how many copies of each table.</param>
+    /// <param name="keep">How many backups of the whole site, and how many copies of each table, to keep.</param>
     public static HashSet<string> Kept(BackupList backups, int keep)
     {
         BackupManifest? site = backups.NewestFirst.FirstOrDefault(static backup => backup.Manifest.IsComplete)?.Manifest;
         HashSet<string> listed = [.. site?.Tables.Select(static table => table.Name) ?? []];
         IEnumerable<StoredBackup> copies = backups.Copies()
-            // Only a complete backup with later data proves that a table was deleted.
+            // Treat a table as deleted only if a backup of the whole site lacks it and has newer data than all its copies.
             .Where(table => site is null || listed.Contains(table.Key) || table.Any(copy => copy.Backup.Manifest.Created >= site.AsOf))
             .SelectMany(table => table.Take(keep), static (_, copy) => copy.Backup);
         IEnumerable<StoredBackup> complete = backups.NewestFirst.Where(static backup => backup.Manifest.IsComplete).Take(keep);

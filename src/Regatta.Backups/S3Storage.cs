@@ -14,7 +14,7 @@ namespace Regatta.Backups;
 /// <param name="prefix">The prefix of all object keys in the bucket; may be empty.</param>
 internal sealed class S3Storage(string bucket, string prefix) : IBackupStorage
 {
-    // Made at the first use: it throws if it finds no region.
+    // Created on first use, because the client's constructor throws if no AWS region is configured.
     private readonly Lazy<AmazonS3Client> _client = new(MakeClient);
 
     public Task<IReadOnlyList<StoredFile>> ListAsync(string folder, CancellationToken cancellationToken) =>
@@ -48,13 +48,13 @@ internal sealed class S3Storage(string bucket, string prefix) : IBackupStorage
 
     public async Task WriteAsync(string name, Func<Stream, Task> write, CancellationToken cancellationToken)
     {
-        // An upload needs to know its length, and may have to read the content again.
+        // Buffer the content in a temporary file, because the upload needs its length up front and might read it more than once.
         await using FileStream content = NewTemporary();
         await write(content);
         content.Position = 0;
         await RunAsync(async client =>
         {
-            // Not in signed chunks: some stores take the signatures for content.
+            // Turn chunked signing off, because some S3-compatible stores save the chunk signatures as part of the content.
             PutObjectRequest request =
                 new() { BucketName = bucket, Key = KeyOf(name), InputStream = content, AutoCloseStream = false, UseChunkEncoding = false };
             await client.PutObjectAsync(request, cancellationToken);
@@ -76,12 +76,12 @@ internal sealed class S3Storage(string bucket, string prefix) : IBackupStorage
             _client.Value.Dispose();
     }
 
-    // The library finds these by name when it assumes a role.
+    // Keep these types from being trimmed: the AWS SDK loads them by name when it assumes a role.
     [DynamicDependency(DynamicallyAccessedMemberTypes.PublicConstructors, typeof(AmazonSecurityTokenServiceClient))]
     [DynamicDependency(DynamicallyAccessedMemberTypes.PublicConstructors, typeof(AmazonSecurityTokenServiceConfig))]
     private static AmazonS3Client MakeClient()
     {
-        // Setting it again keeps it from being replaced by the region's.
+        // Pass a custom endpoint to the client explicitly, or the AWS SDK would replace it with the region's endpoint.
         string? address = new AmazonS3Config().ServiceURL;
         return address is null
             ? new AmazonS3Client()
@@ -89,9 +89,9 @@ internal sealed class S3Storage(string bucket, string prefix) : IBackupStorage
             {
                 ServiceURL = address,
                 AuthenticationRegion = FallbackRegionFactory.GetRegionEndpoint()?.SystemName,
-                // Other stores than Amazon's seldom have a host name for each bucket.
+                // Put the bucket in the URL path, because S3-compatible stores rarely have a host name for each bucket.
                 ForcePathStyle = true,
-                // They may store the checksums that the library appends as part of the content.
+                // Omit optional checksums, because some S3-compatible stores save the AWS SDK's trailing checksum as part of the content.
                 RequestChecksumCalculation = RequestChecksumCalculation.WHEN_REQUIRED,
                 ResponseChecksumValidation = ResponseChecksumValidation.WHEN_REQUIRED,
             });

@@ -8,7 +8,7 @@ namespace Regatta.Backups;
 /// </summary>
 internal sealed class VerifiedFileReader(IBackupStorage storage, BackedUpTable table) : IAsyncDisposable
 {
-    // The parts come in about the order of the files.
+    // A few open files are enough, because a restore reads the files roughly in order.
     private const int MostOpen = 4;
 
     private readonly List<(int Index, Stream Content)> _open = [];

@@ -95,7 +95,7 @@ internal static class CommandLine
         return root;
     }
 
-    /// <summary>Every command that lists is also <c>ls</c>, and every command that removes is also <c>rm</c>.</summary>
+    /// <summary>Adds the alias <c>ls</c> to every list command, and <c>rm</c> to every command that removes something.</summary>
     private static void AddAliases(Command parent)
     {
         foreach (Command command in parent.Subcommands)
@@ -123,7 +123,7 @@ internal static class CommandLine
     {
         [] => false,
         [NodeCommand.Leader or NodeCommand.Follower or "--help-all", ..] => true,
-        // An option in the wrong place is only recognized if its command is known.
+        // To report a node option that was typed before `leader` or `follower`, the parser must know those commands' options.
         [['-', ..], ..] => arguments.Contains(NodeCommand.Leader) || arguments.Contains(NodeCommand.Follower),
         [string first, ..] => first.StartsWith("[suggest", StringComparison.Ordinal),
     };
@@ -165,7 +165,7 @@ internal static class CommandLine
         return ExitCode.Usage;
     }
 
-    // An unknown word causes the other errors, so report only that.
+    // Picks the error to report. An unknown word takes priority, because the other parse errors follow from it.
     private static string Cause(ParseResult parsed, string path)
     {
         if (parsed.UnmatchedTokens is not [string word, ..])

@@ -2,7 +2,10 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Client.Configuration;
 
-/// <summary>Tells the site whether the settings were valid, as evidence for a staged release. Not thread-safe.</summary>
+/// <summary>
+/// Tells the site whether the application accepted or rejected new settings. Staged releases use these reports to decide whether to
+/// continue. Not thread-safe.
+/// </summary>
 internal sealed class Acknowledger(RegattaConfigurationOptions options)
 {
     private AcknowledgeRequest? _unsent;
@@ -17,8 +20,11 @@ internal sealed class Acknowledger(RegattaConfigurationOptions options)
         Reason = rejection is null ? "" : $"invalid settings: {rejection}",
     };
 
-    /// <summary>Sends the latest answer, until its release has ended. Another node may serve the application by the next call.</summary>
-    /// <returns>Why a rejection did not reach the site; otherwise null.</returns>
+    /// <summary>
+    /// Sends the latest acceptance or rejection. Every call sends it again until the release has ended, because the application may have
+    /// switched to another node.
+    /// </summary>
+    /// <returns>The error if a rejection could not be delivered; otherwise null.</returns>
     public async Task<string?> SendAsync(RegattaClient client, CancellationToken token)
     {
         if (_unsent is not { } answer)

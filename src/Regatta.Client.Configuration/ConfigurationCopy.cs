@@ -12,7 +12,7 @@ internal sealed record ConfigurationCopy(
 {
     private const UnixFileMode OwnerOnly = UnixFileMode.UserRead | UnixFileMode.UserWrite;
 
-    /// <returns>Null if the file is missing, damaged, or of another table.</returns>
+    /// <returns>Null if the file is missing or damaged, or belongs to another table or prefix.</returns>
     public static ConfigurationCopy? Read(string path, string table, string prefix)
     {
         try
@@ -34,9 +34,9 @@ internal sealed record ConfigurationCopy(
         }
     }
 
-    /// <summary>Replaces the file as a whole, so that a crash leaves the former one.</summary>
-    /// <exception cref="IOException">It cannot be written.</exception>
-    /// <exception cref="UnauthorizedAccessException">It may not be written.</exception>
+    /// <summary>Replaces the cache file atomically, so that a crash leaves the previous version intact.</summary>
+    /// <exception cref="IOException">The file cannot be written.</exception>
+    /// <exception cref="UnauthorizedAccessException">The process has no permission to write the file.</exception>
     public void Write(string path)
     {
         string part = path + ".part";

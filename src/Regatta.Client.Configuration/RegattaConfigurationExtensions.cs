@@ -6,10 +6,12 @@ namespace Regatta.Client.Configuration;
 public static class RegattaConfigurationExtensions
 {
     /// <summary>
-    /// Adds the values of a table. Changes arrive while the application runs, as reloads. If there is a copy from an earlier run, it is
-    /// used at once, and the table is read afterwards.
+    /// Adds a table's values to the configuration, and reloads it whenever they change. If a cache file from an earlier run exists, its
+    /// values are used at once, and the table is read in the background.
     /// </summary>
-    /// <exception cref="InvalidOperationException">At build time: there is no copy, and no site answered in time.</exception>
+    /// <exception cref="InvalidOperationException">
+    /// When the configuration is built, there is no cache file and no site answers in time.
+    /// </exception>
     public static IConfigurationBuilder AddRegatta(this IConfigurationBuilder builder, Action<RegattaConfigurationOptions> configure)
     {
         ArgumentNullException.ThrowIfNull(builder);

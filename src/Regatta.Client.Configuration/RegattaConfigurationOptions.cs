@@ -14,19 +14,23 @@ public sealed class RegattaConfigurationOptions
 
     public string Table { get; set; } = "default";
 
-    /// <summary>Only keys with this prefix are read, and named without it. In names, <c>/</c> separates sections like <c>:</c>.</summary>
+    /// <summary>
+    /// Only keys with this prefix are read. A setting's name is its key without the prefix, with <c>/</c> treated as <c>:</c>.
+    /// </summary>
     public string Prefix { get; set; } = "";
 
     /// <summary>
-    /// Keeps the last values, so that the application starts when no site can be reached. Only its owner can read it. Null: the application
-    /// waits for a site at each start.
+    /// The path of a file that caches the latest values, so that the application can start when no site is reachable. Only the file's owner
+    /// can read it. If null, the application waits for a site at every start.
     /// </summary>
     public string? CopyFile { get; set; }
 
-    /// <summary>How long the start waits for a site if there is no copy.</summary>
+    /// <summary>How long startup waits for a site if there is no cache file.</summary>
     public TimeSpan StartTimeout { get; set; } = TimeSpan.FromSeconds(10);
 
-    /// <summary>Start without values if there is no copy and no site answers in time; they are added when one does.</summary>
+    /// <summary>
+    /// Whether to start without values if there is no cache file and no site answers in time. The values are loaded later.
+    /// </summary>
     public bool IsOptional { get; set; }
 
     /// <summary>The name under which this instance accepts or rejects staged releases. The default is <c>PROGRAM@HOST</c>.</summary>
@@ -35,7 +39,7 @@ public sealed class RegattaConfigurationOptions
     /// <summary>Called on a background thread when a problem appears, changes or goes away. Its exceptions are ignored.</summary>
     public Action<RegattaConfigurationStatus>? ProblemChanged { get; set; }
 
-    /// <summary>Each throws if it rejects the settings.</summary>
+    /// <summary>The checks to run on new settings. A check rejects the settings by throwing.</summary>
     internal List<Func<IConfiguration, Task>> Validators { get; } = [];
 
     /// <summary>
@@ -64,7 +68,7 @@ public sealed class RegattaConfigurationOptions
         ArgumentNullException.ThrowIfNull(section);
         Validators.Add(configuration =>
         {
-            // The binder would ignore such a value, and silently use the defaults.
+            // Fail if the section's value is not JSON. The binder would ignore it and silently use the defaults.
             if (configuration[section] is { } text && Settings.Parse(text, out string error) is null)
                 throw new FormatException($"{section} is not valid JSON: {error}");
             TOptions bound = new();

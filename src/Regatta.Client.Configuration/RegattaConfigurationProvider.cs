@@ -17,14 +17,14 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
 {
     private static readonly TimeSpan TryAgain = TimeSpan.FromSeconds(1);
 
-    /// <summary>How often the copy is written if only its age changes.</summary>
+    /// <summary>How often the cache file is rewritten if only its timestamp has changed.</summary>
     private static readonly TimeSpan CopyInterval = TimeSpan.FromMinutes(1);
 
     private readonly CancellationTokenSource _stopping = new();
     private readonly ManualResetEventSlim _hasRead = new();
     private bool _isLoaded;
 
-    // Only FollowAsync uses these.
+    // Only the FollowAsync loop uses the following fields, so they need no lock.
     private readonly Acknowledger _acknowledger = new(options);
     private TimeSpan? _staleness;
     private ConfigurationCopy? _saved;
@@ -37,7 +37,10 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
 
     private (ByteString First, ByteString AfterLast) Keys => KeyRanges.OfPrefix(options.Prefix);
 
-    /// <summary>Blocks only if there is no copy. Later calls change nothing: the values are always the latest ones.</summary>
+    /// <summary>
+    /// Starts loading the settings, and blocks only if there is no cache file. Later calls do nothing, because a watch keeps the values
+    /// current.
+    /// </summary>
     public override void Load()
     {
         if (_isLoaded)
@@ -62,7 +65,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
 
     public void Dispose()
     {
-        // What still runs sees the cancellation, and needs neither of them after it.
+        // No need to wait for the background loop: once it sees the cancellation, it no longer uses _stopping or _hasRead.
         _stopping.Cancel();
         _stopping.Dispose();
         _hasRead.Dispose();
@@ -97,7 +100,10 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         client?.Dispose();
     }
 
-    /// <summary>Fails if changes were lost, for example because the table was recreated. The caller then reads it again.</summary>
+    /// <summary>
+    /// Reads the settings, then applies changes from a watch. Throws if the watch cannot continue, for example because the table was
+    /// recreated. The caller then starts over.
+    /// </summary>
     private async Task ReadAndWatchAsync(RegattaClient client, CancellationToken stopping)
     {
         Watermark watermark = await ReadWatermarkAsync(client, stopping);
@@ -133,7 +139,8 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
             await UpdateAsync(watermark.TimeOf(revision) ?? currentAt, isNew: message.Events.Count > 0);
         }
 
-        // A release that changes only other keys is not to blame for settings that were invalid before.
+        // Accepts or rejects a revision only if it brought new settings (isNew). A release that changes only other keys must not be
+        // rejected for settings that were already invalid.
         async Task UpdateAsync(DateTimeOffset? currentAt, bool isNew)
         {
             string? rejection = await TryPublishAsync(pairs, revision, currentAt);
@@ -145,7 +152,10 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         }
     }
 
-    /// <summary>A node of a disconnected site still answers and keeps its watches. Only the staleness of a read shows the lag.</summary>
+    /// <summary>
+    /// Sends a small read to learn how stale the node's data is. The watch cannot show this, because it stays open even if the node's site
+    /// is cut off.
+    /// </summary>
     private async Task<Watermark> ReadWatermarkAsync(RegattaClient client, CancellationToken stopping)
     {
         DateTimeOffset asked = options.Client.Clock.GetUtcNow();
@@ -168,7 +178,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         return null;
     }
 
-    /// <returns>Why the last good settings stay in use; null if the new ones were accepted.</returns>
+    /// <returns>Why the new settings were rejected, or null if they were accepted.</returns>
     private async Task<string?> TryApplyAsync(SortedDictionary<string, string> pairs, RegattaConfigurationStatus next)
     {
         Dictionary<string, string?> values;
@@ -183,7 +193,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
             return e.Message;
         }
 
-        // Asking the listeners again would show the bad values again.
+        // Do not retry values that a reload listener has rejected, because that would expose them to the application again.
         if (_refused is { } refused && AreEqual(refused.Values, values))
             return refused.Reason;
         _refused = null;
@@ -205,7 +215,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         if (options.Validators.Count == 0)
             return;
         MemoryConfigurationProvider candidate = new(new MemoryConfigurationSource { InitialData = values });
-        // While it is first loaded, this provider is not in the root yet.
+        // Add this provider explicitly, because the configuration root does not list it during the first load.
         IEnumerable<IConfigurationProvider> sources = (root?.Providers ?? []).Union([this]);
         using ConfigurationRoot preview = new([.. sources.Select(source => new BorrowedProvider(source == this ? candidate : source))]);
         foreach (Func<IConfiguration, Task> validate in options.Validators)
@@ -224,12 +234,15 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         }
         catch (Exception)
         {
-            // A failing logger must not end the updates. The status still has the problem.
+            // An exception from the application's callback must not stop updates. The problem is still visible in Status.
         }
     }
 
-    /// <summary>Listeners throw if they cannot use a value, such as a mistyped log level. Its correction must still arrive.</summary>
-    /// <returns>What one has thrown; null: nothing.</returns>
+    /// <summary>
+    /// Notifies the reload listeners. They throw on values that they cannot use, such as a mistyped log level. The exception is caught so
+    /// that a corrected value can still be loaded later.
+    /// </summary>
+    /// <returns>The message of a listener's exception, or null if none threw.</returns>
     private string? TellListeners()
     {
         try
@@ -243,7 +256,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         }
     }
 
-    /// <returns>Why the copy could not be written; null: it was, or need not be.</returns>
+    /// <returns>An error message if the cache file could not be written; otherwise null.</returns>
     private string? Save(ConfigurationCopy copy)
     {
         if (options.CopyFile is not { } file
@@ -273,7 +286,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
     /// <param name="Time">Null if the node does not know how stale its data is.</param>
     private readonly record struct Watermark(ulong Revision, DateTimeOffset? Time)
     {
-        /// <summary>A time before which the revision includes all writes; null: this watermark cannot tell.</summary>
+        /// <summary>Returns a time such that the given revision includes all earlier writes, or null if that is unknown.</summary>
         public DateTimeOffset? TimeOf(ulong revision) => revision >= Revision ? Time : null;
     }
 }

@@ -11,10 +11,13 @@ internal static class Settings
     private const string Extension = ".json";
     private const string RootDocument = "appsettings.json";
 
-    // The same leniency as for appsettings.json on disk.
+    // Allow comments and trailing commas, as .NET does in appsettings.json.
     private static readonly JsonDocumentOptions Lenient = new() { AllowTrailingCommas = true, CommentHandling = JsonCommentHandling.Skip };
 
-    /// <summary>Names ignore case. A key overrides the same setting in a document; otherwise the last key in order wins.</summary>
+    /// <summary>
+    /// Builds the settings, whose names are case-insensitive. A setting stored as its own key overrides the same setting in a JSON
+    /// document. In other conflicts, the last key in sort order wins.
+    /// </summary>
     /// <param name="pairs">Keys with the prefix, and their values.</param>
     /// <exception cref="FormatException">A value that must be JSON does not parse.</exception>
     public static Dictionary<string, string?> Of(SortedDictionary<string, string> pairs, string prefix)
@@ -39,7 +42,7 @@ internal static class Settings
 
     private static bool IsRoot(string name) => name.Equals(RootDocument, StringComparison.OrdinalIgnoreCase);
 
-    /// <summary>Tells a broken document from a template such as <c>{Level} {Message}</c>.</summary>
+    /// <summary>Whether a value starts like a JSON object, as opposed to a template such as <c>{Level} {Message}</c>.</summary>
     private static bool LooksLikeObject(string value) => value.AsSpan().TrimStart() is ['{', .. var rest] && rest.TrimStart() is ['"', ..];
 
     /// <returns>Null unless the value is a JSON object or array.</returns>

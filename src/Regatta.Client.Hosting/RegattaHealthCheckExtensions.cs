@@ -7,7 +7,7 @@ namespace Regatta.Client.Hosting;
 /// <summary>Registers a health check that tests whether the application's Regatta client can reach a node.</summary>
 public static class RegattaHealthCheckExtensions
 {
-    /// <summary>Adds a check that asks the nodes of the application's client whether one of them answers.</summary>
+    /// <summary>Adds a health check that passes if the application's Regatta client can reach at least one node.</summary>
     public static IHealthChecksBuilder AddRegatta(this IHealthChecksBuilder builder, string name = "regatta")
     {
         ArgumentNullException.ThrowIfNull(builder);

@@ -21,7 +21,7 @@ public sealed class RegattaLockProvider(RegattaClient client, string table, long
         public async ValueTask<IDistributedSynchronizationHandle?> TryAcquireAsync(
             TimeSpan timeout = default, CancellationToken cancellationToken = default)
         {
-            // Even a free lock needs a moment.
+            // Enforce a minimum timeout, because acquiring even a free lock takes network round trips.
             TimeSpan wait = timeout < ShortestWait && timeout != Timeout.InfiniteTimeSpan ? ShortestWait : timeout;
             return await client.Leases.TryLockAsync(table, ByteString.CopyFromUtf8(name), ttl, wait, cancellationToken) is { } held
                 ? new Handle(held)

@@ -7,10 +7,10 @@ namespace Regatta.Client.Hosting;
 public static class RegattaServiceExtensions
 {
     /// <summary>
-    /// Adds a <see cref="RegattaClient"/>, an <see cref="IKeyValueTable"/> for the first table, one for each table with its name as the
-    /// key, and locks of the first table as <see cref="IDistributedLockProvider"/>.
+    /// Registers a <see cref="RegattaClient"/>, and an <see cref="IKeyValueTable"/> for each table as a service keyed by the table's name.
+    /// The first table is also registered without a key, and stores the locks of <see cref="IDistributedLockProvider"/>.
     /// </summary>
-    /// <param name="tables">Empty: the table <c>default</c>.</param>
+    /// <param name="tables">The names of the tables. If empty, the table <c>default</c> is used.</param>
     public static IServiceCollection AddRegatta(this IServiceCollection services, ClientOptions options, params string[] tables)
     {
         ArgumentNullException.ThrowIfNull(services);

@@ -28,7 +28,7 @@ internal sealed partial class SettingsMonitor : IHealthCheck, IHostedService
         }
     }
 
-    /// <summary>Starts logging, beginning with a problem that appeared earlier.</summary>
+    /// <summary>Sets the logger, and logs any current problem that appeared before a logger was available.</summary>
     public SettingsMonitor LogTo(ILogger logger)
     {
         lock (_gate)
@@ -41,7 +41,7 @@ internal sealed partial class SettingsMonitor : IHealthCheck, IHostedService
         return this;
     }
 
-    /// <summary>Never Unhealthy: one bad value must not take every instance of the application out of service.</summary>
+    /// <summary>Reports Degraded at worst, because one bad value must not take every instance of the application out of service.</summary>
     public Task<HealthCheckResult> CheckHealthAsync(HealthCheckContext context, CancellationToken cancellationToken = default) =>
         Task.FromResult(_status?.Problem is { } problem ? HealthCheckResult.Degraded(problem) : HealthCheckResult.Healthy());
 

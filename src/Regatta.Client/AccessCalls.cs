@@ -11,26 +11,26 @@ public sealed class AccessCalls
 
     internal AccessCalls(CallRunner runner) => _runner = runner;
 
-    /// <summary>Adds a rule, or replaces the rights of the one with the same who, tables and prefix.</summary>
+    /// <summary>Adds an access rule, or replaces the rights of an existing rule with the same identity, tables and prefix.</summary>
     public Task<AccessChanged> GrantAsync(AccessRule rule, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).GrantAsync(rule, options), token);
 
-    /// <summary>Removes the rule with that who, tables and prefix.</summary>
+    /// <summary>Removes the access rule with the given identity, tables and prefix.</summary>
     public Task<AccessChanged> RevokeAsync(AccessRule rule, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).RevokeAsync(rule, options), token);
 
     public Task<ListAccessResponse> ListAsync(CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Access.AccessClient(invoker).ListAsync(new(), options), token);
 
-    /// <summary>How to sign in by OpenID Connect, and who this client is.</summary>
+    /// <summary>Gets the node's OpenID Connect settings, and this client's identity as the node sees it.</summary>
     internal Task<SignInInfo> GetSignInAsync(CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Access.AccessClient(invoker).GetSignInAsync(new(), options), token);
 
-    /// <summary>Limits sites to some tables. They erase their copies of all others.</summary>
+    /// <summary>Restricts which tables the given sites store. Those sites erase their copies of all other tables.</summary>
     public Task<SiteChange> SetPlacementAsync(SetPlacementRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).SetPlacementAsync(request, options), token);
 
-    /// <summary>Removes a placement, or lets a forgotten site return.</summary>
+    /// <summary>Removes a restriction on which tables sites store, or readmits a site removed with <c>ForgetSiteAsync</c>.</summary>
     public Task<SiteChange> UnsetPlacementAsync(UnsetPlacementRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).UnsetPlacementAsync(request, options), token);
 

@@ -4,7 +4,7 @@ namespace Regatta.Client;
 
 /// <summary>
 /// Client for the Backup service: downloads and restores the files of tables. Throws the same exceptions as <see cref="KeyValueCalls"/>.
-/// Files have no timeout: large tables take time.
+/// File transfers have no timeout, because large tables take a long time.
 /// </summary>
 public sealed class BackupCalls
 {
@@ -12,7 +12,7 @@ public sealed class BackupCalls
 
     internal BackupCalls(CallRunner runner) => _runner = runner;
 
-    /// <summary>Copies a table on the node, as it is after this call.</summary>
+    /// <summary>Has the node take a current snapshot of a table, and returns a handle for downloading it.</summary>
     public async Task<CopiedTable> CopyAsync(string table, CancellationToken token)
     {
         DuplexCall<CopyRequest, CopyResponse> call = _runner.Duplex(
@@ -28,8 +28,8 @@ public sealed class BackupCalls
         }
     }
 
-    /// <summary>Creates a table from a copy. Completes when the table can be used.</summary>
-    /// <param name="read">Reads a part of the copy's files.</param>
+    /// <summary>Creates a table from the files of a backup. Completes when the table can be used.</summary>
+    /// <param name="read">Reads the part of a backup file that the node asks for.</param>
     public async Task<RestoredTable> RestoreAsync(
         RestoreTable table, Func<FilePart, CancellationToken, Task<ReadOnlyMemory<byte>>> read, CancellationToken token)
     {

@@ -10,7 +10,8 @@ internal sealed partial class CallRunner
         StreamAsync(session: null, call, token);
 
     /// <summary>
-    /// Fails over until the first message. After it, another node's stream would show another revision, so the stream ends with an error.
+    /// Runs a server-streaming call. Fails over to another node only before the first message. A later failure is an error, because another
+    /// node could continue at a different revision.
     /// </summary>
     public async IAsyncEnumerable<TReply> StreamAsync<TReply>(
         Session? session, StreamingCall<TReply> call, [EnumeratorCancellation] CancellationToken token)
@@ -34,7 +35,7 @@ internal sealed partial class CallRunner
                 }
                 if (step == Step.TryNext)
                     break;
-                // All messages have the same revision as the first one, and the consumer may stop early.
+                // Update the session at the first message, because the consumer may stop early. All later messages have the same revision.
                 if (!started)
                     Note(attempt, await stream.ResponseHeadersAsync);
                 yield return stream.ResponseStream.Current;

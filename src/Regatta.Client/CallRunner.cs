@@ -41,12 +41,12 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
 
     private readonly Metadata? _fixed = Fixed(options);
 
-    // One for each table: revisions of several tables are never compared, and a token has room for few.
+    // One session per table, because revisions are never compared across tables and a session token holds only a limited number.
     private readonly ConcurrentDictionary<ByteString, Session> _sessions = new();
 
     public TimeProvider Clock => options.Clock;
 
-    /// <summary>The session of a table's KV calls; null: none.</summary>
+    /// <summary>Returns the session for a table's KV calls, or null if sessions are turned off.</summary>
     public Session? SessionOf(ByteString table) => options.Session switch
     {
         null => _sessions.GetOrAdd(table, static _ => Session.Begin()),
@@ -59,11 +59,13 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
     public Task<TReply> ReadAsync<TReply>(Session? session, UnaryCall<TReply> call, CancellationToken token) =>
         UnaryAsync(call, session, isWrite: false, options.Timeout, token);
 
-    /// <summary>A read that may have less time than others. A node that does not answer within it is left.</summary>
+    /// <summary>
+    /// Runs a read with a shorter timeout than usual. If the node does not answer in time, later calls use the next endpoint.
+    /// </summary>
     public Task<TReply> ReadAsync<TReply>(TimeSpan limit, UnaryCall<TReply> call, CancellationToken token) =>
         UnaryAsync(call, session: null, isWrite: false, limit < options.Timeout ? limit : options.Timeout, token);
 
-    /// <summary>A call that takes any time, and may be repeated.</summary>
+    /// <summary>Runs a call without a timeout. The call must be safe to retry.</summary>
     public Task<TReply> WaitAsync<TReply>(UnaryCall<TReply> call, CancellationToken token) =>
         UnaryAsync(call, session: null, isWrite: false, timeout: null, token);
 
@@ -72,7 +74,7 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
     public Task<TReply> WriteAsync<TReply>(Session? session, UnaryCall<TReply> call, CancellationToken token) =>
         UnaryAsync(call, session, isWrite: true, options.Timeout, token);
 
-    /// <summary>Requests that are answered one by one, by one endpoint.</summary>
+    /// <summary>Opens a bidirectional stream to the current endpoint, on which each request gets one reply.</summary>
     public DuplexCall<TRequest, TReply> Duplex<TRequest, TReply>(
         Func<CallInvoker, CallOptions, AsyncDuplexStreamingCall<TRequest, TReply>> call, bool isWrite, CancellationToken token)
         where TReply : class
@@ -89,7 +91,7 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
         });
     }
 
-    /// <summary>A watch that continues at other endpoints; see <see cref="WatchRunner"/>.</summary>
+    /// <summary>Runs a watch that fails over to other endpoints; see <see cref="WatchRunner"/>.</summary>
     public IAsyncEnumerable<WatchResponse> WatchAsync(CreateWatch request, CancellationToken token) =>
         new WatchRunner(_endpoints, options, SessionOf(request.Table), () => Headers(seen: null), request).RunAsync(token);
 
@@ -142,7 +144,7 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
         }
     }
 
-    // A node that accepts connections but does not answer must leave time for the others.
+    // Caps the connect timeout at a share of the call's timeout, so that an unresponsive node leaves time to try the others.
     private static TimeSpan ConnectTimeout(ClientOptions options)
     {
         TimeSpan share = options.Timeout / (options.Endpoints.Count + 1);
@@ -188,8 +190,9 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
     }
 
     /// <summary>
-    /// Whether to restart the session because the table has lost what it has seen. The call had no effect. Only the client's own sessions
-    /// restart: a caller that supplied one must learn that its guarantees are broken.
+    /// Whether to retry with a reset session, because the node rejected the call after the table lost revisions that the session had seen.
+    /// The rejected call had no effect. If the caller supplied the session, the call fails instead, so that the caller learns that the
+    /// session's guarantees are broken.
     /// </summary>
     private bool RestartsSession(in Attempt attempt, RpcException refused)
     {

@@ -22,7 +22,7 @@ internal sealed class CallTelemetry : Interceptor, IDisposable
     public static CallTelemetry? Begin() =>
         ClientTelemetry.Duration.Enabled || ClientTelemetry.Source.HasListeners() ? new CallTelemetry() : null;
 
-    /// <summary>Sends the next attempt to this node.</summary>
+    /// <summary>Returns an invoker that sends the next attempt to the given node and traces it.</summary>
     public CallInvoker Through(ChannelRoute node)
     {
         _node = node.Address;
@@ -39,11 +39,11 @@ internal sealed class CallTelemetry : Interceptor, IDisposable
         AsyncServerStreamingCallContinuation<TRequest, TResponse> continuation) =>
         continuation(request, Traced(request, context));
 
-    /// <summary>The node does not work, and the next one is tried.</summary>
+    /// <summary>Adds a span event that says that a node failed and the client is moving to the next one.</summary>
     public void NoteFailover(ChannelRoute from, RpcException why) =>
         _span?.AddEvent(new ActivityEvent("failover", tags: new ActivityTagsCollection(ClientTelemetry.FailedNode(from, why))));
 
-    /// <summary>Notes the error if a part of the call fails.</summary>
+    /// <summary>Awaits one step of the call, and records the error if it fails.</summary>
     public async Task<T> NoteAsync<T>(Task<T> part)
     {
         try
@@ -57,19 +57,19 @@ internal sealed class CallTelemetry : Interceptor, IDisposable
         }
     }
 
-    /// <summary>As <see cref="NoteAsync"/>, for the whole call.</summary>
+    /// <summary>Awaits the whole call, records any error like <see cref="NoteAsync"/>, and ends the span.</summary>
     public async Task<T> EndAsync<T>(Task<T> call)
     {
         using (this)
             return await NoteAsync(call);
     }
 
-    /// <summary>The call has ended.</summary>
+    /// <summary>Ends the span and records the call's duration.</summary>
     public void Dispose()
     {
         if (_node is { } node)
         {
-            // The last one that was tried.
+            // Tag the call with the last node that was tried.
             Add("server.address", node.IdnHost);
             Add("server.port", node.Port);
         }
@@ -90,7 +90,8 @@ internal sealed class CallTelemetry : Interceptor, IDisposable
         _hasBegun = true;
         if (_span is null)
             return context;
-        // Otherwise the HTTP client sends the id of a span of its own, which is lost unless the application collects those, too.
+        // Send this span's ID explicitly. HttpClient would send the ID of its own span, which breaks the trace unless the application
+        // collects HttpClient's spans too.
         Metadata headers = [.. context.Options.Headers ?? []];
         DistributedContextPropagator.Current.Inject(_span, headers, static (all, name, value) => ((Metadata)all!).Add(name, value));
         return new ClientInterceptorContext<TRequest, TResponse>(context.Method, context.Host, context.Options.WithHeaders(headers));
@@ -101,7 +102,7 @@ internal sealed class CallTelemetry : Interceptor, IDisposable
         _tags.Add("db.operation.name", operation);
         if (table is not null)
             _tags.Add("db.collection.name", table);
-        // The tags are for samplers, which decide now.
+        // Pass the tags when starting the span, because that is when samplers decide whether to keep it.
         _span = ClientTelemetry.Source.StartActivity(
             table is null ? operation : $"{operation} {table}", ActivityKind.Client, parentContext: default, _tags);
     }

@@ -9,18 +9,18 @@ public sealed record ClientOptions
     /// <summary>Nodes of one site, at least one. The first is used as long as it answers, then the next.</summary>
     public IReadOnlyList<Endpoint> Endpoints { get; init; } = [new("127.0.0.1", 8443)];
 
-    /// <summary>Timeout of a call, over all endpoints that are tried; for a stream the timeout of each message.</summary>
+    /// <summary>The total timeout of a call, including retries at other endpoints. For a stream, it applies to each message.</summary>
     public TimeSpan Timeout { get; init; } = TimeSpan.FromSeconds(5);
 
     /// <summary>
-    /// Timeout of a connection until the node has answered on it; after that the node counts as unreachable. With N endpoints it is at most
-    /// <see cref="Timeout"/> / (N + 1), so that time is left for the others and for the answer.
+    /// How long a node has to accept a new connection and answer on it before it counts as unreachable. With N endpoints, this is capped at
+    /// <see cref="Timeout"/> / (N + 1), which leaves time to try the other endpoints and get a reply.
     /// </summary>
     public TimeSpan ConnectTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
     /// <summary>
-    /// The client's certificate and the CAs that it trusts; null: none, and those of the operating system. Files that
-    /// change are read again.
+    /// The client's certificate and the CAs that it trusts. If null, the client sends no certificate and trusts the operating system's CAs.
+    /// The files are reloaded when they change.
     /// </summary>
     public CertificateFiles? Certificates { get; init; }
 
@@ -31,8 +31,8 @@ public sealed record ClientOptions
     public string WriteMessage { get; init; } = "";
 
     /// <summary>
-    /// The name under which this client calls <see cref="ReleaseCalls.AcknowledgeAsync"/>; empty if it does not. A staged release of keys
-    /// that it reads then waits for its answer.
+    /// The name under which this client calls <see cref="ReleaseCalls.AcknowledgeAsync"/>, or empty if it never does. If set, a staged
+    /// release of keys that this client reads waits for the client to accept or reject it.
     /// </summary>
     public string Application { get; init; } = "";
 
@@ -40,15 +40,15 @@ public sealed record ClientOptions
     public int MaxReceiveBytes { get; init; } = 256 << 20;
 
     /// <summary>
-    /// The session of the KV calls. Null: the client has its own, so that it reads what it has written, at any node. See
-    /// <see cref="Session.None"/>.
+    /// The session for KV calls. If null, the client keeps its own, so that it reads its own writes at any node. Use
+    /// <see cref="Session.None"/> to turn sessions off.
     /// </summary>
     public Session? Session { get; init; }
 
     /// <summary>
-    /// Called with the reason when the client's own session starts again, because a table was recreated or has given up writes in a
-    /// recovery. What the application has read or written before may be gone. The call is then repeated. With a <see cref="Session"/> of
-    /// the application, that call fails instead. Called on any thread.
+    /// Called with the reason when the client resets its own session because a table was recreated or lost writes in a recovery. Data that
+    /// the application read or wrote earlier may be gone. The affected request is then retried. If the application supplied a
+    /// <see cref="Session"/>, the request fails instead. Called on any thread.
     /// </summary>
     public Action<string>? SessionRestarted { get; init; }
 
@@ -57,7 +57,7 @@ public sealed record ClientOptions
     /// </summary>
     public bool ForwardReads { get; init; }
 
-    /// <summary>Called with the provenance of each answer to a read, on any thread.</summary>
+    /// <summary>Called for each read with the site that answered and the staleness of its data. Called on any thread.</summary>
     public Action<Provenance>? Answered { get; init; }
 
     /// <summary>Clock for deadlines.</summary>
@@ -70,7 +70,7 @@ public sealed record ClientOptions
     internal Func<string>? TokenSource { get; init; }
 
     /// <param name="endpoints">The nodes as text: <c>HOST:PORT</c> or <c>https://HOST:PORT</c>, separated by commas.</param>
-    /// <exception cref="FormatException">One of them is no endpoint, or there is none.</exception>
+    /// <exception cref="FormatException">An endpoint is malformed, or the list is empty.</exception>
     public static ClientOptions Of(string endpoints)
     {
         ArgumentNullException.ThrowIfNull(endpoints);

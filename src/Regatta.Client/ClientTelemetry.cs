@@ -35,7 +35,9 @@ internal static class ClientTelemetry
     private static readonly Counter<long> Failovers = Meter.CreateCounter<long>(
         "regatta.client.failovers", "{failover}", "Calls and watches that a node failed, so that the client went on to the next one.");
 
-    /// <summary>Counted even without a listener, so that a listener that starts later reads the right value.</summary>
+    /// <summary>
+    /// The number of active watches. Maintained even without a metrics listener, so that one attached later sees the right value.
+    /// </summary>
     private static long _watches;
 
     static ClientTelemetry() => Meter.CreateObservableUpDownCounter(
@@ -56,6 +58,6 @@ internal static class ClientTelemetry
             { "server.address", node.Address.IdnHost }, { "server.port", node.Address.Port }, { "error.type", StatusName(why.StatusCode) },
         };
 
-    /// <summary>As gRPC's specification writes it, such as DEADLINE_EXCEEDED.</summary>
+    /// <summary>Returns the status code's name in the gRPC specification, such as DEADLINE_EXCEEDED.</summary>
     public static string StatusName(StatusCode status) => JsonNamingPolicy.SnakeCaseUpper.ConvertName(status.ToString());
 }

@@ -11,7 +11,7 @@ internal sealed class DuplexCall<TRequest, TReply>(
     where TReply : class
 {
     /// <summary>Sends a request and waits for the next message.</summary>
-    /// <exception cref="RegattaException">The node refused it, or cannot be reached.</exception>
+    /// <exception cref="RegattaException">The node refused the request, or cannot be reached.</exception>
     public async Task<TReply> AskAsync(TRequest request, CancellationToken token)
     {
         try
@@ -20,7 +20,7 @@ internal sealed class DuplexCall<TRequest, TReply>(
         }
         catch (Exception e) when (e is RpcException or IOException or HttpRequestException or InvalidOperationException)
         {
-            // Writing fails if the call was already refused or its connection has just ended. The reader gets the reason.
+            // The write fails if the call was already refused or its connection has just closed. The read below reports the real cause.
         }
 
         try

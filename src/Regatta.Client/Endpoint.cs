@@ -15,14 +15,14 @@ public sealed record Endpoint(string Host, int Port)
 
     private const string Insecure = "http://";
 
-    /// <summary>Whether to use TLS; null: if the client has certificates (<see cref="ClientOptions.Certificates"/>).</summary>
+    /// <summary>Whether to use TLS. If null, TLS is used when <see cref="ClientOptions.Certificates"/> is set.</summary>
     public bool? UsesTls { get; init; }
 
     public override string ToString() => Host.Contains(':', StringComparison.Ordinal) ? $"[{Host}]:{Port}" : $"{Host}:{Port}";
 
     /// <param name="text">HOST:PORT, http://HOST:PORT or https://HOST:PORT.</param>
     /// <param name="endpoint">The endpoint, if the text is valid.</param>
-    /// <param name="error">Otherwise an error message that quotes the text and says what is allowed.</param>
+    /// <param name="error">If the text is invalid, an error message that quotes it and lists the allowed forms.</param>
     public static bool TryParse(string text, [NotNullWhen(true)] out Endpoint? endpoint, [NotNullWhen(false)] out string? error)
     {
         endpoint = null;
@@ -53,7 +53,7 @@ public sealed record Endpoint(string Host, int Port)
         return Uri.CheckHostName(host) switch
         {
             UriHostNameType.Dns or UriHostNameType.IPv4 => host,
-            // Without brackets the last group could be meant as the port.
+            // Require brackets around an IPv6 address, because its last group could otherwise be mistaken for the port.
             UriHostNameType.IPv6 when host[0] == '[' => host[1..^1],
             _ => null,
         };

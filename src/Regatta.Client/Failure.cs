@@ -9,8 +9,8 @@ namespace Regatta.Client;
 internal static class Failure
 {
     /// <summary>
-    /// The node is unavailable or unreachable. If a connection breaks while it is being established, the library reports INTERNAL; the
-    /// inner exception shows the cause.
+    /// Whether the node is unavailable or unreachable. This includes a connection that broke while being established, which the gRPC
+    /// library reports as INTERNAL with an inner exception.
     /// </summary>
     public static bool IsUnavailable(RpcException e) =>
         e.StatusCode == StatusCode.Unavailable
@@ -21,7 +21,7 @@ internal static class Failure
         if (BrokenCall.NeverSent(e))
             return Unreachable(e, endpoint);
         WriteOutcome outcome = WriteOutcomes.Of(e);
-        // Some connection errors have status codes that nodes also use for refusals.
+        // The status code alone does not prove that the node refused the call, because some connection errors use the same codes.
         bool isFromNode = !BrokenCall.Broke(e);
         return e.StatusCode switch
         {

@@ -12,11 +12,13 @@ public sealed class HistoryCalls
 
     internal HistoryCalls(CallRunner runner) => _runner = runner;
 
-    /// <summary>What <see cref="RevertAsync"/> would change, in pages. Returns at least one, which has the header.</summary>
+    /// <summary>
+    /// Lists what <see cref="RevertAsync"/> would change. Always returns at least one page, which has the response header.
+    /// </summary>
     public IAsyncEnumerable<CompareResponse> CompareAsync(PastState state, CancellationToken token) =>
         _runner.StreamAsync((invoker, options) => new History.HistoryClient(invoker).Compare(state, options), token);
 
-    /// <summary>Writes earlier content as one new revision.</summary>
+    /// <summary>Restores a table or key to an earlier state by writing that state as one new revision.</summary>
     public Task<RevertResponse> RevertAsync(PastState state, CancellationToken token) => _runner.WriteAsync(
         _runner.SessionOf(state.Table), (invoker, options) => new History.HistoryClient(invoker).RevertAsync(state, options), token);
 
@@ -29,7 +31,7 @@ public sealed class HistoryCalls
     public Task<TableLogResponse> LogAsync(TableLogRequest request, CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new History.HistoryClient(invoker).LogAsync(request, options), token);
 
-    /// <summary>The changes of a key that the changelog has, oldest first, in pages.</summary>
+    /// <summary>Lists a key's changes in pages, oldest first, as far back as the table's changelog reaches.</summary>
     public IAsyncEnumerable<KeyHistoryResponse> KeyAsync(KeyHistoryRequest request, CancellationToken token) =>
         _runner.StreamAsync((invoker, options) => new History.HistoryClient(invoker).Key(request, options), token);
 }

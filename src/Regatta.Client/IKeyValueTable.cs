@@ -11,25 +11,25 @@ public interface IKeyValueTable
 {
     string Name { get; }
 
-    /// <returns>Null: the key does not exist.</returns>
+    /// <returns>The key and its value, or null if the key does not exist.</returns>
     Task<TableEntry?> GetAsync(string key, CancellationToken token = default);
 
     /// <summary>All keys with this prefix, in key order, at one revision.</summary>
     IAsyncEnumerable<TableEntry> ListAsync(string prefix, CancellationToken token = default);
 
-    /// <returns>The table's revision with the value.</returns>
+    /// <returns>The revision at which the value was written.</returns>
     Task<long> PutAsync(string key, ReadOnlyMemory<byte> value, CancellationToken token = default);
 
     /// <summary>Writes only if nobody else has changed the key since it was read.</summary>
-    /// <param name="before">What was read; null: the key did not exist.</param>
-    /// <returns>False: somebody has, and nothing was written.</returns>
+    /// <param name="before">The entry that was read earlier, or null if the key did not exist.</param>
+    /// <returns>False if the key has changed, in which case nothing was written.</returns>
     Task<bool> TryPutAsync(string key, ReadOnlyMemory<byte> value, TableEntry? before, CancellationToken token = default);
 
-    /// <returns>False: the key did not exist.</returns>
+    /// <returns>False if the key did not exist.</returns>
     Task<bool> DeleteAsync(string key, CancellationToken token = default);
 
-    /// <summary>Every change from now on, or from a revision on, once and in order, also if a node fails. Endless.</summary>
-    /// <param name="prefix">Of the keys.</param>
-    /// <param name="from">The first revision; 0: the next one.</param>
+    /// <summary>Streams every change exactly once and in order, even if a node fails. Runs until cancelled.</summary>
+    /// <param name="prefix">The prefix of the keys to watch.</param>
+    /// <param name="from">The first revision to deliver, or 0 for new changes only.</param>
     IAsyncEnumerable<TableChange> WatchAsync(string prefix, long from = 0, CancellationToken token = default);
 }

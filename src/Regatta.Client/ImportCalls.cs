@@ -4,12 +4,12 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Client;
 
 /// <summary>
-/// Client for the Import service: fills a table from another store, with that store's revisions. Throws the same exceptions as
-/// <see cref="KeyValueCalls"/>. After any of them, <see cref="StatusAsync"/> says where to continue. Keys are sent without a timeout.
+/// Client for the Import service: fills a table from another store, preserving that store's revisions. Throws the same exceptions as
+/// <see cref="KeyValueCalls"/>. After a failure, <see cref="StatusAsync"/> says where to resume. Keys are sent without a timeout.
 /// </summary>
 public sealed class ImportCalls
 {
-    /// <summary>Size at which a request is sent.</summary>
+    /// <summary>Keys are batched into one request until they reach this size.</summary>
     private const int RequestBytes = 256 << 10;
 
     private const int LeasesPerRequest = 1000;
@@ -18,14 +18,14 @@ public sealed class ImportCalls
 
     internal ImportCalls(CallRunner runner) => _runner = runner;
 
-    /// <summary>How far the import of a table is. Linearizable.</summary>
+    /// <summary>Gets the progress of a table's import with a linearizable read.</summary>
     public Task<ImportStatus> StatusAsync(string table, CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Import.ImportClient(invoker).StatusAsync(new() { Table = table }, options), token);
 
-    /// <summary>Creates the table with its first state.</summary>
-    /// <param name="table">Describes the table; without keys.</param>
-    /// <param name="keys">In ascending order.</param>
-    /// <param name="token">Gives the import up.</param>
+    /// <summary>Creates the table from a full copy of the source store's keys at one revision.</summary>
+    /// <param name="table">The request that describes the table. Leave its keys empty.</param>
+    /// <param name="keys">The keys to load, in ascending order.</param>
+    /// <param name="token">Cancels the import.</param>
     public Task<ImportStatus> LoadAsync(ImportLoadRequest table, IAsyncEnumerable<ImportedKey> keys, CancellationToken token) => SendAsync(
         static (invoker, options) => new Import.ImportClient(invoker).Load(options), keys,
         (part, more) => new ImportLoadRequest(table) { Keys = { part }, More = more }, token);
@@ -36,9 +36,9 @@ public sealed class ImportCalls
             static (invoker, options) => new Import.ImportClient(invoker).Apply(options), changes.ToAsyncEnumerable(),
             (part, more) => new ImportApplyRequest { Table = table, Incarnation = incarnation, Changes = { part }, More = more }, token);
 
-    /// <summary>Ends the import, if the table is at that revision.</summary>
-    /// <param name="table">Describes the table; without leases.</param>
-    /// <param name="leases">All leases of the other store.</param>
+    /// <summary>Finishes the import, provided that the table is at the revision given in the request.</summary>
+    /// <param name="table">The request that describes the table. Leave its leases empty.</param>
+    /// <param name="leases">All leases of the source store.</param>
     /// <param name="token">Cancels the call.</param>
     public async Task<ImportStatus> FinishAsync(ImportFinishRequest table, IEnumerable<LeaseInfo> leases, CancellationToken token)
     {

@@ -22,7 +22,7 @@ public sealed class KeptLease : IAsyncDisposable
     private readonly CancellationTokenSource _lost;
     private readonly Task _renewing;
 
-    /// <param name="asked">Timestamp of the grant request, which is before the lease began.</param>
+    /// <param name="asked">When the grant request was sent. The lease cannot have started earlier.</param>
     internal KeptLease(LeaseCalls leases, string table, LeaseInfo granted, long asked, TimeProvider clock)
     {
         (_leases, _table, Id, _interval, _clock) = (leases, table, granted.Id, TimeOf(granted.TtlSeconds) / RenewalsPerTtl, clock);
@@ -35,7 +35,7 @@ public sealed class KeptLease : IAsyncDisposable
     /// <summary>Cancelled when the lease may have ended, because no node has renewed it in time, or somebody has revoked it.</summary>
     public CancellationToken Lost => _lost.Token;
 
-    /// <summary>Revokes the lease. If that fails it ends by itself.</summary>
+    /// <summary>Revokes the lease. If that fails, the lease expires after its TTL.</summary>
     public async ValueTask DisposeAsync()
     {
         if (_stopping.IsCancellationRequested)
@@ -51,13 +51,13 @@ public sealed class KeptLease : IAsyncDisposable
             }
             catch (Exception e) when (e is RegattaException or ObjectDisposedException)
             {
-                // As above.
+                // The lease could not be revoked, but it will expire after its TTL.
             }
         }
     }
 
     /// <summary>Restarts the timer that reports the loss of the lease. A timer fires on time even while a renewal hangs.</summary>
-    /// <param name="asked">A timestamp before the lease's last beginning.</param>
+    /// <param name="asked">When the latest grant or renewal request was sent.</param>
     /// <returns>The pause until the next renewal.</returns>
     private TimeSpan Extend(long asked, LeaseInfo lease)
     {
@@ -75,7 +75,7 @@ public sealed class KeptLease : IAsyncDisposable
             {
                 await Task.Delay(pause, _clock, ending.Token);
                 long asked = _clock.GetTimestamp();
-                // A node that does not answer must leave time for another one.
+                // Time out after one renewal interval, so that there is time to try another node before the lease expires.
                 pause = Extend(asked, await _leases.RenewAsync(_table, Id, _interval, ending.Token));
             }
             catch (RegattaException e) when (e.Status == StatusCode.NotFound)
@@ -107,15 +107,17 @@ public sealed class HeldLock : IAsyncDisposable
 
     internal HeldLock(KeptLease lease, LockResponse held) => (_lease, Key, CreateRevision) = (lease, held.Key, held.CreateRevision);
 
-    /// <summary>Exists while this process holds the lock. Guard writes with a compare of its create revision.</summary>
+    /// <summary>
+    /// The lock's key, which exists while this process holds the lock. To fence writes, compare its create revision in a transaction.
+    /// </summary>
     public Google.Protobuf.ByteString Key { get; }
 
-    /// <summary>Of <see cref="Key"/>. Later holders have a higher one.</summary>
+    /// <summary>The create revision of <see cref="Key"/>. Each later holder of the lock has a higher one.</summary>
     public long CreateRevision { get; }
 
     /// <inheritdoc cref="KeptLease.Lost"/>
     public CancellationToken Lost => _lease.Lost;
 
-    /// <summary>Gives the lock back.</summary>
+    /// <summary>Releases the lock.</summary>
     public ValueTask DisposeAsync() => _lease.DisposeAsync();
 }

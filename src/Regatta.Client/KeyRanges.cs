@@ -5,7 +5,7 @@ namespace Regatta.Client;
 /// <summary>Converts a key prefix to the <c>key</c> and <c>range_end</c> fields of a request.</summary>
 public static class KeyRanges
 {
-    /// <param name="prefix">Text. Empty: all keys.</param>
+    /// <param name="prefix">The key prefix, or empty for all keys.</param>
     /// <returns>The fields <c>key</c> and <c>range_end</c>.</returns>
     public static (ByteString First, ByteString AfterLast) OfPrefix(string prefix)
     {
@@ -13,7 +13,7 @@ public static class KeyRanges
             return (ByteString.CopyFrom(0), ByteString.CopyFrom(0));
         ByteString first = ByteString.CopyFromUtf8(prefix);
         byte[] afterLast = first.ToByteArray();
-        // UTF-8 has no byte 0xff.
+        // The increment cannot overflow, because UTF-8 never contains the byte 0xff.
         afterLast[^1]++;
         return (first, UnsafeByteOperations.UnsafeWrap(afterLast));
     }

@@ -32,9 +32,9 @@ public sealed class KeyValueCalls
             _runner.SessionOf(request.Table), (invoker, options) => new KV.KVClient(invoker).DeleteRangeAsync(request, options), token);
 
     /// <summary>
-    /// Watches changes from a revision on: each change of the keys exactly once and in order, also if the watch breaks and continues at
-    /// another endpoint. Endless. A message has the events of one or several revisions, or a part of one. If progress messages are
-    /// requested, messages without events report the revision up to which all changes were delivered.
+    /// Streams each change to the keys exactly once and in order, even across a failover to another endpoint. Runs until cancelled. A
+    /// message holds the events of one or more revisions, or part of one revision. If progress messages are requested, a message without
+    /// events reports the revision up to which all changes were delivered.
     /// </summary>
     public IAsyncEnumerable<WatchResponse> WatchAsync(CreateWatch request, CancellationToken token) => _runner.WatchAsync(request, token);
 

@@ -18,16 +18,16 @@ public sealed class LeaseCalls
 
     internal LeaseCalls(CallRunner runner, KeyValueCalls kv, TimeProvider clock) => (_runner, _kv, _clock) = (runner, kv, clock);
 
-    /// <summary>Begins a lease.</summary>
-    /// <param name="ttl">The table's keys with this lease are deleted after this time, unless it is renewed. At least 2.</param>
+    /// <summary>Grants a lease.</summary>
+    /// <param name="ttl">The TTL in seconds, at least 2. Unless the lease is renewed, its keys are deleted after this time.</param>
     public Task<LeaseInfo> GrantAsync(string table, long ttl, CancellationToken token)
     {
         GrantLeaseRequest request = new() { Table = ByteString.CopyFromUtf8(table), TtlSeconds = ttl };
-        // If its answer is lost, a lease without keys ends by itself.
+        // A grant is safe to retry like a read: if a reply is lost, the extra lease has no keys and simply expires.
         return _runner.ReadAsync((invoker, options) => new Leases.LeasesClient(invoker).GrantAsync(request, options), token);
     }
 
-    /// <summary>Gives a lease its full time again.</summary>
+    /// <summary>Resets a lease to its full TTL.</summary>
     public Task<LeaseInfo> RenewAsync(string table, long id, CancellationToken token) => RenewAsync(table, id, TimeSpan.MaxValue, token);
 
     internal Task<LeaseInfo> RenewAsync(string table, long id, TimeSpan limit, CancellationToken token) =>
@@ -37,7 +37,7 @@ public sealed class LeaseCalls
     public Task<RevokeLeaseResponse> RevokeAsync(string table, long id, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Leases.LeasesClient(invoker).RevokeAsync(Request(table, id), options), token);
 
-    /// <summary>How long a lease still lasts, and its keys.</summary>
+    /// <summary>Gets a lease's remaining TTL and its keys.</summary>
     public Task<LeaseInfo> GetAsync(string table, long id, CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Leases.LeasesClient(invoker).GetAsync(Request(table, id), options), token);
 
@@ -48,7 +48,7 @@ public sealed class LeaseCalls
         return (await _runner.ReadAsync((invoker, options) => new Leases.LeasesClient(invoker).ListAsync(request, options), token)).Ids;
     }
 
-    /// <summary>Begins a lease, and renews it until the result is disposed.</summary>
+    /// <summary>Grants a lease, and renews it until the result is disposed.</summary>
     /// <inheritdoc cref="GrantAsync"/>
     public async Task<KeptLease> KeepAsync(string table, long ttl, CancellationToken token)
     {
@@ -58,19 +58,23 @@ public sealed class LeaseCalls
     }
 
     /// <summary>
-    /// Waits for a lock, and keeps it until the result is disposed. Callers with the same name get it one after the other. While no node
-    /// can be reached it goes on waiting, as long as its lease lasts. Afterwards this client's reads of the table include what earlier
-    /// holders have written to it.
+    /// Acquires a lock, and holds it until the result is disposed. Only one caller at a time holds the lock of a given name. If no node is
+    /// reachable, keeps waiting for as long as the caller's lease lasts. Once the lock is acquired, this client's reads of the table see
+    /// all writes of earlier holders.
     /// </summary>
-    /// <param name="name">The lock's keys are below <c>NAME/</c>. Any other key there counts as a holder.</param>
+    /// <param name="name">
+    /// The lock's name. Its keys are stored under <c>NAME/</c>, and any unrelated key there also counts as a holder.
+    /// </param>
     /// <param name="ttl">If this process ends without giving the lock back, others get it after this time, in seconds. At least 2.</param>
     /// <exception cref="RegattaException">The lease has ended, or the call was refused.</exception>
     public async Task<HeldLock> LockAsync(string table, ByteString name, long ttl, CancellationToken token) =>
         (await TryLockAsync(table, name, ttl, Timeout.InfiniteTimeSpan, token))!;
 
     /// <summary>As <see cref="LockAsync"/>, but waits for a limited time.</summary>
-    /// <param name="wait">It begins when a node has granted the lease, and includes the two calls that even a free lock takes.</param>
-    /// <returns>Null: the time is over.</returns>
+    /// <param name="wait">
+    /// The time limit. It starts once the lease is granted, and must cover the two calls needed even for a free lock.
+    /// </param>
+    /// <returns>The lock, or null if the wait timed out.</returns>
     /// <inheritdoc cref="LockAsync"/>
     public async Task<HeldLock?> TryLockAsync(string table, ByteString name, long ttl, TimeSpan wait, CancellationToken token)
     {
@@ -88,7 +92,8 @@ public sealed class LeaseCalls
                     // Safe to retry: the place in the queue belongs to the lease, so the caller keeps it.
                     LockResponse held = await _runner.WaitAsync(
                         (invoker, options) => new Leases.LeasesClient(invoker).LockAsync(request, options), waiting.Token);
-                    // The session learns the revision, so that no later read is from before the lock.
+                    // This read advances the session to the lock's revision, so that later reads never see data from before the lock was
+                    // acquired.
                     await _kv.RangeAsync(
                         new RangeRequest { Table = request.Table, Key = held.Key, MinRevision = held.Header.Revision }, waiting.Token);
                     return new HeldLock(lease, held);

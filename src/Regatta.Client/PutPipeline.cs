@@ -14,8 +14,8 @@ namespace Regatta.Client;
 public sealed class PutPipeline(RegattaClient client, string table, int window)
 {
     /// <summary>
-    /// Maximum bytes of keys and values in flight. A node queues 64 MiB for all its clients (log.max-pending-bytes) and refuses more. On a
-    /// slow link each put must arrive within its timeout.
+    /// The maximum bytes of keys and values in flight. Kept small because a node queues only 64 MiB for all its clients
+    /// (log.max-pending-bytes), and because each put must arrive within its timeout even on a slow link.
     /// </summary>
     public const long MaxBytesInFlight = 4 << 20;
 
@@ -49,7 +49,7 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
     /// Writes until the records end, one fails or <paramref name="token"/> is cancelled. Puts in flight are still awaited (each has its own
     /// deadline), so that the result is exact: every record before the first failure was written.
     /// </summary>
-    /// <param name="records">In order of their positions.</param>
+    /// <param name="records">The records to write, in ascending order of position.</param>
     /// <param name="skipRefused">Skip records that the node refuses. Other failures always end the run.</param>
     /// <param name="token">Ends the run early; the result says how many records were written.</param>
     public async Task<PutPipelineResult> RunAsync(IAsyncEnumerable<PutRecord> records, bool skipRefused, CancellationToken token)
@@ -138,7 +138,7 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
                         _unsettled.Add(request.Key);
                 }
 
-                // If no put has ever reached the site, the address is probably wrong.
+                // Do not retry an unreachable site if no put has ever reached it, because the address is probably wrong.
                 bool isTransient = e.Kind is not (FailureKind.Refused or FailureKind.Applied)
                     && (Written > 0 || lost is not null || e.Kind != FailureKind.Unreachable);
                 if (!isTransient || _stop || token.IsCancellationRequested || client.Clock.GetElapsedTime(began) >= RetryFor)
@@ -168,7 +168,7 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
             _stop = true;
         lock (_lock)
         {
-            // Limits the stored failures of skipped records. Failures that end the run are at most as many as the window.
+            // Keep only the first failures of skipped records. Always keep those that end the run; the puts in flight bound their number.
             if (_failed++ < KeptFailures || !goOn)
                 _failures.Add(new PutFailure(record.Position, error));
         }

@@ -18,7 +18,7 @@ internal sealed class PutWindow(int puts, long bytes)
     {
         while (true)
         {
-            // Also if the window is not full: with a fast site it never is.
+            // Check for cancellation here too, because with a fast site the window never fills and the wait below is never reached.
             token.ThrowIfCancellationRequested();
             if (TryEnter(size, out Task change))
                 return;

@@ -20,7 +20,7 @@ public sealed class QuotaCalls
     public Task<QuotaChanged> SetRateAsync(WriteRate rate, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Quotas.QuotasClient(invoker).SetRateAsync(rate, options), token);
 
-    /// <summary>The quotas that the caller may see, sorted by name.</summary>
+    /// <summary>Lists the quotas that the caller has permission to see, sorted by name.</summary>
     public Task<QuotaList> ListAsync(CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Quotas.QuotasClient(invoker).ListAsync(new(), options), token);
 }

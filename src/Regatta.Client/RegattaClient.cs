@@ -51,7 +51,7 @@ public sealed class RegattaClient : IDisposable
 
     internal TimeProvider Clock { get; }
 
-    /// <summary>A table for applications.</summary>
+    /// <summary>Returns a simplified API for one table, with string keys.</summary>
     public IKeyValueTable Table(string name) => new KeyValueTable(this, name);
 
     public void Dispose() => _runner.Dispose();

@@ -40,7 +40,7 @@ public sealed class RegattaException : Exception
 
     public FailureKind Kind { get; }
 
-    /// <summary>The gRPC status from the node or the local library.</summary>
+    /// <summary>The gRPC status code, from the node or from the client's gRPC library.</summary>
     public StatusCode Status { get; }
 
     /// <summary>
@@ -51,6 +51,6 @@ public sealed class RegattaException : Exception
     /// <summary>The values that come with <see cref="Reason"/>; see docs/reference/api-errors.md.</summary>
     public IReadOnlyDictionary<string, string> Metadata { get; }
 
-    /// <summary>What the caller can do, without capital and full stop; empty if the message is enough.</summary>
+    /// <summary>Advice for the caller, as a lowercase phrase without a final period. Empty if the message is enough.</summary>
     public string Hint { get; }
 }

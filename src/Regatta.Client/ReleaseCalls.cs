@@ -12,31 +12,33 @@ public sealed class ReleaseCalls
 
     internal ReleaseCalls(CallRunner runner) => _runner = runner;
 
-    /// <summary>Stages a table, or replaces its plan.</summary>
+    /// <summary>Turns on staged releases for a table, or replaces its release plan.</summary>
     public Task<ReleaseStatus> InitAsync(InitReleasesRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).InitAsync(request, options), token);
 
-    /// <summary>Makes a staged table an ordinary one again, and deletes its draft.</summary>
+    /// <summary>Turns off staged releases for a table, and deletes its draft (the table that holds unreleased changes).</summary>
     public Task<RemoveReleasesResponse> RemoveAsync(RemoveReleasesRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).RemoveAsync(request, options), token);
 
-    /// <summary>One page of the changes in the draft, a release or a rollback.</summary>
+    /// <summary>Gets one page of a diff: the unreleased changes, or the changes that a release or rollback makes.</summary>
     public Task<ReleaseDiff> DiffAsync(ReleaseDiffRequest request, CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Releases.ReleasesClient(invoker).DiffAsync(request, options), token);
 
-    /// <summary>Releases the draft's content to the first ring.</summary>
+    /// <summary>Starts a release, which brings the changes in the table's draft to the first ring (group of sites).</summary>
     public Task<ReleaseStatus> StartAsync(StartReleaseRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).StartAsync(request, options), token);
 
-    /// <summary>Starts a release of an earlier release's content, in place of any release in progress. Safe to repeat.</summary>
+    /// <summary>Rolls back by releasing an earlier release's content again. Replaces any release in progress. Safe to repeat.</summary>
     public Task<ReleaseStatus> RollbackAsync(RollbackRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).RollbackAsync(request, options), token);
 
-    /// <summary>Allows the release into the next ring, once its current ring has passed.</summary>
+    /// <summary>
+    /// Approves the release for the next ring (group of sites), which it enters once it has passed the current ring's checks.
+    /// </summary>
     public Task<ReleaseStatus> ApproveAsync(ReleaseStepRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).ApproveAsync(request, options), token);
 
-    /// <summary>Passes the current ring, whatever the evidence says.</summary>
+    /// <summary>Marks the current ring (group of sites) as passed, regardless of its checks and its remaining bake time.</summary>
     public Task<ReleaseStatus> PromoteAsync(ReleaseStepRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).PromoteAsync(request, options), token);
 
@@ -44,23 +46,31 @@ public sealed class ReleaseCalls
     public Task<ReleaseStatus> PauseAsync(ReleaseStepRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).PauseAsync(request, options), token);
 
-    /// <summary>Continues a release that is paused, interrupted, or held by missing readers.</summary>
+    /// <summary>
+    /// Resumes a release that was paused, interrupted, or put on hold because clients that read the table have disappeared.
+    /// </summary>
     public Task<ReleaseStatus> ResumeAsync(ReleaseStepRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).ResumeAsync(request, options), token);
 
-    /// <summary>Takes the release back in every ring.</summary>
+    /// <summary>Aborts the release in progress, and reverts its changes at every site that it has reached.</summary>
     public Task<ReleaseStatus> AbortAsync(ReleaseStepRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).AbortAsync(request, options), token);
 
-    /// <summary>Writes keys to the draft and all rings at once, or lifts such hotfixes.</summary>
+    /// <summary>
+    /// Writes keys to the draft and all sites at once, bypassing the staged rollout. Releases cannot change these keys until a later call
+    /// lifts the hotfix.
+    /// </summary>
     public Task<ReleaseStatus> HotfixAsync(HotfixRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).HotfixAsync(request, options), token);
 
-    /// <summary>The state of a staged table, as far as the site knows it.</summary>
+    /// <summary>Gets the status of a table's staged releases, as known to the site that answers.</summary>
     public Task<ReleaseStatus> StatusAsync(ReleaseStatusRequest request, CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Releases.ReleasesClient(invoker).StatusAsync(request, options), token);
 
-    /// <summary>Accepts or rejects a revision that the application has read. Safe to repeat, and harmless on any table.</summary>
+    /// <summary>
+    /// Reports that the application accepts or rejects a revision that it has read. Safe to repeat, and harmless on a table without staged
+    /// releases.
+    /// </summary>
     public Task<AcknowledgeResponse> AcknowledgeAsync(AcknowledgeRequest request, CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Releases.ReleasesClient(invoker).AcknowledgeAsync(request, options), token);
 }

@@ -33,22 +33,27 @@ public sealed class Session
         }
     }
 
-    /// <summary>A session that has seen nothing.</summary>
+    /// <summary>Starts a new, empty session.</summary>
     public static Session Begin() => new(SessionToken.Empty, changed: null);
 
     /// <summary>Continues a session from its token.</summary>
-    /// <param name="token">What <see cref="Token"/> gave, or empty.</param>
+    /// <param name="token">An earlier value of <see cref="Token"/>, or empty for a new session.</param>
     /// <param name="changed">
-    /// Called with the new token after each change, one call at a time. Calls of the session wait until it returns.
+    /// Called with the new token after each change, never concurrently. Requests that use the session wait until it returns.
     /// </param>
-    /// <exception cref="FormatException">The text is no token, or has a newer version.</exception>
+    /// <exception cref="FormatException">The text is not a session token, or has a newer format version.</exception>
     public static Session Resume(string token, Action<string>? changed = null) =>
         SessionToken.TryParse(token, out SessionToken? seen, out string? problem)
             ? new Session(seen, changed)
             : throw new FormatException($"this is not a session token: {problem}");
 
-    /// <summary>Takes the token of an answer. It replaces the one that was sent, because the node may have removed something.</summary>
-    /// <param name="sent">If the session has advanced past this token meanwhile, the two are merged.</param>
+    /// <summary>
+    /// Stores the session token from a response. It replaces the token that was sent instead of being merged with it, because the node may
+    /// have removed entries.
+    /// </summary>
+    /// <param name="sent">
+    /// The token sent with the request. If the session has changed since then, the response's token is merged into it.
+    /// </param>
     internal void Take(string text, string? sent)
     {
         lock (_gate)
@@ -58,7 +63,7 @@ public sealed class Session
         }
     }
 
-    /// <summary>Adds what a watch has delivered.</summary>
+    /// <summary>Advances the session to a revision that a watch has delivered.</summary>
     internal void Take(ByteString table, in SeenTable seen)
     {
         lock (_gate)

@@ -15,15 +15,15 @@ public sealed class SiteCalls
 
     internal SiteCalls(CallRunner runner) => _runner = runner;
 
-    /// <summary>Completes when the node leads the table's group.</summary>
+    /// <summary>Transfers a table's Raft leadership to a node, and completes when that node is the leader.</summary>
     public Task<MoveLeaderResponse> MoveLeaderAsync(string table, ulong nodeId, CancellationToken token)
     {
         MoveLeaderRequest request = new() { Table = ByteString.CopyFromUtf8(table), NodeId = nodeId };
         return _runner.ReadAsync((invoker, options) => new Site.SiteClient(invoker).MoveLeaderAsync(request, options), token);
     }
 
-    /// <summary>Every node's hashes of a table.</summary>
-    /// <param name="revision">0: the newest.</param>
+    /// <summary>Gets a table's hashes from every node of the site.</summary>
+    /// <param name="revision">The revision to hash, or 0 for the latest.</param>
     public Task<TableHashResponse> TableHashAsync(string table, ulong revision, CancellationToken token)
     {
         TableHashRequest request = new() { Table = ByteString.CopyFromUtf8(table), Revision = revision };
@@ -31,8 +31,8 @@ public sealed class SiteCalls
     }
 
     /// <summary>
-    /// Replaces a follower site's table with the leader site's, and completes when that is done. Needed if the table is fenced because the
-    /// leader site was restored from an older backup.
+    /// Replaces a follower site's copy of a table with the leader site's, and waits for that to finish. Needed when replication has stopped
+    /// (the table is fenced) because the leader site was restored from an older backup.
     /// </summary>
     public Task<AdoptResponse> AdoptAsync(string table, CancellationToken token)
     {
@@ -48,12 +48,15 @@ public sealed class SiteCalls
     public Task<PromotionPlan> PlanPromotionAsync(PlanPromotionRequest request, CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Site.SiteClient(invoker).PlanPromotionAsync(request, options), token);
 
-    /// <summary>Lists the witnesses, or changes them at the leader site. A change takes about eight seconds, and can be repeated.</summary>
+    /// <summary>
+    /// Lists or changes the witnesses: the sites whose majority the leader site needs in order to accept writes. A change must be sent to
+    /// the leader site, takes about eight seconds, and is safe to repeat.
+    /// </summary>
     public Task<WitnessesResponse> WitnessesAsync(WitnessesRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Site.SiteClient(invoker).WitnessesAsync(request, options), token);
 
-    /// <summary>Adds a node to the site, gives one another address, or removes one.</summary>
-    /// <param name="address">HOST:PORT for the other nodes; empty: the node is removed.</param>
+    /// <summary>Adds a node to the site, changes a node's address, or removes a node.</summary>
+    /// <param name="address">The HOST:PORT at which peers reach the node, or empty to remove the node.</param>
     public Task<ChangeNodeResponse> ChangeNodeAsync(ulong nodeId, string address, CancellationToken token) =>
         _runner.ReadAsync(
             (invoker, options) => new Site.SiteClient(invoker).ChangeNodeAsync(new() { NodeId = nodeId, Address = address }, options),
@@ -63,16 +66,16 @@ public sealed class SiteCalls
     public Task<NodesResponse> NodesAsync(CancellationToken token) =>
         _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).NodesAsync(new(), options), token);
 
-    /// <summary>The writes that the node's site gave up when another one became the leader site, in pages.</summary>
-    /// <param name="table">Empty: all tables.</param>
+    /// <summary>Lists, in pages, the writes that this site discarded because a newly promoted leader site did not have them.</summary>
+    /// <param name="table">The name of a table, or empty for all tables.</param>
     public IAsyncEnumerable<SurplusResponse> SurplusAsync(string table, CancellationToken token) =>
         _runner.StreamAsync((invoker, options) => new Site.SiteClient(invoker).Surplus(new() { Table = table }, options), token);
 
     /// <summary>Whether all sites are healthy, and what is wrong if they are not.</summary>
     public Task<HealthResponse> HealthAsync(CancellationToken token) => HealthAsync([], token);
 
-    /// <summary>Whether the site that answers and these sites are healthy.</summary>
-    /// <param name="sites">Names, or prefixes followed by *. Empty: all sites.</param>
+    /// <summary>Checks the health of the given sites and of the site that answers.</summary>
+    /// <param name="sites">Site names, or prefixes followed by *. If empty, all sites are checked.</param>
     public Task<HealthResponse> HealthAsync(IEnumerable<string> sites, CancellationToken token)
     {
         HealthRequest request = new() { Sites = { sites } };
@@ -80,11 +83,13 @@ public sealed class SiteCalls
     }
 
     /// <summary>
-    /// Waits until sites have a revision of a table. When the time is up, <see cref="RevisionSitesResponse.IsConfirmed"/> is false, and the
-    /// reply says why for each site.
+    /// Waits until the given sites have replicated a table up to the given revision. On timeout,
+    /// <see cref="RevisionSitesResponse.IsConfirmed"/> is false, and the reply gives the reason for each site.
     /// </summary>
-    /// <param name="revision">0: the latest revision of the node that answers.</param>
-    /// <param name="sites">Names, or prefixes followed by *. Each must match a site that may have the table. Empty: all sites.</param>
+    /// <param name="revision">The revision to wait for, or 0 for the latest revision at the node that answers.</param>
+    /// <param name="sites">
+    /// Site names, or prefixes followed by *; empty for all sites. Each must match a site that is allowed to store the table.
+    /// </param>
     public async Task<RevisionSitesResponse> WaitForSitesAsync(
         string table, ulong revision, IEnumerable<string> sites, TimeSpan timeout, CancellationToken token)
     {
@@ -93,7 +98,7 @@ public sealed class SiteCalls
         long began = clock.GetTimestamp();
         while (true)
         {
-            // Short calls, so that a node that stops answering is noticed.
+            // Wait in several short calls instead of one long one, to notice a node that stops answering.
             request.WaitMs = (uint)Math.Clamp((timeout - clock.GetElapsedTime(began)).TotalMilliseconds, 0, LongestWaitMs);
             RevisionSitesResponse reply =
                 await _runner.ReadAsync((invoker, options) => new Site.SiteClient(invoker).RevisionSitesAsync(request, options), token)
@@ -104,11 +109,11 @@ public sealed class SiteCalls
         }
     }
 
-    /// <summary>The keys that have the most calls at this site.</summary>
+    /// <summary>Lists the most frequently read and written keys at this site.</summary>
     public Task<HotKeysResponse> HotKeysAsync(CancellationToken token) =>
         _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).HotKeysAsync(new(), options), token);
 
-    /// <summary>The state of all sites, each as it reports itself; the answering one first.</summary>
+    /// <summary>Gets the state that each site has reported. The site that answers is listed first.</summary>
     public Task<SitesResponse> SitesAsync(CancellationToken token) =>
         _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).SitesAsync(new(), options), token);
 

@@ -11,7 +11,7 @@ public sealed class TableCalls
 
     internal TableCalls(CallRunner runner) => _runner = runner;
 
-    /// <summary>Completes when the table accepts writes.</summary>
+    /// <summary>Creates a table, and completes when it accepts writes.</summary>
     public Task<CreateTableResponse> CreateAsync(string name, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Tables.TablesClient(invoker).CreateAsync(new() { Name = name }, options), token);
 

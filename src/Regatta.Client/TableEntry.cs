@@ -11,8 +11,10 @@ public sealed record TableEntry(string Key, ReadOnlyMemory<byte> Value, long Rev
 {
     public string Text => Encoding.UTF8.GetString(Value.Span);
 
-    /// <param name="type">From a <see cref="JsonSerializerContext"/>; null: by reflection, with camelCase names.</param>
-    /// <exception cref="JsonException">The value is no such object.</exception>
+    /// <param name="type">
+    /// Type metadata from a <see cref="JsonSerializerContext"/>. If null, reflection and camelCase names are used.
+    /// </param>
+    /// <exception cref="JsonException">The value is not valid JSON for the requested type.</exception>
     public T? Json<T>(JsonTypeInfo<T>? type = null) =>
         JsonSerializer.Deserialize(Value.Span, type ?? KeyValueTableExtensions.ByReflection<T>());
 }
@@ -40,7 +42,7 @@ public static class KeyValueTableExtensions
     }
 
     /// <inheritdoc cref="IKeyValueTable.PutAsync"/>
-    /// <param name="type">As for <see cref="TableEntry.Json{T}"/>.</param>
+    /// <param name="type">Optional JSON type metadata; see <see cref="TableEntry.Json{T}"/>.</param>
     public static Task<long> PutJsonAsync<T>(
         this IKeyValueTable table, string key, T value, JsonTypeInfo<T>? type = null, CancellationToken token = default)
     {

@@ -18,10 +18,10 @@ internal sealed class WatchRunner(
 
     private const int HistoryIdBytes = 16;
 
-    // The id is arbitrary: each stream has only one watch. Without progress a watch of keys that rarely change would continue at a revision
-    // that was compacted.
+    // The request with which the watch resumes. Its ID is arbitrary, because each stream has only one watch. Progress messages are always
+    // requested, or a watch on rarely changed keys could resume at a compacted revision.
     private readonly CreateWatch _position = new(request) { WatchId = 1, Progress = true };
-    // The first message of the latest stream; null: the watch has not begun.
+    // The "created" message of the latest stream, or null if the watch has not started yet.
     private WatchResponse? _created;
     private string? _sentToken;
     private int _failures;
@@ -70,12 +70,12 @@ internal sealed class WatchRunner(
         }
         catch (Exception e) when (e is RpcException or IOException or HttpRequestException or InvalidOperationException)
         {
-            // Writing fails if the call was already refused or its connection has just ended (gRPC passes those exceptions on unchanged).
-            // The reader gets the reason.
+            // The write fails if the call was already refused or its connection has just closed (gRPC does not wrap those exceptions). The
+            // next read reports the real cause.
         }
     }
 
-    /// <returns>Null: this stream has ended; continue the watch at another endpoint.</returns>
+    /// <returns>The next message, or null if the stream has ended and the watch must reconnect.</returns>
     private Task<WatchResponse?> NextAsync(
         AsyncDuplexStreamingCall<WatchRequest, WatchResponse> call, ChannelRoute route, CancellationToken token) => TryAsync(
             async () =>
@@ -92,7 +92,8 @@ internal sealed class WatchRunner(
             token);
 
     /// <summary>
-    /// When a node fails, its watches move to another one, which may then reach its limit. That must not end a running watch.
+    /// Treats ResourceExhausted as retryable once the watch has started. When a node fails, its watches move to another node and can exceed
+    /// that node's watch limit, which must not end them.
     /// </summary>
     private StatusCode CodeOf(WatchEnd end) =>
         HasBegun && end.Code == (int)StatusCode.ResourceExhausted ? StatusCode.Unavailable : (StatusCode)end.Code;
@@ -117,7 +118,7 @@ internal sealed class WatchRunner(
         }
         catch (RpcException e) when (e.StatusCode == StatusCode.Unauthenticated && options.TokenSource?.Invoke() != _sentToken)
         {
-            // The stream's token has expired, and there is a newer one.
+            // The stream's auth token has expired, so reconnect with the newer one.
             return default;
         }
         catch (RpcException e)
@@ -132,7 +133,8 @@ internal sealed class WatchRunner(
         ulong revision = message.Header.Revision;
         if (message.Created)
             _created = message;
-        // Until a node shows that it has the start revision, that may belong to another incarnation than the node knows.
+        // Bind the watch to the node's incarnation of the table only once the node has reached the start revision. Until then, that
+        // revision could belong to a recreated table that the node does not know yet.
         if (message.Created ? request.StartRevision == 0 || !message.ChainHash.IsEmpty : revision >= request.StartRevision)
             (_position.HistoryId, _position.Incarnation) = (_created!.HistoryId, _created.Incarnation);
 
@@ -157,7 +159,8 @@ internal sealed class WatchRunner(
             (_position.StartRevision, _position.SkipEvents, _position.ChainHash) = (revision + 1, 0, message.ChainHash);
         }
 
-        // A client that was told of a change finds it at any node. A revision before the start may not exist yet.
+        // Advance the session, so that later reads at any node see the changes that the watch delivered. Skip revisions before the
+        // requested start, because they may not exist yet.
         if (!message.Created && revision >= request.StartRevision && _position.HistoryId.Length == HistoryIdBytes)
             session?.Take(request.Table, new SeenTable(
                 new Guid(_position.HistoryId.Span, bigEndian: true), (long)_position.Incarnation, (long)revision));

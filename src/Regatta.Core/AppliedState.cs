@@ -11,19 +11,32 @@ namespace Regatta.Core;
 /// <param name="Chain">The chain hash (running hash of the table's history) at <paramref name="Revision"/>.</param>
 public readonly record struct AppliedState(long Index, long Term, long Revision, Incarnation Incarnation, ChainHash Chain)
 {
-    /// <summary>The last site epoch that began up to <see cref="Revision"/>. Derived from the history, so it is not compared.</summary>
+    /// <summary>
+    /// The site epoch (which site accepts writes) at <see cref="Revision"/>. <c>Equals</c> ignores it, because it follows from the history.
+    /// </summary>
     public SiteEpoch Epoch { get; init; }
 
-    /// <summary>See <see cref="CompactCommand"/>; 0: never. Not compared, because it changes without a revision.</summary>
+    /// <summary>
+    /// The oldest readable revision (see <see cref="CompactCommand"/>), or 0 if the table was never compacted. <c>Equals</c> ignores it,
+    /// because it can change without a new revision.
+    /// </summary>
     public long Compacted { get; init; }
 
-    /// <summary>The last history break up to <see cref="Revision"/>. Derived from the history, so it is not compared.</summary>
+    /// <summary>
+    /// The latest history break (revision jump after a recovery). <c>Equals</c> ignores it, because it follows from the history.
+    /// </summary>
     public HistoryBreak Break { get; init; }
 
-    /// <summary>Set by the last <see cref="ReleaseCommand"/>. Derived from the history, so it is not compared.</summary>
+    /// <summary>
+    /// The table's role in staged releases, set by the last <see cref="ReleaseCommand"/>. <c>Equals</c> ignores it, because it follows from
+    /// the history.
+    /// </summary>
     public Staging Staging { get; init; }
 
-    /// <summary>See <see cref="RetireCommand"/>. Not compared, because it changes without a revision.</summary>
+    /// <summary>
+    /// Whether a <see cref="RetireCommand"/> has announced that the table is about to be deleted or replaced. <c>Equals</c> ignores it,
+    /// because it can change without a new revision.
+    /// </summary>
     public bool IsRetiring { get; init; }
 
     public bool Equals(AppliedState other) =>

@@ -12,7 +12,7 @@ public readonly record struct ChainHash(UInt128 Value)
     /// <summary>Length of <see cref="WriteTo"/>'s output.</summary>
     public const int Bytes = 16;
 
-    /// <summary>The start of the chain. It depends on the incarnation, so no two incarnations have the same hashes.</summary>
+    /// <summary>The initial hash of a table's history. It depends on the incarnation, so a recreated table gets different hashes.</summary>
     public static ChainHash Seed(Incarnation incarnation)
     {
         Span<byte> seed = stackalloc byte[16 + sizeof(long)];
@@ -21,7 +21,7 @@ public readonly record struct ChainHash(UInt128 Value)
         return new ChainHash(XxHash128.HashToUInt128(seed));
     }
 
-    /// <summary>The next link: hash of the previous hash, the revision and the encoded effects.</summary>
+    /// <summary>Computes a revision's hash from the previous hash, the revision number and the encoded changes.</summary>
     public static ChainHash Next(ChainHash previous, long revision, ReadOnlySpan<byte> operations)
     {
         Span<byte> head = stackalloc byte[Bytes + sizeof(long)];
@@ -36,7 +36,7 @@ public readonly record struct ChainHash(UInt128 Value)
     /// <summary>Little endian; the destination needs <see cref="Bytes"/> bytes.</summary>
     public void WriteTo(Span<byte> destination) => BinaryPrimitives.WriteUInt128LittleEndian(destination, Value);
 
-    /// <summary>What <see cref="WriteTo"/> wrote.</summary>
+    /// <summary>Reads a hash that <see cref="WriteTo"/> wrote.</summary>
     public static ChainHash ReadFrom(ReadOnlySpan<byte> source) => new(BinaryPrimitives.ReadUInt128LittleEndian(source));
 
     public override string ToString() => Value.ToString("x32");

@@ -5,12 +5,12 @@ namespace Regatta.Core;
 /// </summary>
 public enum ChangeParts
 {
-    /// <summary>Its effects and its <see cref="CommandOrigin"/>, in one record.</summary>
+    /// <summary>One record per revision, with the changes and their author and time (<see cref="CommandOrigin"/>).</summary>
     Effects,
 
-    /// <summary>Its effects and the keys that its range deletes removed, in records that follow.</summary>
+    /// <summary>Each revision's changes, followed by records that list the keys removed by its range deletes.</summary>
     RemovedKeys,
 
-    /// <summary>All of these, and the records that it replaced if they were saved.</summary>
+    /// <summary>Each revision's changes, the keys removed by its range deletes, and any saved copies of the values it replaced.</summary>
     All,
 }

@@ -34,8 +34,8 @@ public sealed record TxnRefusedResult(long Revision, TxnRefusal Reason) : Comman
 public sealed record DummyResult(long Revision) : CommandResult(Revision);
 
 /// <summary>
-/// The result of a write that was rejected because this is not the table's leader site: it had no effect and took no revision.
-/// A table that has been staged since the write was admitted answers in the same way, so the write is admitted again.
+/// The result of a write that was rejected because this is not the table's leader site. The write had no effect and took no revision. Also
+/// returned if the table switched to staged releases after the write was validated, so that the write is validated again.
 /// </summary>
 /// <param name="Revision">The table's revision.</param>
 public sealed record NotLeadingResult(long Revision) : CommandResult(Revision);

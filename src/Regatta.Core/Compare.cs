@@ -32,7 +32,7 @@ public enum CompareTarget : byte
     CreateRevision = 3,
     ModRevision = 4,
 
-    /// <summary>Only in etcd's API.</summary>
+    /// <summary>The key's lease id. Only available through the etcd API.</summary>
     Lease = 5,
 
     /// <summary>The number of keys in the range, which may be 0. Not in etcd's API.</summary>

@@ -9,13 +9,13 @@ public static class FormatVersion
     /// <summary>Raise it when the layout or the meaning of a record, or of a message between nodes or sites, changes.</summary>
     public const int Current = 12;
 
-    /// <summary>The remedy for stored data of another version.</summary>
+    /// <summary>The advice in error messages about stored data that has another format version.</summary>
     public const string HowToMove =
         "use the build that wrote it; to move the data, run `regatta export` with that build and `regatta import` at a new site";
 
-    /// <summary>Says how a version differs from <see cref="Current"/>; null: it does not.</summary>
-    /// <param name="subject">What has the version; begins the sentence.</param>
-    /// <param name="version">0: it states none.</param>
+    /// <summary>Returns an error message if the version differs from <see cref="Current"/>, otherwise null.</summary>
+    /// <param name="subject">The start of the message, which names the data or peer that has the version.</param>
+    /// <param name="version">The version found, or 0 if none was stated.</param>
     public static string? Mismatch(string subject, int version) => version switch
     {
         Current => null,

@@ -1,34 +1,43 @@
 namespace Regatta.Core;
 
 /// <summary>
-/// The latest jump of a table's revisions. After a recovery the table continues far above every revision that a client may have seen, so
-/// that no revision gets a second meaning. All fields are 0 if there was none.
+/// The latest jump in a table's revision numbers. After a recovery the table continues far above every revision that a client might have
+/// seen, so that no revision number is reused. All fields are 0 if the table has had no break.
 /// </summary>
 /// <remarks><c>Earlier &lt;= Previous &lt; Revision</c>. See docs/design/decisions/0034.</remarks>
 /// <param name="Revision">The revision of the break. It changes no key.</param>
-/// <param name="Previous">The revision before it.</param>
+/// <param name="Previous">The table's last revision before the break.</param>
 /// <param name="Earlier">The revision of the break before this one; 0: none.</param>
 public readonly record struct HistoryBreak(long Revision, long Previous, long Earlier)
 {
-    /// <summary>The most that may be asked for. It leaves room for thousands of breaks below 2^53, up to which JSON is exact.</summary>
+    /// <summary>
+    /// The highest revision that a caller can request for a break. It leaves room for thousands of further breaks below 2^53, the limit of
+    /// exact integers in JSON.
+    /// </summary>
     public const long HighestRequested = 9_000_000_000_000_000;
 
-    /// <summary>No break is lower, whatever the time is.</summary>
+    /// <summary>The lowest revision that a history break can jump to, even if the system clock is wrong.</summary>
     public const long Lowest = Margin;
 
-    /// <summary>More writes than a lost site can have accepted unnoticed. On the clock it is 17 minutes.</summary>
+    /// <summary>
+    /// How far a break jumps past the highest known revision: more than the unreplicated writes that a lost site can have accepted. Equals
+    /// 17 minutes on the <c>RevisionClock</c>.
+    /// </summary>
     private const long Margin = 1000 * RevisionClock.PerSecond;
 
-    /// <summary>The margin while the revisions follow the clock, which is ahead of any writes.</summary>
+    /// <summary>
+    /// Replaces <c>Margin</c> if the table has already jumped to the <c>RevisionClock</c>. A small margin is enough then, because writes
+    /// cannot outrun that clock.
+    /// </summary>
     private const long SmallMargin = RevisionClock.PerSecond / 10;
 
     /// <summary>
-    /// The revision for a new break: the <see cref="RevisionClock"/>. No table outruns that clock, so a later break is above all
-    /// earlier revisions at all sites, also those that nobody knows. A margin must not lift it far above the clock, or the next break,
-    /// made by a site that has missed this one, would be lower.
+    /// Chooses the revision for a new break, normally the current <see cref="RevisionClock"/> value. No table outruns that clock, so the
+    /// result exceeds all earlier revisions at all sites, even unreplicated ones. The result should stay close to the clock, or a site that
+    /// missed this break could choose a lower revision for the next one.
     /// </summary>
     /// <param name="known">The highest known revision. The result is above it, whatever the time is.</param>
-    /// <param name="clockOffset">Added to the time.</param>
+    /// <param name="clockOffset">Added to the clock's value, in revisions.</param>
     public static long Above(long known, DateTimeOffset now, long clockOffset)
     {
         long time = RevisionClock.At(now) + clockOffset;
@@ -36,18 +45,25 @@ public readonly record struct HistoryBreak(long Revision, long Previous, long Ea
         return Math.Max(time, known + (followsClock ? SmallMargin : Margin));
     }
 
-    /// <summary>Whether there must be a break between a known revision and a later one, rather than a few more writes.</summary>
+    /// <summary>
+    /// Whether a revision is so far above the known one that a history break, not ordinary writes, must lie between them.
+    /// </summary>
     public static bool IsBetween(long known, long revision) => revision >= Lowest && revision - SmallMargin >= known;
 
-    /// <summary>How long a break waits for the clock, so that the margins of repeated breaks do not add up. At most 0.1 s.</summary>
+    /// <summary>
+    /// How long to wait for the <c>RevisionClock</c> to catch up with a break's revision, so that repeated breaks do not run ever further
+    /// ahead of the clock. At most 0.1 s.
+    /// </summary>
     public static TimeSpan Delay(long revision, DateTimeOffset now, long clockOffset) =>
         revision - RevisionClock.At(now) - clockOffset is > 0 and <= RevisionClock.Skew + SmallMargin and var lead
             ? RevisionClock.Duration(Math.Min(lead, SmallMargin))
             : TimeSpan.Zero;
 
-    /// <summary>Whether this break has jumped over a revision. A client that has seen it has seen a write that was given up.</summary>
+    /// <summary>
+    /// Whether this break skipped the given revision. A client that saw such a revision saw a write that the recovery discarded.
+    /// </summary>
     public bool Skips(long revision) => Previous < revision && revision < Revision;
 
-    /// <summary>Whether this break has jumped over a revision, or an earlier one may have.</summary>
+    /// <summary>Whether this break skipped the given revision, or an earlier break might have skipped it.</summary>
     public bool MaySkip(long revision) => Skips(revision) || (revision > 0 && revision < Earlier);
 }

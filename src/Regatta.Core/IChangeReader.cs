@@ -8,7 +8,7 @@ namespace Regatta.Core;
 /// </summary>
 public interface IChangeReader
 {
-    /// <summary>Approximate bytes of changelog from the next record on, including compacted ones; 0 at the end.</summary>
+    /// <summary>Approximate bytes of changelog that this reader has yet to read, including any records compacted meanwhile.</summary>
     long BytesLeft { get; }
 
     /// <summary>The next records: at least one if there is any, and more while they fit into <paramref name="maxBytes"/>.</summary>
@@ -28,7 +28,9 @@ public abstract record ChangelogRead
 {
     private ChangelogRead() { }
 
-    /// <summary>The next records of the changelog: at least one. Only history breaks and releases skip revisions.</summary>
+    /// <summary>
+    /// One or more changelog records. Their revisions are consecutive, except across a history break or a staged release.
+    /// </summary>
     public sealed record Records(ImmutableArray<StoredChange> Items) : ChangelogRead;
 
     /// <summary>The reader has reached the table's newest revision; more records follow after further writes.</summary>

@@ -3,15 +3,16 @@ namespace Regatta.Core;
 /// <summary>The storage of a table's state. One writer at a time (the applier of the table's Raft group); readers on any thread.</summary>
 public interface ITableStore : ITableReader
 {
-    /// <summary>The position of the state. It may change at any time, except for the writer.</summary>
+    /// <summary>The applied index and revision. For any thread but the writer, the value can change at any time.</summary>
     AppliedState Applied { get; }
 
-    /// <summary>The writer's view: no snapshot, it sees each <see cref="Write"/> at once. The caller must not dispose it.</summary>
+    /// <summary>A live view for the writer, which sees each <see cref="Write"/> immediately. The caller must not dispose it.</summary>
     ITableView Latest { get; }
 
     /// <summary>
-    /// The changelog may soon lose the records of revisions before this one. If such a record is replaced or deleted, its value is saved
-    /// with that change, so that the table's earlier content can be found. 0: nothing is saved, because the disk is nearly full.
+    /// Revisions below this one might soon be compacted from the changelog. When the writer overwrites or deletes a value that old, it
+    /// copies the value into the new revision's changelog record, so that it stays readable. 0 turns copying off when the disk is nearly
+    /// full.
     /// </summary>
     long SavesBefore { get; }
 
@@ -28,10 +29,13 @@ public interface ITableStore : ITableReader
 /// <summary>Read-only access to a table's store: its keys, leases and changelog. Thread-safe.</summary>
 public interface ITableReader
 {
-    /// <summary>The newest revision that readers see. Decreases only if a later site epoch or an operator replaces the state.</summary>
+    /// <summary>
+    /// The newest revision that readers see. It decreases only if a snapshot replaces the table, after a change of the leader site or at an
+    /// operator's request.
+    /// </summary>
     long Revision { get; }
 
-    /// <summary>As <see cref="AppliedState.Epoch"/>, of the newest state: a volatile read.</summary>
+    /// <summary>The table's current site epoch, which tells which site accepts writes. Costs only a volatile read.</summary>
     SiteEpoch Epoch { get; }
 
     /// <summary>Reads one key and a revision at which it had this value, without taking a snapshot.</summary>
@@ -40,33 +44,40 @@ public interface ITableReader
     /// <summary>A consistent view of the newest state; holds resources until disposed.</summary>
     ITableView OpenView();
 
-    /// <summary>A view at a revision; null if the table keeps no history of it. The caller checks <see cref="Compacted"/>.</summary>
+    /// <summary>
+    /// Opens a view at a past revision, or returns null if that history is not kept. The caller must check the revision against
+    /// <see cref="Compacted"/>.
+    /// </summary>
     /// <param name="revision">From 1 to <see cref="Revision"/>.</param>
     ITableView? OpenPast(long revision) => null;
 
-    /// <summary>Reads at revisions before this one are refused, everywhere alike; 0: none. See <see cref="CompactCommand"/>.</summary>
+    /// <summary>
+    /// All nodes refuse reads before this revision. 0 if the table was never compacted. See <see cref="CompactCommand"/>.
+    /// </summary>
     long Compacted => 0;
 
     /// <summary>
-    /// The site has deleted its copy, which had the revision <see cref="Compacted"/>. This is not an empty table, and only a snapshot may
-    /// follow it.
+    /// Whether this site has erased its copy of the table, which was then at revision <see cref="Compacted"/>. Unlike an empty table, an
+    /// erased one can only be refilled from a snapshot.
     /// </summary>
     bool IsErased => Revision == 0 && Compacted > 0;
 
-    /// <summary>As <see cref="AppliedState.Break"/>, of the newest state. It changes before <see cref="Revision"/> does.</summary>
+    /// <summary>The table's latest history break (revision jump after a recovery). Updated before <see cref="Revision"/> is.</summary>
     HistoryBreak Break => default;
 
-    /// <summary>As <see cref="AppliedState.Staging"/>, of the newest state. It changes before <see cref="Revision"/> does.</summary>
+    /// <summary>The table's current role in staged releases. Updated before <see cref="Revision"/> is.</summary>
     Staging Staging => default;
 
-    /// <summary>A <see cref="RetireCommand"/> was applied.</summary>
+    /// <summary>Whether a <see cref="RetireCommand"/> has announced that the table is about to be deleted or replaced.</summary>
     bool IsRetiring => false;
 
-    /// <summary>No watch may deliver an event below this revision, because it may belong to an aborted release. 0: no limit.</summary>
+    /// <summary>
+    /// Watches must not deliver events below this revision, which might belong to an aborted release. 0 if there is no limit.
+    /// </summary>
     long Retracted => Staging is { IsStaged: true } staging && Compacted >= staging.Since ? Compacted : 0;
 
     /// <summary>The leases, in the order of their ids.</summary>
-    /// <param name="withKeys">False: without their keys, which may be many.</param>
+    /// <param name="withKeys">Whether to read the keys attached to each lease too, of which there can be many.</param>
     IReadOnlyList<TableLease> ReadLeases(bool withKeys) => [];
 
     /// <summary>The keys of one lease, in order; empty if there is no such lease.</summary>
@@ -75,25 +86,32 @@ public interface ITableReader
     /// <summary>Increases whenever a lease is granted or removed; 0: the table has had none since the store was opened.</summary>
     long LeaseChanges => 0;
 
-    /// <summary>The counter of the last <see cref="StartCounting"/>; null if there was none since the store was opened.</summary>
+    /// <summary>
+    /// The size counter last passed to <see cref="StartCounting"/>. Null if counting has not started since the store was opened.
+    /// </summary>
     SizeCounter? Size => null;
 
-    /// <summary>Opens a view, and adds the growth of every write after it to the counter. Replaces an earlier counter.</summary>
+    /// <summary>
+    /// Opens a view for the caller to measure, and adds the size change of every later write to the counter. Replaces any earlier counter.
+    /// </summary>
     ITableView StartCounting(SizeCounter counter) => throw new NotSupportedException("This store does not count its size.");
 
     /// <summary>
-    /// The chain hash at a visible revision: from the state if it is the newest one, otherwise from the changelog. A revision that a
-    /// history break has skipped gets the hash of the break, so it differs from that of any table that has the revision.
+    /// Returns the hash of the table's history at a revision, from the applied state or the changelog. A revision that a history break
+    /// skipped gets the break's hash, so it never matches a replica that really has that revision.
     /// </summary>
     /// <param name="revision">From 0 to <see cref="Revision"/>.</param>
-    /// <exception cref="TableClosedException">The store is closed, and the hash is not that of its last revision.</exception>
+    /// <exception cref="TableClosedException">The store is closed, and the revision is not its last one.</exception>
     ChainRead ReadChain(long revision);
 
     /// <summary>Opens a reader of the changelog from a revision on.</summary>
     /// <param name="from">1 or more; may be larger than <see cref="Revision"/>.</param>
     IChangeReader OpenChanges(long from, ChangeParts parts);
 
-    /// <summary>Revisions with their times, ascending: at least one for each of the changelog's minutes with writes but the last.</summary>
+    /// <summary>
+    /// Samples that map the changelog's revisions to times, oldest first. Every minute that had writes has at least one sample, except
+    /// possibly the latest.
+    /// </summary>
     IReadOnlyList<RevisionTime> Times { get; }
 }
 
@@ -107,7 +125,10 @@ public readonly record struct PointRead(long Revision, bool Found, RecordHeader 
 /// <param name="Granted">Index of the Raft entry that granted the lease. Distinguishes leases that had the same id.</param>
 public sealed record TableLease(long Id, long Ttl, long Granted, IReadOnlyList<ReadOnlyMemory<byte>> Keys)
 {
-    /// <summary>The <see cref="Granted"/> of a lease from before a history break. Such a lease cannot be renewed.</summary>
+    /// <summary>
+    /// The <see cref="Granted"/> value that marks a lease as older than the latest history break (recovery). Such a lease cannot be
+    /// renewed.
+    /// </summary>
     public const long BeforeBreak = long.MaxValue;
 }
 
@@ -124,7 +145,7 @@ public readonly record struct ChainRead(bool Found, ChainHash Chain, long Oldest
 /// <summary>A write batch: ordered writes that the table's store applies atomically. Not thread-safe.</summary>
 public interface ITableBatch : IDisposable
 {
-    /// <summary>The writer adds how much the batch changes the table's size. Null: the size is not counted.</summary>
+    /// <summary>The counter to which the writer adds this batch's change in table size. Null if the table's size is not tracked.</summary>
     SizeCounter? Growth => null;
 
     void Put(ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value);
@@ -137,18 +158,20 @@ public interface ITableBatch : IDisposable
     /// </summary>
     void DeleteRange(ReadOnlySpan<byte> first, ReadOnlySpan<byte> last);
 
-    /// <summary>Notes that a revision replaced or deleted an older record. Only if <see cref="ITableStore.KeepsHistory"/>.</summary>
+    /// <summary>
+    /// Records that a revision overwrote or deleted a key. Call this only if <see cref="ITableStore.KeepsHistory"/> is true.
+    /// </summary>
     void Replace(ReadOnlySpan<byte> key, long revision, in RecordHeader replaced)
     {
     }
 
     /// <summary>Stores a lease; with a TTL of 0 it is removed.</summary>
-    /// <param name="granted">See <see cref="TableLease"/>.</param>
+    /// <param name="granted">The index of the Raft entry that granted the lease.</param>
     void SetLease(long id, long ttl, long granted)
     {
     }
 
-    /// <summary>Notes that a key has a lease, or that it has it no more.</summary>
+    /// <summary>Attaches a key to a lease, or detaches it.</summary>
     void SetLeaseKey(long id, ReadOnlySpan<byte> key, bool hasLease)
     {
     }

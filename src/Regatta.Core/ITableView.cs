@@ -10,8 +10,8 @@ public interface ITableView : IDisposable
     long Revision { get; }
 
     /// <summary>
-    /// Cancelled when the store is about to be closed, which waits for its views: callers that hold the view while they wait for a client
-    /// must dispose it now. Reads fail with <see cref="TableClosedException"/> at the next record. Never cancelled for views of memory.
+    /// Cancelled when the store starts to close. Closing waits for all open views, so a caller that holds this view while waiting for a
+    /// client must then dispose it. Further reads throw <see cref="TableClosedException"/>. Never cancelled for in-memory views.
     /// </summary>
     CancellationToken Ending => CancellationToken.None;
 
@@ -27,7 +27,10 @@ public interface ITableView : IDisposable
     /// </summary>
     ITableCursor Scan(KeyRange range);
 
-    /// <summary>The value of a <see cref="HiddenRecord"/>; empty if there is none. Only for <see cref="ITableReader.OpenView"/>.</summary>
+    /// <summary>
+    /// Returns the value of a <see cref="HiddenRecord"/> (table metadata outside the key space), or empty if there is none. Only views from
+    /// <see cref="ITableReader.OpenView"/> support this.
+    /// </summary>
     ReadOnlyMemory<byte> GetHidden(long id) => throw new NotSupportedException("This view has no hidden records.");
 }
 

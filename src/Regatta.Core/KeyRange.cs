@@ -44,7 +44,8 @@ public readonly struct KeyRange
     }
 
     /// <summary>
-    /// The encoding in requests: without a range end one key; a range end of a single zero byte means "all keys from here on".
+    /// Converts a request's key and range end, as in etcd: an empty range end means one key, and a single zero byte means all keys from the
+    /// given key on.
     /// </summary>
     public static KeyRange FromWire(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> rangeEnd) => rangeEnd.Length switch
     {

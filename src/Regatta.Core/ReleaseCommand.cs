@@ -3,15 +3,16 @@ using System.Collections.Immutable;
 namespace Regatta.Core;
 
 /// <summary>
-/// The only write to a staged table or a ring: changes keys and hidden records in one revision. Skipped unless this site leads and the
-/// table is at revision <paramref name="Before"/>, so it may arrive late or twice.
+/// Changes keys and hidden records in one revision. This is the only way to write to a table that uses staged releases, or to its rings. It
+/// is skipped unless this is the leader site and the table is at revision <paramref name="Before"/>, so a late or duplicate command is
+/// harmless.
 /// </summary>
 /// <remarks>
-/// The command that stages a table (<c>Staging.Since == Revision</c>) ignores <paramref name="Before"/>, because clients may still be
-/// writing. It is skipped if the table has reached its revision or has leases.
+/// The command that turns staged releases on (<c>Staging.Since == Revision</c>) ignores <paramref name="Before"/>, because clients might
+/// still be writing. It is skipped if the table has already reached the command's revision, or has leases.
 /// </remarks>
-/// <param name="Incarnation">The table that it applies to.</param>
-/// <param name="Revision">The revision that it takes.</param>
+/// <param name="Incarnation">Identifies the table that the command applies to.</param>
+/// <param name="Revision">The table's revision after the command.</param>
 /// <param name="Staging">The table's staging from this revision on.</param>
 public sealed record ReleaseCommand(Incarnation Incarnation, long Before, long Revision, Staging Staging) : TableCommand
 {
@@ -20,10 +21,15 @@ public sealed record ReleaseCommand(Incarnation Incarnation, long Before, long R
     /// <summary>Puts and deletes.</summary>
     public ImmutableArray<TxnOp> Operations { get; init; } = [];
 
-    /// <summary>It takes back an aborted release. Earlier revisions count as compacted, so that no watch replays that release.</summary>
+    /// <summary>
+    /// Whether this command reverts an aborted release. If so, earlier revisions count as compacted, so that no watch replays that release.
+    /// </summary>
     public bool Retracts { get; init; }
 
-    /// <summary>Begins with this revision, if it is later than the table's. This is how staged tables record an epoch.</summary>
+    /// <summary>
+    /// A site epoch (change of the leader site) that begins at this revision. Ignored unless it is later than the table's epoch. Staged
+    /// tables record epochs this way instead of with an <c>EpochCommand</c>.
+    /// </summary>
     public SiteEpoch Epoch { get; init; }
 }
 

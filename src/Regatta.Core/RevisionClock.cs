@@ -1,18 +1,20 @@
 namespace Regatta.Core;
 
 /// <summary>
-/// The time of day as a revision: ticks of 10 µs since 2026. It stays below 10^14 until 2057, because Lua's JSON keeps only 14 digits.
-/// A history break jumps to this clock, so no table may outrun it. Pure.
+/// Converts wall-clock time to a revision number, in ticks of 10 µs since 2026. After a recovery a table's revision jumps to this value, so
+/// revisions must never outrun the clock. The value stays below 10^14 until 2057, which matters because Lua's JSON keeps only 14 digits.
 /// </summary>
 /// <remarks>See docs/design/decisions/0034.</remarks>
 public static class RevisionClock
 {
     public const long PerSecond = 100_000;
 
-    /// <summary>By how much the clocks of two nodes may differ.</summary>
+    /// <summary>The tolerated difference between two nodes' clocks: one minute, expressed in revisions.</summary>
     public const long Skew = 60 * PerSecond;
 
-    /// <summary>In the year 4561. A clock that is wrong must not use up the revisions.</summary>
+    /// <summary>
+    /// The clock's maximum value, reached in the year 4561. It keeps a wrong system time from exhausting the revision numbers.
+    /// </summary>
     private const long Last = 8_000_000_000_000_000;
 
     private const long TimeSpanTicks = TimeSpan.TicksPerSecond / PerSecond;
@@ -21,9 +23,11 @@ public static class RevisionClock
 
     public static long At(DateTimeOffset time) => Math.Clamp((time - Start).Ticks / TimeSpanTicks, 0, Last);
 
-    /// <summary>False for a time that is certainly wrong. The clock does not advance then.</summary>
+    /// <summary>
+    /// Whether the time is within this clock's range. A time outside it is certainly wrong, and maps to a constant value.
+    /// </summary>
     public static bool RunsAt(DateTimeOffset time) => At(time) is > 0 and < Last;
 
-    /// <summary>The time in which the clock advances by so many revisions.</summary>
+    /// <summary>The time that the clock takes to advance by the given number of revisions.</summary>
     public static TimeSpan Duration(long revisions) => TimeSpan.FromTicks(revisions * TimeSpanTicks);
 }

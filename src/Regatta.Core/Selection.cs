@@ -33,7 +33,7 @@ public readonly record struct Selection(KeyRange Keys, long Limit = 0, long Revi
 /// <summary>The sort order of an etcd range request. The numbers are stored on disk, and equal those in the protobuf messages.</summary>
 public enum SelectionOrder : byte
 {
-    /// <summary>Ascending.</summary>
+    /// <summary>No order was requested. Treated as ascending.</summary>
     Unset = 0,
     Ascending = 1,
     Descending = 2,

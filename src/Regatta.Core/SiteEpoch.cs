@@ -13,7 +13,9 @@ namespace Regatta.Core;
 /// </param>
 public readonly record struct SiteEpoch(long Number, Guid Site, Guid By) : IComparable<SiteEpoch>
 {
-    /// <summary>The site has begun the epoch itself, perhaps without some writes of the former leader site.</summary>
+    /// <summary>
+    /// Whether the new leader site took over without a handover, and so might lack some writes of the former leader site.
+    /// </summary>
     public bool IsForced => Number > 0 && By == Site;
 
     public static bool operator <(SiteEpoch left, SiteEpoch right) => left.CompareTo(right) < 0;
@@ -25,8 +27,8 @@ public readonly record struct SiteEpoch(long Number, Guid Site, Guid By) : IComp
     public static bool operator >=(SiteEpoch left, SiteEpoch right) => left.CompareTo(right) >= 0;
 
     /// <summary>
-    /// The id for a leader site that is recovered from one disk. It is lower than random ids and those of earlier recoveries. So its epoch
-    /// loses the tie with one that the disk has missed.
+    /// Creates the id for a leader site that is recovered from one disk. The id sorts below random ids and the ids of earlier recoveries.
+    /// So if the disk missed a promotion with the same epoch number, that promotion wins the tie.
     /// </summary>
     /// <param name="random">Supplies the last eight bytes.</param>
     public static Guid RecoveredSiteId(Guid random, DateTimeOffset now)

@@ -6,18 +6,21 @@ namespace Regatta.Core;
 /// </summary>
 public sealed class SizeCounter
 {
-    /// <summary>About what is stored with each key: revisions, version and checksum.</summary>
+    /// <summary>Approximate bytes of metadata stored with each key: revisions, version and checksum.</summary>
     public const int RecordOverhead = 32;
 
     private long _bytes;
 
-    /// <summary>A lower bound until the view has been scanned, and exact from then on.</summary>
+    /// <summary>The table's size in bytes. It is a lower bound until the initial scan finishes, and exact afterwards.</summary>
     public long Bytes => Volatile.Read(ref _bytes);
 
-    /// <summary>A write that began before the counter did not report its growth, or the store was closed. Start another counter.</summary>
+    /// <summary>
+    /// Whether the count is unreliable, because it missed a write that was in progress when counting began, or the store was closed. If so,
+    /// start a new counter.
+    /// </summary>
     public bool IsInvalid { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
-    /// <summary>The size is no longer needed, so writes do not report their growth.</summary>
+    /// <summary>Whether counting was stopped because the size is no longer needed. Writes then no longer update this counter.</summary>
     public bool IsStopped { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
     /// <summary>The bytes that one record counts for.</summary>

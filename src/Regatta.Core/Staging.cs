@@ -1,8 +1,9 @@
 namespace Regatta.Core;
 
 /// <summary>
-/// The revision numbers of a staged table or one of its rings. Readers use one name for all these tables, so each takes its own numbers:
-/// those that leave the remainder <c>2 * Slot</c> when divided by <see cref="Stride"/>. All fields are 0 for an ordinary table.
+/// Assigns revision numbers to a staged table or one of its rings (the copies that groups of sites read). Clients see all these tables
+/// under one name, so their revisions must not collide: each uses only numbers equal to <c>2 * Slot</c> modulo <see cref="Stride"/>. All
+/// fields are 0 for an ordinary table.
 /// </summary>
 /// <remarks>See docs/design/decisions/0050.</remarks>
 /// <param name="Slot">0 for the staged table itself, 1 to 31 for a ring.</param>
@@ -17,21 +18,25 @@ public readonly record struct Staging(int Slot, long Since, long Fork)
 
     public bool IsRing => Slot > 0;
 
-    /// <summary>The lowest revision of this slot above <paramref name="revision"/>.</summary>
+    /// <summary>The lowest revision number above <paramref name="revision"/> that is reserved for this table.</summary>
     public long After(long revision) => revision + Stride - ((revision + Stride - (2 * Slot)) % Stride);
 
-    /// <summary>False if this table never had the revision and never will, so a client must have it from another ring.</summary>
+    /// <summary>
+    /// Whether the revision number belongs to this table. If not, a client that presents it got it from another ring's copy of the table.
+    /// </summary>
     public bool Owns(long revision) => !IsStaged || revision < Since || revision % Stride == (revision <= Fork ? 0 : 2 * Slot);
 
-    /// <summary>Clients watch from the revision that they have, or from the next one.</summary>
+    /// <summary>
+    /// Whether a watch can start at the revision. Clients pass either a revision that they saw in this table, or that revision plus 1.
+    /// </summary>
     public bool CanWatchFrom(long revision) => Owns(revision) || Owns(revision - 1);
 
     /// <summary>
-    /// The number under which readers of the staged table see a revision. A ring's first revision changes no key, so they see
-    /// <see cref="Fork"/> instead, and cannot tell which nodes have the new ring already.
+    /// Converts a stored revision to the one that clients see. A new ring's first revision changes no key and is shown as
+    /// <see cref="Fork"/>, the revision it was copied from. So clients get the same revision whether or not a node has the ring yet.
     /// </summary>
     public long Shown(long revision) => IsRing && revision == After(Fork) ? Fork : revision;
 
-    /// <summary>The reverse of <see cref="Shown"/>.</summary>
+    /// <summary>Converts a revision that a client sees to the stored revision. The inverse of <see cref="Shown"/>.</summary>
     public long Stored(long revision) => IsRing && revision == Fork ? After(Fork) : revision;
 }

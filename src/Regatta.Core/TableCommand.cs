@@ -16,7 +16,7 @@ namespace Regatta.Core;
 /// </remarks>
 public abstract record TableCommand
 {
-    /// <summary>Who has written it and when; null: not known.</summary>
+    /// <summary>Who issued this command, and when. Null if unknown.</summary>
     public CommandOrigin? Origin { get; init; }
 }
 
@@ -48,13 +48,13 @@ public sealed record TxnCommand(ImmutableArray<Compare> Compares, ImmutableArray
     : TableCommand
 {
     /// <summary>
-    /// The rules of etcd's API: it takes a revision only if it changes something; a compare of a range without keys sees a missing key; all
-    /// compares, also those of inner transactions, see the state before it; and it may be refused when it is applied, see
-    /// <see cref="TxnRefusal"/>.
+    /// Whether the transaction follows etcd's rules. It then takes a revision only if it changes a key, and can be refused when applied
+    /// (see <see cref="TxnRefusal"/>). Its compares, including nested ones, see the state before the transaction and treat an empty range
+    /// as a missing key.
     /// </summary>
     public bool IsEtcd { get; init; }
 
-    /// <summary>Neither branch writes: it is answered from a view, without a log entry and a revision.</summary>
+    /// <summary>Whether neither branch writes. Such a transaction needs no Raft entry and takes no revision.</summary>
     public bool IsReadOnly => Success.All(IsRead) && Failure.All(IsRead);
 
     /// <summary>The operations of both branches, with those of inner transactions.</summary>
@@ -80,7 +80,8 @@ public sealed record DummyCommand : TableCommand;
 public sealed record CompactCommand(long Revision) : TableCommand;
 
 /// <summary>
-/// Tells the nodes of this site that the table may be deleted or replaced from now on. Takes no revision, and refuses no later command.
+/// Warns this site's nodes that the table is about to be deleted or replaced. It only sets a flag: it takes no revision, and later commands
+/// are still applied as usual.
 /// </summary>
 public sealed record RetireCommand : TableCommand;
 
@@ -108,16 +109,17 @@ public sealed record RevokeLeaseCommand(long Id, long Term, long Granted) : Tabl
 public sealed record EpochCommand(SiteEpoch Epoch, Incarnation Incarnation) : TableCommand;
 
 /// <summary>
-/// Makes a <see cref="HistoryBreak"/>: the table jumps to a revision, earlier revisions count as compacted, and its leases can no longer
-/// be renewed. Skipped unless the revision is ahead of the table, and this site may write or begins a later epoch by force.
+/// Creates a <see cref="HistoryBreak"/>: the table jumps to the given revision, earlier revisions count as compacted, and existing leases
+/// can no longer be renewed. Applied only if the revision is above the table's, and this site is the leader site or is being promoted by
+/// force.
 /// </summary>
-/// <param name="Epoch">Begins with the break, as by an <see cref="EpochCommand"/>, if it is later than the table's.</param>
-/// <param name="Incarnation">As in <see cref="EpochCommand"/>.</param>
+/// <param name="Epoch">A site epoch that begins with the break. Ignored unless it is later than the table's epoch.</param>
+/// <param name="Incarnation">Identifies the table that the command applies to.</param>
 public sealed record BreakCommand(long Revision, SiteEpoch Epoch, Incarnation Incarnation) : TableCommand
 {
     /// <summary>
-    /// The revision of the table's latest break, or the command is skipped: so several proposers cause one break. Ignored in a
-    /// <see cref="ReplicatedBatch"/>.
+    /// The command is skipped unless this equals the revision of the table's latest break, so that concurrent proposals cause only one
+    /// break. Ignored in a <see cref="ReplicatedBatch"/>.
     /// </summary>
     public long After { get; init; }
 }
@@ -132,7 +134,7 @@ public sealed record BreakCommand(long Revision, SiteEpoch Epoch, Incarnation In
 /// <param name="Commands">The commands in revision order; batches cannot be nested.</param>
 public sealed record ReplicatedBatch(Incarnation Incarnation, long Before, ImmutableArray<TableCommand> Commands) : TableCommand
 {
-    /// <summary>Whether a table with that incarnation and revision applies the batch.</summary>
+    /// <summary>Whether this batch is the next one to apply to a table with the given incarnation and revision.</summary>
     public bool Follows(Incarnation incarnation, long revision) => Incarnation == incarnation && Before == revision;
 }
 
@@ -141,20 +143,23 @@ public sealed record ReplicatedBatch(Incarnation Incarnation, long Before, Immut
 /// only command of its Raft entry. Skipped if the table is another incarnation (was recreated) or already has that revision. A snapshot of
 /// a later site epoch (after a change of the leader site) counts as newer, whatever its revision is.
 /// </summary>
-/// <param name="Revision">The snapshot's revision; 0: see <see cref="Erasure"/>.</param>
+/// <param name="Revision">The snapshot's revision, or 0 to erase the table (see <see cref="Erasure"/>).</param>
 /// <param name="Chain">The chain hash (running hash of the table's history) at that revision.</param>
 /// <param name="Files">Hash of the snapshot's files: equal hashes mean equal state.</param>
 public sealed record InstallCommand(Incarnation Incarnation, long Revision, ChainHash Chain, UInt128 Files) : TableCommand
 {
-    /// <summary>The site epoch of the state.</summary>
+    /// <summary>The site epoch (which site accepts writes) at the snapshot's revision.</summary>
     public SiteEpoch Epoch { get; init; }
 
     public bool IsErasure => Revision == 0;
 
-    /// <summary>Installs an empty state, which needs no files: see <see cref="ITableReader.IsErased"/>.</summary>
+    /// <summary>
+    /// Creates a command that erases this site's copy of the table by installing an empty snapshot without files. See
+    /// <see cref="ITableReader.IsErased"/>.
+    /// </summary>
     public static InstallCommand Erasure(Incarnation incarnation) => new(incarnation, Revision: 0, Chain: default, Files: 0);
 
-    /// <summary>Whether a table with that incarnation, revision and site epoch installs it.</summary>
+    /// <summary>Whether a table with the given incarnation, revision and site epoch applies this command rather than skipping it.</summary>
     public bool Advances(Incarnation incarnation, long revision, SiteEpoch epoch) =>
         Incarnation == incarnation && (IsErasure ? revision > 0 : (Epoch, Revision).CompareTo((epoch, revision)) > 0);
 }
@@ -168,19 +173,23 @@ public abstract record TxnOp
 
     public sealed record Put(ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, bool WantPrevious) : TxnOp
     {
-        /// <summary>The key keeps its value, and <see cref="Value"/> is empty. For etcd's API, as all below.</summary>
+        /// <summary>
+        /// Whether the key keeps its current value, as with etcd's <c>ignore_value</c>. If so, <see cref="Value"/> is empty.
+        /// </summary>
         public bool KeepsValue { get; init; }
 
-        /// <summary>The key keeps its lease, and <see cref="Lease"/> is 0.</summary>
+        /// <summary>Whether the key keeps its current lease, as with etcd's <c>ignore_lease</c>. If so, <see cref="Lease"/> is 0.</summary>
         public bool KeepsLease { get; init; }
 
         /// <summary>The key is deleted when this lease ends; 0: none.</summary>
         public long Lease { get; init; }
 
-        /// <summary>In a replicated command: the lease's <see cref="GrantLeaseCommand.Ttl"/>, from which follower sites know it.</summary>
+        /// <summary>
+        /// The lease's TTL in seconds. Set only in replicated puts, so that follower sites can create the lease themselves.
+        /// </summary>
         public long LeaseTtl { get; init; }
 
-        /// <summary>Only for a key that exists; otherwise the transaction is refused.</summary>
+        /// <summary>Whether the put requires the key to exist. If the key is then missing, the transaction is refused.</summary>
         internal bool NeedsKey => KeepsValue || KeepsLease;
     }
 

@@ -9,7 +9,7 @@ namespace Regatta.Core;
 /// </summary>
 public readonly record struct TableHash(UInt128 Value)
 {
-    // Two lengths and three numbers. The lengths make the encoding unambiguous.
+    // Bytes hashed before each record: key length, value length, two revisions and the version. The lengths make the input unambiguous.
     private const int RecordHead = (2 * sizeof(int)) + (3 * sizeof(long));
 
     /// <summary>Reads the whole view; takes time proportional to the table's size.</summary>

@@ -17,7 +17,7 @@ namespace Regatta.Node;
 /// </summary>
 public sealed partial class RegattaNode : IAsyncDisposable
 {
-    // A stop may take ten seconds.
+    // How long to wait for the shutdown after a failure. Longer than the ten seconds that a normal shutdown can take.
     private static readonly TimeSpan FailedStopTime = TimeSpan.FromSeconds(15);
 
     private readonly NodeHost _host;
@@ -44,33 +44,35 @@ public sealed partial class RegattaNode : IAsyncDisposable
         _watching = WatchAsync(parts.Get<LoopFailure>().Cause);
     }
 
-    /// <summary>Address for clients, with the port that the system chose.</summary>
+    /// <summary>The address that the node listens on for clients, with the actual port number.</summary>
     public ListenAddress ApiAddress { get; }
 
-    /// <summary>Address for follower sites, with the port that the system chose; null if it is not enabled.</summary>
+    /// <summary>
+    /// The address that the node listens on for follower sites, with the actual port number. Null if that port is disabled.
+    /// </summary>
     public ListenAddress? ReplicationAddress { get; }
 
-    /// <summary>Addresses for etcd's clients by table, with the ports that the system chose.</summary>
+    /// <summary>The etcd API address of each table that has one, with the actual port number.</summary>
     public IReadOnlyDictionary<string, ListenAddress> EtcdAddresses { get; }
 
     /// <summary>Address of /healthz, /readyz and /metrics.</summary>
     public ListenAddress RestAddress { get; }
 
-    /// <summary>Reasons why the node does not accept writes to every table; empty if it does.</summary>
+    /// <summary>The reasons why the node is not ready. Empty if all its tables accept writes.</summary>
     public IReadOnlyList<string> NotReadyReasons => _readiness.Reasons();
 
     /// <summary>Completes after everything was closed: after <see cref="StopAsync"/>, or after a failure that stopped the node.</summary>
     public Task<NodeExit> Stopped => _stopped.Task;
 
-    /// <summary>The parts of the server and of its APIs, until the node has stopped.</summary>
+    /// <summary>The node's service provider. Valid until the node has stopped.</summary>
     internal IServiceProvider Parts { get; }
 
     /// <summary>
-    /// Starts a node. When this completes, it accepts writes to every table that is not damaged, unless its site has no majority or is
-    /// still asking other sites: see <see cref="NotReadyReasons"/>.
+    /// Starts a node. On return, the node accepts writes to all undamaged tables, unless its site has no quorum or is still checking
+    /// whether another site was promoted; see <see cref="NotReadyReasons"/>.
     /// </summary>
-    /// <param name="options">Checked here.</param>
-    /// <param name="loggers">Not disposed by the node.</param>
+    /// <param name="options">The node's configuration, which this method validates.</param>
+    /// <param name="loggers">The logger factory. The node does not dispose it.</param>
     /// <exception cref="NodeStartException">The node cannot start with these options; the message says what to change.</exception>
     public static Task<RegattaNode> StartAsync(
         NodeOptions options, ILoggerFactory loggers, TimeProvider time, CancellationToken cancellationToken) =>
@@ -97,21 +99,21 @@ public sealed partial class RegattaNode : IAsyncDisposable
         return node;
     }
 
-    // Stops the node after the first failure: of the disk, of following the catalogue, or of a background loop.
+    // Stops the node as soon as the disk, the loop that opens and closes tables, or another background loop fails.
     private async Task WatchAsync(Task<string> loopFailure)
     {
-        // Never within the constructor: stopping awaits this task.
+        // Yield so that the rest does not run inside the constructor, which must first store this task for the shutdown to await.
         await Task.Yield();
         Task ended = await Task.WhenAny(_groups.Failure, _reconciling, loopFailure);
         if (_background.IsCancellationRequested)
             return;
-        // A failed disk fails the others, too: then report the disk as the cause.
+        // A disk failure also makes the other tasks fail, so report it in preference to their errors.
         string cause = _groups.Failure.IsCompleted ? await _groups.Failure
             : ended == loopFailure ? await loopFailure
             : $"the catalogue cannot be read: {_reconciling.Exception?.GetBaseException().Message ?? "its group has stopped"}";
         _served.Close("the node has failed and is stopping: " + cause);
         LogFailed(cause);
-        // Do not await this: stopping awaits the current task.
+        // Awaiting the shutdown here would deadlock, because the shutdown awaits the current task.
         _ = StopOnceAsync(new NodeExit(_groups.Membership.IsRemoved ? 0 : 1, cause), CancellationToken.None);
     }
 
@@ -131,7 +133,7 @@ public sealed partial class RegattaNode : IAsyncDisposable
         }
         catch (TimeoutException)
         {
-            // The failure has left a part waiting. The process must end, so that it is restarted.
+            // A component is stuck after the failure. Stop waiting for it, because the process must exit in order to be restarted.
         }
         finally
         {

@@ -39,7 +39,7 @@ public sealed partial class BootClock : TimeProvider
     [LibraryImport("libc", EntryPoint = "clock_gettime")]
     private static partial int ReadClock(int clock, out TimeSpec now);
 
-    // As on x86-64 and arm64.
+    // The layout of C's struct timespec on x86-64 and arm64.
     private struct TimeSpec
     {
         public long Seconds;

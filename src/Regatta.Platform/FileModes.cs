@@ -15,7 +15,7 @@ public static class FileModes
         return new FileStream(path, options);
     }
 
-    /// <summary>Takes all access to a file or directory from users outside its group. No effect if it belongs to another user.</summary>
+    /// <summary>Removes all permissions for "others", like <c>chmod o-rwx</c>. Does nothing if another user owns the path.</summary>
     public static void DenyOthers(string path)
     {
         const UnixFileMode Others = UnixFileMode.OtherRead | UnixFileMode.OtherWrite | UnixFileMode.OtherExecute;
@@ -26,7 +26,7 @@ public static class FileModes
         }
         catch (UnauthorizedAccessException)
         {
-            // For example, the root of a volume.
+            // Another user owns the path, as is common for the root of a mounted volume. Leave its permissions unchanged.
         }
     }
 

@@ -9,7 +9,9 @@ public static class FileSystem
 {
     private static readonly TimeSpan ReaderPatience = TimeSpan.FromSeconds(5);
 
-    /// <summary>Whether any user can create a symbolic link to a directory, and <see cref="Replace"/> it.</summary>
+    /// <summary>
+    /// Whether this operating system lets unprivileged users create a symbolic link to a directory and <see cref="Replace"/> it atomically.
+    /// </summary>
     [UnsupportedOSPlatformGuard("windows")]
     public static bool CanSwitchLinks => !OperatingSystem.IsWindows();
 
@@ -28,7 +30,7 @@ public static class FileSystem
     }
 
     /// <summary>Syncs the whole file system that contains a directory.</summary>
-    /// <returns>False if the system has no such call that reports errors. Linux has had one since 5.8.</returns>
+    /// <returns>False if the system has no <c>syncfs</c> that reports errors, which requires Linux 5.8 or later.</returns>
     public static bool TrySyncAll(string directory)
     {
         if (!OperatingSystem.IsLinux() || Environment.OSVersion.Version < new Version(5, 8))
@@ -52,7 +54,7 @@ public static class FileSystem
             throw SystemError.Last("replacement", target);
     }
 
-    /// <summary>Renames a directory. On Windows, its open files must be closed within seconds. Not synced.</summary>
+    /// <summary>Renames a directory without syncing. On Windows, retries for a few seconds while files in it are open.</summary>
     public static void MoveDirectory(string source, string target)
     {
         if (OperatingSystem.IsWindows())
@@ -79,7 +81,7 @@ public static class FileSystem
     public static bool IsDevice(string path) =>
         path.StartsWith("/dev/", StringComparison.Ordinal) && !path.StartsWith("/dev/shm/", StringComparison.Ordinal);
 
-    /// <summary>A file's inode number and creation time. Writes and renames keep them, and a copy has others.</summary>
+    /// <summary>A file's inode number and creation time, which survive writes and renames but differ in a copy of the file.</summary>
     /// <returns>Null outside Linux, and if the system does not report them.</returns>
     public static string? IdentityOf(string file)
     {
@@ -100,13 +102,16 @@ public static class FileSystem
     {
         if (OperatingSystem.IsWindows())
             return Kernel32.FlushFileBuffers(file);
-        // There, fsync leaves the data in the drive's cache. Network file systems have nothing better.
+        // On macOS, fsync leaves data in the drive's cache, so use F_FULLFSYNC. Fall back to fsync where that is unsupported, as on network
+        // file systems.
         if (OperatingSystem.IsMacOS())
             return LibC.Control(file, LibC.MacFullSync) == 0 || (SystemError.Code == LibC.MacNotSupported && LibC.Sync(file) == 0);
         return LibC.Sync(file) == 0;
     }
 
-    /// <summary>Windows refuses a rename while an affected file is open, and virus scanners open every new file.</summary>
+    /// <summary>
+    /// Retries a rename for a few seconds. Windows refuses it while an affected file is open, and virus scanners open every new file.
+    /// </summary>
     private static void AfterReaders(Action rename)
     {
         if (!SpinWait.SpinUntil(TryRename, ReaderPatience))

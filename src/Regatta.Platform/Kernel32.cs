@@ -2,7 +2,7 @@ using System.Runtime.InteropServices;
 
 namespace Regatta.Platform;
 
-/// <summary>The calls of Windows that .NET lacks, or whose errors it ignores.</summary>
+/// <summary>Windows API functions that .NET does not expose, or whose errors it ignores.</summary>
 internal static partial class Kernel32
 {
     internal const int StandardOutput = -11;
@@ -10,7 +10,7 @@ internal static partial class Kernel32
     internal const int PipeClosing = 232;
     internal const int PipeNotConnected = 233;
 
-    // As in Exception.HResult.
+    // These two errors are HRESULTs, for comparison with Exception.HResult.
     internal const int AccessDenied = unchecked((int)0x8007_0005);
     internal const int SharingViolation = unchecked((int)0x8007_0020);
 

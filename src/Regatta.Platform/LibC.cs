@@ -3,7 +3,10 @@ using Microsoft.Win32.SafeHandles;
 
 namespace Regatta.Platform;
 
-/// <summary>The calls of Linux and macOS that .NET lacks, or whose errors it ignores. x86-64 and arm64 have the same values.</summary>
+/// <summary>
+/// C library functions of Linux and macOS that .NET does not expose, or whose errors it ignores. The constants are the same on x86-64 and
+/// arm64.
+/// </summary>
 /// <remarks>Never pass a variadic argument, such as the mode of <c>open</c>: on Apple's arm64, .NET puts it in the wrong place.</remarks>
 internal static partial class LibC
 {
@@ -28,7 +31,7 @@ internal static partial class LibC
         ? new SafeFileHandle(descriptor, ownsHandle: true)
         : throw SystemError.Last("open", path);
 
-    /// <summary>Linux only.</summary>
+    /// <summary>Reads a file's metadata with <c>statx</c>. Linux only.</summary>
     internal static bool TryGetStatus(string path, uint wanted, out FileStatus status) =>
         Status(LinuxWorkingDirectory, path, 0, wanted, out status) == 0;
 

@@ -11,15 +11,15 @@ public static class LockFile
 {
     /// <returns>The lock; null if it is held already.</returns>
     /// <exception cref="IOException">The file cannot be written or locked.</exception>
-    /// <exception cref="UnauthorizedAccessException">The file may not be written.</exception>
+    /// <exception cref="UnauthorizedAccessException">This process has no permission to write the file.</exception>
     public static IDisposable? TryAcquire(string path)
     {
         FileStream? file = null;
         try
         {
-            // On Windows, a writer that shares only with readers is exclusive. Elsewhere, .NET would take a shared lock for it.
+            // On Windows, FileShare.Read already excludes other writers. On Unix, .NET would map it to a shared lock, so use None there.
             file = FileModes.OpenPrivate(path, FileMode.OpenOrCreate, OperatingSystem.IsWindows() ? FileShare.Read : FileShare.None);
-            // .NET ignores most errors of its own flock, and an environment variable can switch that call off.
+            // Call flock directly, because .NET ignores most errors of its own flock call, and an environment variable can disable it.
             if (!OperatingSystem.IsWindows() && LibC.Lock(file.SafeFileHandle, LibC.LockExclusiveNow) != 0)
                 throw SystemError.Last("flock", path);
             file.SetLength(0);
@@ -35,7 +35,7 @@ public static class LockFile
         }
     }
 
-    /// <returns>The id of the process that holds the lock; null if it has not written it yet.</returns>
+    /// <returns>The id of the process that holds the lock, or null if the holder has not written its id yet.</returns>
     public static int? Holder(string path)
     {
         using SafeFileHandle file = OperatingSystem.IsWindows() ? File.OpenHandle(path, share: FileShare.ReadWrite) : LibC.OpenToRead(path);

@@ -1,16 +1,17 @@
 namespace Regatta.Platform;
 
 /// <summary>
-/// Returns the garbage of a quiet process to the kernel, until it is disposed. The collector alone would keep what it needed under load.
+/// Runs a compacting garbage collection when the process is idle, to return unused memory to the operating system. By itself the GC would
+/// keep the memory that it needed under load. Dispose it to stop.
 /// </summary>
 public sealed class ManagedHeap : IDisposable
 {
-    // Allocations in one interval. An idle node of a site of three stays below this.
+    // The process counts as idle if it allocates at most this much per interval. An idle node in a three-node site does.
     private const long QuietBytes = 2 << 20;
 
     private const long LeastGarbageBytes = 4 << 20;
 
-    // The collection stops all threads, for longer with more live objects.
+    // Larger heaps are not trimmed, because the collection pauses all threads and the pause grows with the heap.
     private const long MostHeapBytes = 64 << 20;
 
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(10);

@@ -8,19 +8,26 @@ public static partial class NativeHeap
     private const int MapThreshold = -3;
     private const int MostArenas = -8;
 
-    /// <summary>With less memory for .NET, RocksDB pays with page faults and lock contention for a smaller heap.</summary>
+    /// <summary>
+    /// If .NET has less memory than this, malloc is tuned for a small heap, at the cost of more page faults and lock contention in RocksDB.
+    /// </summary>
     private const long SmallMachineBytes = 384L << 20;
 
-    /// <summary>The blocks of the tables' write buffers.</summary>
+    /// <summary>The mmap threshold on small machines. It equals the size of the blocks that RocksDB allocates for memtables.</summary>
     private const int WriteBlockBytes = 32 << 10;
 
-    /// <summary>Larger than the blocks of files and the write buffers of small tables; smaller than the blocks for large values.</summary>
+    /// <summary>
+    /// The normal mmap threshold. SST blocks and small memtables stay below it, while allocations for large values exceed it.
+    /// </summary>
     private const int LargeBlockBytes = 128 << 10;
 
     private static readonly TimeSpan TrimInterval = TimeSpan.FromMinutes(1);
     private static readonly Lazy<ITimer?> Trimming = new(Start);
 
-    /// <summary>Idempotent. Call it early: threads keep the arenas that they have.</summary>
+    /// <summary>
+    /// Tunes malloc and starts trimming its heap periodically. Idempotent. Call it early, because threads keep the malloc arenas that they
+    /// already use.
+    /// </summary>
     public static void Configure() => _ = Trimming.Value;
 
     private static ITimer? Start()
@@ -30,18 +37,20 @@ public static partial class NativeHeap
         bool isSmall = GC.GetGCMemoryInfo().TotalAvailableMemoryBytes < SmallMachineBytes;
         try
         {
-            // By default the threshold rises to the largest freed block: a few threads with 1 MB values held 400 MB unused.
+            // Fix the mmap threshold. By default glibc raises it to the largest freed block, which left 400 MB unused with 1 MB values.
             _ = SetOption(MapThreshold, isSmall ? WriteBlockBytes : LargeBlockBytes);
-            // Free memory in one arena is of no use to the others. While 20 tables caught up, half of the heap was unused.
+            // Use one malloc arena on small machines, because arenas do not share free memory. With several, half the heap was unused while
+            // 20 tables caught up.
             if (isSmall)
                 _ = SetOption(MostArenas, 1);
-            // Each arena keeps its peak size, and work moves between arenas: with 100 tables, 38 % of the heap was unused after 45 minutes.
+            // Trim periodically, because each malloc arena stays at its peak size. Without this, 38 % of the heap was unused after 45
+            // minutes with 100 tables.
             _ = Trim(0);
             return TimeProvider.System.CreateTimer(static state => _ = Trim(0), null, TrimInterval, TrimInterval);
         }
         catch (EntryPointNotFoundException)
         {
-            // Other C libraries have neither function.
+            // C libraries other than glibc lack mallopt and malloc_trim.
             return null;
         }
     }

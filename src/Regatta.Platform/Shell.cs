@@ -3,7 +3,10 @@ using System.Runtime.InteropServices;
 
 namespace Regatta.Platform;
 
-/// <summary>Command lines for a POSIX shell. On Windows, cmd runs them, and those that people paste are for PowerShell.</summary>
+/// <summary>
+/// Runs and formats shell commands. Unix uses a POSIX shell. On Windows, commands run in cmd, and commands printed for the user use
+/// PowerShell syntax.
+/// </summary>
 public static class Shell
 {
     public static string DefaultEditor => OperatingSystem.IsWindows() ? "notepad" : "vi";
@@ -16,15 +19,15 @@ public static class Shell
     public static bool HasProgram(string directory, string name) =>
         File.Exists(Path.Combine(directory, OperatingSystem.IsWindows() ? name + ".exe" : name));
 
-    /// <summary>The line that sets an environment variable to a directory.</summary>
+    /// <summary>Returns a shell command that sets an environment variable to a directory.</summary>
     public static string Export(string variable, string directory) =>
         OperatingSystem.IsWindows() ? $"$env:{variable} = {Quoted(directory)}" : $"export {variable}={Quoted(directory)}";
 
-    /// <summary>The line that puts this program on the PATH.</summary>
+    /// <summary>Returns a shell command that adds this program's directory to the PATH.</summary>
     public static string ExportThisProgram()
     {
         string line = Export("PATH", AppContext.BaseDirectory) + (OperatingSystem.IsWindows() ? " + \";$env:PATH\"" : ":\"$PATH\"");
-        // The program does not find by itself a .NET that was installed for one user.
+        // Also set DOTNET_ROOT if .NET is installed per user, because the executable would not find the runtime otherwise.
         string dotnet = Path.GetFullPath(Path.Combine(RuntimeEnvironment.GetRuntimeDirectory(), "../../.."));
         string shared = OperatingSystem.IsWindows() ? Environment.GetFolderPath(Environment.SpecialFolder.ProgramFiles) : "/usr/";
         bool isPrivate = !dotnet.StartsWith(shared, StringComparison.Ordinal) && HasProgram(dotnet, "dotnet");

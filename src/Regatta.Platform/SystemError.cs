@@ -7,7 +7,10 @@ internal static class SystemError
 {
     internal static int Code => Marshal.GetLastPInvokeError();
 
-    /// <summary>As in .NET's own exceptions on Unix, <see cref="Exception.HResult"/> is the error number.</summary>
+    /// <summary>
+    /// Creates an exception for the last failed system call. Its <see cref="Exception.HResult"/> is the errno, as in .NET's own exceptions
+    /// on Unix.
+    /// </summary>
     internal static IOException Last(string call, string subject)
     {
         int code = Code;

@@ -3,10 +3,10 @@ using System.Text;
 
 namespace Regatta.Platform;
 
-/// <summary>What the system gives this process.</summary>
+/// <summary>Platform-specific properties of the current process, such as its C library and its limit of open files.</summary>
 public static class ThisProcess
 {
-    /// <summary>Windows has no such setting, and allows 2^24 handles of all kinds.</summary>
+    /// <summary>The open-file limit assumed on Windows, which has no such setting and allows 2^24 handles per process.</summary>
     private const long OpenFilesOnWindows = 1 << 20;
 
     /// <summary>Whether the C library is musl, as on Alpine Linux.</summary>

@@ -1,16 +1,17 @@
 namespace Regatta.Platform;
 
 /// <summary>
-/// Timers on a hashed timing wheel (Varghese and Lauck, 1987) with a slot for each of the <see cref="SharedTicks"/>. Setting or stopping a
-/// timer of a later slot wakes no thread. .NET's own timers wake one when they are set, and two when a stopped one would have been due.
-/// Thread-safe.
+/// Timers on a hashed timing wheel (Varghese and Lauck, 1987), with one slot per tick of <see cref="SharedTicks"/>. Setting or stopping a
+/// timer that is due in a later tick wakes no thread. By contrast, a .NET timer wakes one thread when it is set and, even if stopped, two
+/// at its due time. Thread-safe.
 /// </summary>
 /// <remarks>Callbacks run on the thread pool, without an execution context. Disposal does not wait for one that is queued.</remarks>
 internal static class TimerWheel
 {
     private const int SlotCount = 256;
 
-    // A pause that was aligned with a tick is set a moment later, and its end is rounded up.
+    // The timer thread wakes this long after each tick. Timers aimed at a tick are due slightly after it, because they are set a moment
+    // after their delay is computed and are rounded up.
     private const long TickDelayMs = 2;
 
     private static readonly object Gate = new();
@@ -75,7 +76,7 @@ internal static class TimerWheel
         }
     }
 
-    /// <summary>Guarded by the wheel's lock.</summary>
+    /// <summary>One timer on the wheel. Its state is guarded by <c>Gate</c>.</summary>
     private sealed class WheelTimer(TimerCallback callback, object? state) : ITimer, IThreadPoolWorkItem
     {
         private LinkedListNode<WheelTimer>? _place;
@@ -94,13 +95,15 @@ internal static class TimerWheel
                 if (_isDisposed)
                     return false;
                 _periodMs = periodMs;
-                // The clock is rounded down, and a timer must not be early.
+                // Add 1 ms so that the timer never fires early, because NowMs is rounded down.
                 Move(delay == Timeout.Infinite ? null : SharedTicks.NowMs + delay + 1);
                 return true;
             }
         }
 
-        /// <summary>A periodic timer keeps its phase, and skips the periods that it has missed.</summary>
+        /// <summary>
+        /// Queues the callback. A periodic timer is rescheduled on its original schedule, skipping any periods that it missed.
+        /// </summary>
         public void Fire(long now)
         {
             Move(_periodMs > 0 ? now + _periodMs - ((now - DueMs) % _periodMs) : null);

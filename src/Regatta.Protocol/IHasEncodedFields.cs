@@ -1,8 +1,8 @@
 namespace Regatta.Protocol;
 
 /// <summary>
-/// A reply of which some fields are already encoded, because many replies have the same ones. The node appends them to the encoding of the
-/// other fields; in Protocol Buffers that merges both.
+/// A reply with pre-serialized fields that many replies share. The node appends these bytes to the rest of the serialized message, which
+/// works because Protocol Buffers merges concatenated messages.
 /// </summary>
 internal interface IHasEncodedFields
 {

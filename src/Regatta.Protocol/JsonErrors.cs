@@ -17,7 +17,7 @@ internal static class JsonErrors
         ("missing required properties", "missing field"),
     ];
 
-    /// <returns>What is wrong and where, with columns in bytes. For an error that is not about syntax: its own message.</returns>
+    /// <returns>The problem with its line and column (in bytes). For other exceptions than JSON errors, the exception's message.</returns>
     public static string Describe(Exception error) => error switch
     {
         JsonException { LineNumber: { } line } json => $"{Problem(json)} at line {line + 1}, column {json.BytePositionInLine + 1}",
@@ -25,7 +25,7 @@ internal static class JsonErrors
         _ => error.Message,
     };
 
-    /// <summary>What is wrong, for a caller that says where.</summary>
+    /// <summary>Describes a JSON error without its position, for callers that add the position themselves.</summary>
     public static string Problem(JsonException error) =>
         Array.Find(Known, known => error.Message.Contains(known.Part, StringComparison.Ordinal)).Meaning ?? "syntax error";
 }

@@ -28,8 +28,8 @@ internal sealed class AppendDeadline : IDisposable
             static state => ((AppendDeadline)state!).Look(), this, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
     }
 
-    /// <param name="token">Its cancellation ends the wait, too.</param>
-    /// <returns>Cancelled when the time is over.</returns>
+    /// <param name="token">The caller's token, which also cancels the returned token.</param>
+    /// <returns>A token that is cancelled when the request times out.</returns>
     public CancellationToken Begin(CancellationToken token)
     {
         lock (_gate)

@@ -14,7 +14,7 @@ internal sealed class CommitNotices
 {
     private readonly PeerSender[] _senders;
 
-    /// <param name="timeout">After which an unanswered message does not hold up the next.</param>
+    /// <param name="timeout">How long to wait for a node's reply before sending it the next batch anyway.</param>
     public CommitNotices(SiteMembers members, TimeSpan timeout, TimeProvider time)
     {
         _senders = members.IsAlone ? [] : [.. members.Others.Select(peer => new PeerSender(peer, timeout, time))];
@@ -27,7 +27,7 @@ internal sealed class CommitNotices
     }
 
     /// <summary>Hands the notices of another node to the logs that they concern.</summary>
-    /// <param name="find">Null: that group does not run here.</param>
+    /// <param name="find">Returns a group's log, or null if the group is not running on this node.</param>
     /// <exception cref="InvalidDataException">The bytes are malformed; nothing was changed.</exception>
     public static async ValueTask ReceiveAsync(ReadOnlyMemory<byte> message, Func<long, EntryLog?> find)
     {

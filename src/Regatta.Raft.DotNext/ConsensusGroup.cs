@@ -18,7 +18,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     private static readonly TimeSpan CampaignStart = TimeSpan.FromMilliseconds(10);
     private static readonly TimeSpan CampaignTry = TimeSpan.FromMilliseconds(500);
 
-    // Timestamps count from the machine's start, so the default one is recent just after a boot.
+    // A timestamp in the distant past. The default value would not do: timestamps count from boot, so it is recent on a newly started
+    // machine.
     private static readonly Timestamp LongAgo = Unsafe.BitCast<long, Timestamp>(long.MinValue / 16);
 
     private readonly GroupMember[] _members;
@@ -48,10 +49,10 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         _logger = logger;
     }
 
-    /// <summary>0: none is known.</summary>
+    /// <summary>The leader's node id, or 0 if no leader is known.</summary>
     public long LeaderNodeId => Leader?.NodeId ?? 0;
 
-    /// <summary>This node leads and has everything applied that was in its log when it began to.</summary>
+    /// <summary>Whether this node is the leader and has applied all entries that were in its log when it was elected.</summary>
     /// <exception cref="System.Diagnostics.UnreachableException">The group is broken and must be restarted.</exception>
     public bool Leads => !LeadershipToken.IsCancellationRequested;
 
@@ -112,7 +113,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         Result<ReplicationStatus> reply = await AppendEntriesAsync(
             GroupMember.IdOf(from), request.Term, new ReceivedEntries(request.Entries), request.PreviousIndex, request.PreviousTerm,
             request.Commit, 0, token).ConfigureAwait(false);
-        // DotNext answers with the term before the message; this node has taken over the leader's if it accepts.
+        // DotNext replies with the term that this node had before the request. On success, report the leader's term, which it has now
+        // adopted.
         if (reply.Value.Result is HeartbeatResult.Replicated or HeartbeatResult.ReplicatedWithLeaderTerm)
         {
             long matched = request.PreviousIndex + request.Entries.Length;
@@ -124,8 +126,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         return new AppendReply(reply.Term, reply.Value.Result, reply.Value.LastIndex);
     }
 
-    /// <summary>Stands for election at once, although there is a leader: it has asked for that.</summary>
-    /// <returns>Whether this node leads now, or did not get there in time.</returns>
+    /// <summary>Starts an election immediately, because the current leader has asked this node to take over.</summary>
+    /// <returns>True if this node became the leader in time.</returns>
     public async Task<bool> CampaignAsync(TimeSpan time, CancellationToken token)
     {
         // Allow only one campaign at a time: a second would save the shortened timeout as the usual one.
@@ -166,9 +168,10 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     /// On the leader: starts an AppendEntries broadcast if entries are uncommitted, if no quorum has answered recently, or if the last one
     /// was long ago. Otherwise <see cref="Heartbeats"/> are enough, which bypass DotNext on the leader.
     /// </summary>
-    /// <param name="now">A time stamp.</param>
+    /// <param name="now">The current timestamp.</param>
     /// <returns>
-    /// True: this node is an idle leader whose broadcasts work. Otherwise heartbeats would only prevent a needed election.
+    /// True if heartbeats should be sent: this node is an idle leader whose replication works. A stuck leader's heartbeats would only
+    /// prevent a needed election.
     /// </returns>
     /// <exception cref="System.Diagnostics.UnreachableException">The group is broken and must be restarted.</exception>
     public bool Tick(long now)
@@ -187,12 +190,12 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         return isQuiet && !isStuck;
     }
 
-    /// <summary>Whether that node needs a heartbeat, because this leader has sent it nothing recently.</summary>
-    /// <param name="now">A time stamp.</param>
+    /// <summary>Whether the given node needs a heartbeat, because this leader has sent it nothing recently.</summary>
+    /// <param name="now">The current timestamp.</param>
     public bool IsDue(long node, long now) => MemberOn(node).IsDue(now);
 
     /// <summary>Handles the reply to a heartbeat. A refusal starts a broadcast, from which DotNext learns the member's state.</summary>
-    /// <param name="term">In which this node led.</param>
+    /// <param name="term">The term in which this node sent the heartbeat.</param>
     public void OnHeartbeatReply(long node, long term, HeartbeatReply reply, long sentAt)
     {
         if (reply.Term == term)
@@ -233,7 +236,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         return contact > long.MinValue && Leads ? contact : null;
     }
 
-    /// <summary>Repeats the call until it does not complete synchronously.</summary>
+    /// <summary>Repeats the call as long as it completes synchronously, so that one call has really waited for a broadcast.</summary>
     internal static async ValueTask WaitForOneAsync(Func<ValueTask> wait)
     {
         bool waited = false;
@@ -249,17 +252,17 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     /// Lets this node vote once the leader has been silent for the minimum election timeout (Raft dissertation, section 4.2.3). DotNext
     /// would wait for its own random timeout, so the first candidate, perhaps the only one with all entries, would have to stand again.
     /// </summary>
-    /// <param name="isAsked">The leader itself wants another one.</param>
+    /// <param name="isAsked">If true, forgets the leader immediately, for example because it has requested a leadership transfer.</param>
     private void ForgetLeader(bool isAsked)
     {
         if (isAsked || LastHeardOfLeader(this).Elapsed >= _options.ElectionTimeout)
             LastHeardOfLeader(this) = LongAgo;
     }
 
-    /// <summary>See <see cref="TermBound"/>.</summary>
+    /// <summary>Whether a term is too far ahead of this node's to be adopted in one step. See <see cref="TermBound"/>.</summary>
     private bool IsFar(long term) => TermBound.Of(term, _entries.Term) < term;
 
-    /// <summary>Moves this node's term as far as one message may.</summary>
+    /// <summary>Raises this node's term by the largest step that one message is allowed to cause.</summary>
     /// <returns>This node's term.</returns>
     private async ValueTask<long> ApproachAsync(long from, CancellationToken token)
     {
@@ -268,8 +271,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     }
 
     /// <summary>
-    /// DotNext ignores the terms in the answers to its pre-votes, and in those of a leader's slower followers. A candidate whose term is
-    /// two or more behind is refused by all, and a follower with a later term never follows. Both would last for ever.
+    /// Adopts a higher term seen in a reply. DotNext ignores the terms in pre-vote replies and in replies from slower followers. Without
+    /// this, a candidate that is two terms behind would be refused forever, and a follower with a higher term would never follow.
     /// </summary>
     private async Task FollowTermAsync(long from, long term)
     {
@@ -280,7 +283,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         }
         catch (Exception)
         {
-            // The node is stopping, or the log has failed. Otherwise the next reply repeats the term.
+            // Safe to ignore: either the node is stopping or its log has failed, or the next reply reports the term again.
         }
     }
 
@@ -320,7 +323,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         if (request.PreviousIndex >= snapshotIndex)
             return request;
         int known = (int)Math.Min(snapshotIndex - request.PreviousIndex, request.Entries.Length);
-        // The entry at the snapshot index is still compared if it was sent.
+        // If the request includes the entry at the snapshot index, pass on its term, so that DotNext still checks it.
         long term = request.PreviousIndex + known == snapshotIndex ? request.Entries[known - 1].Term : snapshotTerm;
         return request with { PreviousIndex = snapshotIndex, PreviousTerm = term, Entries = request.Entries[known..] };
     }
@@ -330,7 +333,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     /// </summary>
     private async Task StartElectionAsync(CancellationToken token)
     {
-        // Already elected, but not ready to serve yet.
+        // Start no election if this node has already won one and is just not ready to serve yet.
         if (Leader is { IsRemote: false })
             return;
         int usual = ElectionTimeoutMilliseconds(this);
@@ -338,17 +341,18 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         {
             ElectionTimeoutMilliseconds(this) = (int)CampaignStart.TotalMilliseconds;
             if (await EnableStandbyModeAsync(token).ConfigureAwait(false))
-                // Not to be cancelled: a node that stays in that mode never stands again.
+                // This must not be cancelled, because a node left in standby mode never starts an election again.
                 await RevertToNormalModeAsync(CancellationToken.None).ConfigureAwait(false);
         }
         finally
         {
-            // As a candidate it has the usual time to get the votes.
+            // Restore the normal timeout, so that the candidate has enough time to collect votes.
             ElectionTimeoutMilliseconds(this) = usual;
         }
     }
 
-    // Both are private in DotNext. Its version is pinned, and the tests of leadership transfer fail if they disappear.
+    // The next two accessors reach private fields of DotNext. Its version is pinned, and the leadership transfer tests fail if the fields
+    // disappear.
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "electionTimeout")]
     private static extern ref int ElectionTimeoutMilliseconds(RaftCluster<GroupMember> cluster);
 
@@ -380,10 +384,13 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         /// </summary>
         public int MaxReplicationLag => 1024;
 
-        /// <summary>Off: a lease trusts clocks. Linearizable reads confirm leadership instead.</summary>
+        /// <summary>
+        /// Leader leases are disabled because they rely on clocks. Linearizable reads confirm leadership with a quorum instead.
+        /// </summary>
         public bool IsLeaderLeaseEnabled => false;
 
-        // The preferred leader stands earlier. That cannot disturb a live leader: the others vote only after the full timeout.
+        // The group's preferred leader gets half the election timeout. It cannot disrupt a live leader, because the other nodes vote only
+        // after the full timeout.
         private static TimeSpan Lower(GroupOptions options, bool isPreferredLeader) =>
             isPreferredLeader ? options.ElectionTimeout / 2 : options.ElectionTimeout;
     }

@@ -98,7 +98,7 @@ internal sealed class DotNextConsensus : IConsensus
 
     public async Task ReplicateAsync(ReadOnlyMemory<byte> payload, IProposalWaiters callers)
     {
-        // A single member leads from its start, in the term of its log and without an entry of its own.
+        // A single member becomes leader without appending the initial entry that sets LeaderTerm, so use the log's term in that case.
         ProposedEntry proposal = new(callers);
         CallersEntry entry = new(_context.Members.IsAlone ? _entries.Term : _log.LeaderTerm, payload, proposal);
         try
@@ -125,7 +125,8 @@ internal sealed class DotNextConsensus : IConsensus
     {
         if (_context.Members.IsAlone || !Leads)
             return;
-        // The commit index must be read before the term: committed entries are in the log of every later leader, but not the reverse.
+        // Read the commit index before the term. The leader of a later term has all committed entries, but that of an earlier term might
+        // not.
         long commit = _entries.Commit;
         _node.Notices.Tell(new CommitNotice(_groupId, _entries.Term, commit));
     }
@@ -180,7 +181,7 @@ internal sealed class DotNextConsensus : IConsensus
     }
 
     /// <summary>The heartbeat for another node, see <see cref="Heartbeats"/>.</summary>
-    /// <param name="now">A time stamp.</param>
+    /// <param name="now">The current timestamp.</param>
     /// <returns>Null: this node is not the leader, or the other node needs no heartbeat now.</returns>
     public Heartbeat? HeartbeatFor(long node, long now) =>
         _group.IsDue(node, now) && _log.LeaderTerm is var term && _entries.EndIn(term) is { } end
@@ -188,7 +189,7 @@ internal sealed class DotNextConsensus : IConsensus
             : null;
 
     /// <summary>Periodic work of a leader: starts an AppendEntries broadcast if one is due.</summary>
-    /// <param name="now">A time stamp.</param>
+    /// <param name="now">The current timestamp.</param>
     /// <returns>True if heartbeats may be sent: this node leads and its replication works.</returns>
     public bool Tick(long now)
     {
@@ -204,11 +205,11 @@ internal sealed class DotNextConsensus : IConsensus
     }
 
     /// <summary>Handles the answer to a heartbeat.</summary>
-    /// <param name="sentAt">A time stamp from before it was sent.</param>
+    /// <param name="sentAt">A timestamp taken before the heartbeat was sent.</param>
     public void OnHeartbeatReply(long node, Heartbeat heartbeat, HeartbeatReply reply, long sentAt) =>
         _group.OnHeartbeatReply(node, heartbeat.Term, reply, sentAt);
 
-    /// <summary>While a heartbeat is still being processed, further ones get an empty answer.</summary>
+    /// <summary>Handles a leader's heartbeat. Returns an empty reply if the previous heartbeat is still being processed.</summary>
     public async ValueTask<HeartbeatReply> OnHeartbeatAsync(long from, Heartbeat heartbeat, CancellationToken cancellationToken)
     {
         if (Interlocked.Exchange(ref _isHandlingHeartbeat, 1) != 0)

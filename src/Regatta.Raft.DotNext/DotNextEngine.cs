@@ -64,7 +64,7 @@ internal sealed class DotNextNode : INodeConsensus
     public void Receive(long fromNode, PeerMethod method, ReadOnlyMemory<byte> message) =>
         throw new MalformedFrameException($"it sent {method}, as another consensus engine does");
 
-    /// <summary>From now on the group gets the shared messages.</summary>
+    /// <summary>Registers a group, so that it takes part in the node's batched heartbeats and commit notices.</summary>
     public void Add(long groupId, DotNextConsensus group) => _running[groupId] = group;
 
     public void Remove(long groupId, DotNextConsensus group) => _running.TryRemove(new(groupId, group));

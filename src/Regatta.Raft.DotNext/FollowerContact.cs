@@ -10,7 +10,7 @@ internal sealed class FollowerContact
     private long _term;
     private long _sentAt;
 
-    /// <param name="term">The leader's, and the answer's.</param>
+    /// <param name="term">The leader's term, which the follower's reply has confirmed.</param>
     /// <param name="sentAt">A time stamp from before the message was sent.</param>
     public void Note(long term, long sentAt)
     {
@@ -21,7 +21,10 @@ internal sealed class FollowerContact
         }
     }
 
-    /// <summary>The latest such moment in a term; null: there was none, or a later leader has been followed.</summary>
+    /// <summary>
+    /// Returns the send time of the latest message that the follower answered in the given term. Null if there is none, or if the follower
+    /// has since answered in a later term.
+    /// </summary>
     public long? In(long term)
     {
         lock (_gate)

@@ -34,13 +34,13 @@ internal sealed class GroupLog(string shellDirectory, EntryLog entries, AppliedP
         }
         catch (IOException)
         {
-            // The directory is empty, and scratch is cleared at the next start.
+            // The leftover directory is harmless: it holds no data, and the scratch directory is cleared at the next start.
         }
     }
 
     /// <summary>
-    /// The term in which this node leads or last led. Not the log's term: that may already be another leader's before DotNext steps down,
-    /// and an entry proposed in that term would be taken for that leader's entry.
+    /// The term in which this node leads or last led. Proposals use this rather than the log's term, which can advance before DotNext steps
+    /// down; an entry with that newer term would be mistaken for the new leader's.
     /// </summary>
     public long LeaderTerm => Volatile.Read(ref _leaderTerm);
 
@@ -52,7 +52,7 @@ internal sealed class GroupLog(string shellDirectory, EntryLog entries, AppliedP
 
     long IPersistentState.Term => entries.Term;
 
-    /// <summary>The log was loaded and checked before DotNext got it.</summary>
+    /// <summary>Does nothing, because the log was loaded and checked before it was passed to DotNext.</summary>
     Task IAuditTrail.InitializeAsync(CancellationToken token) => Task.CompletedTask;
 
     bool IPersistentState.IsVotedFor(in ClusterMemberId id) => entries.MayVoteFor(GroupMember.NodeOf(id));
@@ -73,7 +73,8 @@ internal sealed class GroupLog(string shellDirectory, EntryLog entries, AppliedP
     }
 
     /// <summary>
-    /// Appends an entry of this leader. Replication may start before the sync, because <see cref="IAuditTrail.CommitAsync"/> waits for it.
+    /// Appends an entry as the leader. It is safe to replicate the entry before it is synced, because <see cref="IAuditTrail.CommitAsync"/>
+    /// waits for the sync.
     /// </summary>
     async ValueTask<long> IAuditTrail<IRaftLogEntry>.AppendAsync<TEntry>(TEntry entry, CancellationToken token)
     {
@@ -83,7 +84,7 @@ internal sealed class GroupLog(string shellDirectory, EntryLog entries, AppliedP
         if (proposal is null)
             entries.Trace?.Won(entries.Group, entry.Term);
         long index = entries.Append(record, proposal);
-        // After its election a leader first appends one entry of its own, in the term of the votes.
+        // An entry without a proposal is the one that DotNext appends right after winning an election, so its term is the leader's term.
         if (proposal is null)
             Volatile.Write(ref _leaderTerm, entry.Term);
         return index;
@@ -109,8 +110,8 @@ internal sealed class GroupLog(string shellDirectory, EntryLog entries, AppliedP
     }
 
     /// <summary>
-    /// Appends entries of a leader. Returns when everything that this acknowledges is synced. That includes the entry before the first,
-    /// which a message without entries acknowledges, too.
+    /// Appends entries from the leader, and returns once they are synced. For an empty AppendEntries, waits for the sync of the preceding
+    /// entry, because the reply acknowledges that entry.
     /// </summary>
     async ValueTask IAuditTrail<IRaftLogEntry>.AppendAsync<TEntry>(
         ILogEntryProducer<TEntry> producer, long startIndex, bool skipCommitted, CancellationToken token)
@@ -127,7 +128,7 @@ internal sealed class GroupLog(string shellDirectory, EntryLog entries, AppliedP
             bytes += record.Length;
         }
 
-        // Reserved in one step: messages that hold a part and wait for more would block each other.
+        // Reserve the bytes for all entries at once. Requests that each held a part of the budget and waited for more could deadlock.
         if (count > 0)
             await entries.ReserveAsync(bytes, token).ConfigureAwait(false);
         Task durable = count == 0 ? entries.DurableAt(startIndex - 1) : entries.AppendFromLeader(records.AsSpan(0, count), startIndex);

@@ -18,7 +18,7 @@ internal sealed partial class GroupMember
     private long _toldAt;
     private int _underWay;
 
-    /// <summary>Until when the member is known to have followed this node as its leader.</summary>
+    /// <summary>Tracks when the member last confirmed this node as its leader.</summary>
     public FollowerContact Followed { get; } = new();
 
     /// <summary>Timestamp of DotNext's last AppendEntries to this member; 0: never.</summary>
@@ -28,7 +28,7 @@ internal sealed partial class GroupMember
     /// Whether the member needs a heartbeat: no request to it is in flight, and it got none in the last eighth of a heartbeat interval.
     /// That time is short because a member that is skipped waits a full interval more.
     /// </summary>
-    /// <param name="now">A time stamp.</param>
+    /// <param name="now">The current timestamp.</param>
     public bool IsDue(long now) =>
         Volatile.Read(ref _underWay) == 0
             && context.Time.GetElapsedTime(Volatile.Read(ref _toldAt), now) >= context.Options.HeartbeatInterval / 8;
@@ -53,10 +53,11 @@ internal sealed partial class GroupMember
             answer = await StepBackAsync(term, prevLogIndex, prevLogIndex + entries.Count, commitIndex, answer, token)
                 .ConfigureAwait(false);
         AppendReply reply = answer.Reply;
-        // DotNext looks at the terms of the first majority that answers. A slower member with a later term would never have a leader.
+        // Handle a higher term ourselves. DotNext checks only the first majority of replies, so a slower member with a higher term would
+        // never get a leader.
         if (reply.Term > term)
             context.HeardOfTerm(nodeId, reply.Term);
-        // Start another broadcast at once. Otherwise a lagging member would get only one batch, or one step back, per heartbeat.
+        // Start another broadcast at once. Otherwise a lagging member would catch up by only one batch, or one retry, per heartbeat.
         if (reply.Term <= term && (isShort || reply.Result == HeartbeatResult.Rejected))
             context.Lags();
         ReplicationStatus status = new() { Result = Counted(reply.Result, isShort, answer.LastTerm == term), LastIndex = reply.LastIndex };
@@ -70,7 +71,8 @@ internal sealed partial class GroupMember
     }
 
     /// <returns>
-    /// Accepted when the member has everything up to <paramref name="end"/>; else a refusal that says where DotNext is to go on.
+    /// A successful reply if the member now has all entries up to <paramref name="end"/>; otherwise a refusal with the index from which
+    /// DotNext should continue.
     /// </returns>
     private async Task<Appended> StepBackAsync(long term, long previous, long end, long commit, Appended refusal, CancellationToken token)
     {
@@ -110,7 +112,7 @@ internal sealed partial class GroupMember
     /// The member's connection. Fails fast for a member that has stopped answering, until it is heard from again, because DotNext would
     /// queue its requests and send them one by one.
     /// </summary>
-    /// <exception cref="MemberUnavailableException">There is no connection to it, or it fell silent.</exception>
+    /// <exception cref="MemberUnavailableException">The member is not connected, or has stopped answering.</exception>
     private IPeer Present()
     {
         IPeer other = Other();
@@ -123,7 +125,7 @@ internal sealed partial class GroupMember
     private async Task<ReadOnlyMemory<byte>> TellAsync(IPeer other, PeerMethod method, byte[] request, CancellationToken token)
     {
         Volatile.Write(ref _toldAt, context.Time.GetTimestamp());
-        // Messages of a leadership that ends and of the next one may overlap.
+        // Take the cached deadline atomically, because requests from an ending term and from the next one can overlap.
         AppendDeadline deadline = Interlocked.Exchange(ref _deadline, null) ?? new AppendDeadline(other, context.Options, context.Time);
         Interlocked.Increment(ref _underWay);
         try

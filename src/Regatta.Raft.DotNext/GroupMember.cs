@@ -31,7 +31,9 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
 
     public long NodeId => nodeId;
 
-    /// <summary>Made of the node's id and nothing else, so that a vote stays the same member's when its address changes.</summary>
+    /// <summary>
+    /// The member's DotNext id. It depends only on the node id, so that a recorded vote stays valid if the node's address changes.
+    /// </summary>
     public ClusterMemberId Id { get; } = IdOf(nodeId);
 
     public EndPoint EndPoint { get; } = new DnsEndPoint($"node-{nodeId}", 1);
@@ -83,7 +85,7 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
         return new Result<PreVoteResult> { Term = theirs, Value = (PreVoteResult)answer };
     }
 
-    /// <summary>Tells the member to fetch a snapshot. It does that by itself, and lags meanwhile.</summary>
+    /// <summary>Tells the member to fetch a snapshot. The message carries no data; the member downloads the files itself.</summary>
     public async Task<Result<HeartbeatResult>> InstallSnapshotAsync(
         long term, IRaftLogEntry snapshot, long snapshotIndex, IDataTransferObject configuration, long configurationVersion,
         CancellationToken token)
@@ -92,14 +94,14 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
         byte[] request = RaftMessages.Encode(new SnapshotNotice(term, snapshotIndex, snapshot.Term));
         AppendReply reply = Bounded(RaftMessages.DecodeAppendReply(
             await TellAsync(Present(), PeerMethod.InstallSnapshot, request, token).ConfigureAwait(false)), term);
-        // As in Counted: the member has only the snapshot, not the broadcast's entries, so its reply must not count towards a commit.
+        // The reply must not count towards a commit, because the member has only the snapshot, not the entries being replicated.
         HeartbeatResult result = reply.Result == HeartbeatResult.ReplicatedWithLeaderTerm ? HeartbeatResult.Replicated : reply.Result;
         return new Result<HeartbeatResult> { Term = reply.Term, Value = result };
     }
 
     /// <summary>
-    /// DotNext's own read barrier of a follower, which no quorum confirms: not used. Nodes ask the leader by
-    /// <see cref="PeerMethod.ReadIndex"/>.
+    /// Not supported, because no quorum confirms DotNext's read barrier for followers. Followers use <see cref="PeerMethod.ReadIndex"/>
+    /// instead.
     /// </summary>
     public Task<long?> SynchronizeAsync(long commitIndex, CancellationToken token) =>
         throw new NotSupportedException("Followers read by ReadIndex.");
@@ -121,8 +123,8 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
         {
             if (peer is not null)
             {
-                // Use a short timeout for a member that has been silent, so that it cannot use up the election. If it is back, it answers
-                // at once.
+                // Use a short timeout for a member that has been silent, so that waiting for it does not make the election time out. A
+                // member that is up again answers quickly.
                 TimeSpan timeout = peer.TimeSinceLastMessage < context.Options.ElectionTimeout / 2
                     ? context.Options.VoteTimeout
                     : context.Options.HeartbeatInterval;
@@ -142,12 +144,12 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
         return reply;
     }
 
-    /// <param name="term">In which this node leads.</param>
+    /// <param name="term">The term in which this node is the leader.</param>
     private static AppendReply Bounded(in AppendReply reply, long term) => reply with { Term = TermBound.Of(reply.Term, term) };
 
     private IPeer Other() => peer ?? throw new InvalidOperationException($"Node {nodeId} was about to send a Raft message to itself.");
 
-    /// <param name="token">The caller's own.</param>
+    /// <param name="token">The caller's token, used to tell a cancellation from an expired deadline.</param>
     private async Task<ReadOnlyMemory<byte>> CallAsync(
         IPeer other, PeerMethod method, byte[] request, CancellationToken deadline, CancellationToken token)
     {
@@ -176,7 +178,7 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
 internal sealed record MemberContext(
     GroupLog Log, int MembersCount, Func<GroupMember?> Leader, Func<bool> IsTransfer, Action Lags, GroupOptions Options, TimeProvider Time)
 {
-    /// <summary>Null: tracing is off.</summary>
+    /// <summary>The trace of Raft events, or null if tracing is off.</summary>
     public GroupTrace? Trace { get; init; }
 
     /// <summary>Called before this node starts an election; true postpones it.</summary>

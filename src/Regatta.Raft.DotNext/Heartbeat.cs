@@ -36,7 +36,7 @@ internal readonly record struct HeartbeatReply(long Term, bool IsAccepted)
     public static byte[] Encode(IEnumerable<HeartbeatReply> replies) =>
         PeerMessages.Numbers([.. replies.SelectMany(static reply => (long[])[reply.Term, reply.IsAccepted ? 1 : 0])]);
 
-    /// <exception cref="InvalidDataException">The message is malformed, or does not answer as much as was asked.</exception>
+    /// <exception cref="InvalidDataException">The message is malformed, or does not have one reply per heartbeat.</exception>
     public static HeartbeatReply[] Decode(ReadOnlyMemory<byte> message, int count)
     {
         HeartbeatReply[] replies = [.. PeerMessages.DecodeRows(message, Fields)

@@ -13,8 +13,8 @@ internal sealed class Heartbeats
     private readonly Func<IEnumerable<DotNextConsensus>> _groups;
     private readonly TimeProvider _time;
 
-    /// <param name="groups">All of this node.</param>
-    /// <param name="timeout">After which an answer is not waited for any longer.</param>
+    /// <param name="groups">Returns all groups that run on this node.</param>
+    /// <param name="timeout">How long to wait for the reply to a batch of heartbeats.</param>
     public Heartbeats(SiteMembers members, Func<IEnumerable<DotNextConsensus>> groups, TimeSpan timeout, TimeProvider time)
     {
         (_groups, _time) = (groups, time);
@@ -31,9 +31,11 @@ internal sealed class Heartbeats
     }
 
     /// <summary>Hands another node's heartbeats to the groups that they concern.</summary>
-    /// <param name="find">Null: that group does not run here.</param>
-    /// <param name="patience">A group that takes longer is left out of the answer: it must not hold up the others.</param>
-    /// <returns>The answer.</returns>
+    /// <param name="find">Returns the group with the given id, or null if it is not running on this node.</param>
+    /// <param name="patience">
+    /// How long to wait for the groups. A slower group gets an empty reply, so that it does not delay the others.
+    /// </param>
+    /// <returns>The encoded replies, one per heartbeat.</returns>
     /// <exception cref="InvalidDataException">The bytes are malformed; nothing was changed.</exception>
     public static async ValueTask<ReadOnlyMemory<byte>> ReceiveAsync(
         long from, ReadOnlyMemory<byte> message, Func<long, DotNextConsensus?> find, TimeSpan patience, TimeProvider time,
@@ -101,7 +103,7 @@ internal sealed class Heartbeats
             catch (Exception e)
                 when (e is PeerUnavailableException or PeerCallException or OperationCanceledException or InvalidDataException)
             {
-                // Each group's next broadcast detects the failure.
+                // Ignore the failure here; each group detects an unreachable node with its next AppendEntries broadcast.
             }
             finally
             {

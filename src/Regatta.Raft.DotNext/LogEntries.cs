@@ -36,7 +36,7 @@ internal sealed class EntryBatch(List<StoredEntry> entries, long from, long to) 
 {
     public long End => to;
 
-    /// <summary>The range has further entries: a read returns a limited number of bytes.</summary>
+    /// <summary>Whether the read stopped before the end of the requested range, because of its size limit.</summary>
     public bool IsShort => from + entries.Count <= to;
 
     public int Count => entries.Count;
@@ -78,7 +78,9 @@ internal sealed class CallersEntry(long term, ReadOnlyMemory<byte> payload, Prop
 {
     public long Term => term;
 
-    /// <summary>Kept by the log, so that the applier finds the callers.</summary>
+    /// <summary>
+    /// The link to the waiting callers. The log keeps it with the entry, so that they get their results when the entry is applied.
+    /// </summary>
     public ProposedEntry Proposal => proposal;
 
     bool IDataTransferObject.IsReusable => true;

@@ -64,7 +64,7 @@ internal static class RaftMessages
         return new AppendReply(TermBound.Checked(PeerMessages.At(body, 0)), Outcome(PeerMessages.At(body, 1)), PeerMessages.At(body, 2));
     }
 
-    /// <summary>Answers a vote (0 or 1) or a preliminary vote (<see cref="PreVoteResult"/>).</summary>
+    /// <summary>Encodes the reply to a vote request (0 or 1) or a pre-vote request (a <see cref="PreVoteResult"/>).</summary>
     public static byte[] EncodeVoteReply(long term, long answer) => PeerMessages.Numbers(term, answer);
 
     public static (long Term, long Answer) DecodeVoteReply(ReadOnlyMemory<byte> message)

@@ -15,7 +15,7 @@ internal readonly struct ReceivedEntry(ReadOnlyMemory<byte> record) : IRaftLogEn
 
     public ReadOnlyMemory<byte> Payload => record[LogRecord.BytesWithoutChecksum(0)..];
 
-    /// <summary>As <see cref="EntryLog.ReadContent"/> returns it.</summary>
+    /// <summary>The entry's record without its checksum, in the same form that <see cref="EntryLog.ReadContent"/> returns.</summary>
     public ReadOnlyMemory<byte> Content => record;
 
     bool IDataTransferObject.IsReusable => true;

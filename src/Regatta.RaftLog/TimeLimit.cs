@@ -9,10 +9,10 @@ public sealed class TimeLimit : IDisposable
     private readonly CancellationTokenSource _over;
     private readonly CancellationTokenSource _any;
 
-    /// <param name="duration">From now on.</param>
+    /// <param name="duration">The timeout, counted from now.</param>
     public TimeLimit(TimeSpan duration, TimeProvider time, params ReadOnlySpan<CancellationToken> others)
     {
-        // The source's own timer may fire during its disposal.
+        // Use the token source's built-in timer, which is safe even if it fires during disposal.
         _over = new CancellationTokenSource(duration, time);
         _any = CancellationTokenSource.CreateLinkedTokenSource([_over.Token, .. others]);
     }

@@ -55,7 +55,9 @@ public static class CommandMessages
         return message;
     }
 
-    /// <summary>A command of a leader site. Regatta sends effects, Go Regatta the original requests.</summary>
+    /// <summary>
+    /// Reads a command sent by a leader site. Regatta sends the effects of a write, while Go Regatta sends the original request.
+    /// </summary>
     /// <exception cref="InvalidDataException">
     /// The message is of a kind that leader sites do not send, or lacks what its kind needs.
     /// </exception>
@@ -96,10 +98,10 @@ public static class CommandMessages
     public static SiteEpoch Read(WireEpoch? epoch) =>
         epoch is null ? default : new SiteEpoch((long)Math.Min(epoch.Number, long.MaxValue), Id(epoch.Site), Id(epoch.By));
 
-    /// <summary>16 bytes, big endian, as it is printed.</summary>
+    /// <summary>Encodes an id as 16 big-endian bytes, the order in which it is printed.</summary>
     public static ByteString Id(Guid id) => ByteString.CopyFrom(id.ToByteArray(bigEndian: true));
 
-    /// <exception cref="InvalidDataException">It does not have 16 bytes.</exception>
+    /// <exception cref="InvalidDataException">The id is not 16 bytes long.</exception>
     public static Guid Id(ByteString id) => id.Length == 16
         ? new Guid(id.Span, bigEndian: true)
         : throw new InvalidDataException("an id in a message of another site does not have 16 bytes");
@@ -112,7 +114,7 @@ public static class CommandMessages
         _ => Bytes(range.End),
     };
 
-    // Unlike in requests, a range end makes it a range if the field is present, even if empty.
+    // Unlike a client request, a command describes a range whenever its range end field is present, even if the field is empty.
     private static KeyRange Range(ByteString key, Command message) =>
         !message.HasRangeEnd ? KeyRange.Single(key.Memory)
         : message.RangeEnd == FromHereOn ? KeyRange.From(key.Memory)
@@ -154,12 +156,12 @@ public static class CommandMessages
         [.. operations.Select(static operation => Leased(operation) ?? WireOperations.Operation(operation)
             ?? throw new InvalidDataException("a transaction of the leader site has an operation of an unknown kind"))];
 
-    /// <returns>Null: it puts no key with a lease.</returns>
+    /// <returns>Null if the operation is not a put with a lease.</returns>
     private static TxnOp.Put? Leased(RequestOp operation) => operation.RequestPut is { Lease: not 0, LeaseTtl: > 0 } put
         ? new TxnOp.Put(put.Key.Memory, put.Value.Memory, WantPrevious: false) { Lease = put.Lease, LeaseTtl = put.LeaseTtl }
         : null;
 
-    // Only Go Regatta sends compares. It compares values, and any other compare holds there if the key exists.
+    // Only Go Regatta sends compares. It can only compare values, and treats any other compare as a check that the key exists.
     private static Compare GoCompare(WireCompare compare) =>
         compare is { Target: WireCompare.Types.CompareTarget.Value, HasValue: true } && Enum.IsDefined(compare.Result)
             ? WireOperations.Compare(compare)

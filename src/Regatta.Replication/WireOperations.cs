@@ -29,7 +29,7 @@ public static class WireOperations
         };
     }
 
-    /// <param name="compare">Without an operand it checks whether the key exists.</param>
+    /// <param name="compare">The compare to convert. A compare without an operand checks whether the key exists.</param>
     public static Compare Compare(WireCompare compare)
     {
         ArgumentNullException.ThrowIfNull(compare);

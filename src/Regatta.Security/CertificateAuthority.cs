@@ -13,7 +13,7 @@ public sealed class CertificateAuthority : IDisposable
     internal const string ServerAuthentication = "1.3.6.1.5.5.7.3.1";
     private const string ClientAuthentication = "1.3.6.1.5.5.7.3.2";
 
-    // Clocks of other machines may be late.
+    // Certificates are backdated by this much, so that machines with slow clocks accept them immediately.
     private static readonly TimeSpan Overlap = TimeSpan.FromHours(1);
 
     private readonly X509Certificate2 _certificate;
@@ -52,7 +52,7 @@ public sealed class CertificateAuthority : IDisposable
     }
 
     /// <summary>Issues a certificate with a new key.</summary>
-    /// <param name="name">Whom it identifies: the common name.</param>
+    /// <param name="name">The common name, which identifies the certificate's holder.</param>
     /// <param name="hosts">Names and numeric addresses of a node. Empty for a client, which then cannot pose as a node.</param>
     /// <param name="group">The organization, which access rules call a group; empty: none.</param>
     /// <returns>Certificate and key in PEM format.</returns>
@@ -65,7 +65,7 @@ public sealed class CertificateAuthority : IDisposable
     }
 
     /// <summary>Issues a certificate in PEM format for a node that has redeemed a join token.</summary>
-    /// <param name="site">The common name and the group.</param>
+    /// <param name="site">The site's name, used as both the common name and the organization.</param>
     /// <param name="key">The node's ECDSA key.</param>
     /// <exception cref="CertificateException">This is not a valid CA with an ECDSA key.</exception>
     public string IssueJoined(string site, IReadOnlyCollection<string> hosts, PublicKey key, DateTimeOffset now, TimeSpan lifetime)
@@ -92,7 +92,7 @@ public sealed class CertificateAuthority : IDisposable
         request.CertificateExtensions.Add(
             new X509BasicConstraintsExtension(certificateAuthority: false, hasPathLengthConstraint: false, 0, critical: true));
         request.CertificateExtensions.Add(new X509KeyUsageExtension(X509KeyUsageFlags.DigitalSignature, critical: true));
-        // Nodes also connect to other nodes.
+        // Every certificate allows client authentication, because nodes also act as clients of other nodes.
         OidCollection uses = [new Oid(ClientAuthentication)];
         if (hosts.Count > 0)
         {

@@ -11,7 +11,7 @@ public sealed record CertificateFiles
     /// <summary>The certificate's private key, not encrypted. Empty: none.</summary>
     public string Key { get; init; } = "";
 
-    /// <summary>The CA certificates to trust. Empty: those of the operating system.</summary>
+    /// <summary>The file with the CA certificates to trust. If empty, the operating system's CAs are trusted.</summary>
     public string Authorities { get; init; } = "";
 
     /// <summary>

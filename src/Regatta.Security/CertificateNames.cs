@@ -14,7 +14,7 @@ public static class CertificateNames
     private const string Organization = "2.5.4.10";
     private const string Unit = "2.5.4.11";
 
-    /// <summary>The host names and numeric addresses that it is for, separated by commas; "no host" if there are none.</summary>
+    /// <summary>The certificate's host names and IP addresses, separated by commas, or "no host" if it has none.</summary>
     public static string Of(X509Certificate2 certificate)
     {
         ArgumentNullException.ThrowIfNull(certificate);
@@ -25,7 +25,7 @@ public static class CertificateNames
         return found.Length > 0 ? Printable(string.Join(", ", found)) : "no host";
     }
 
-    /// <summary>Whom it identifies: the common name of its subject, or the whole subject, in quotation marks.</summary>
+    /// <summary>The certificate's common name, or its whole subject if it has none, quoted for use in messages.</summary>
     public static string Subject(X509Certificate2 certificate)
     {
         ArgumentNullException.ThrowIfNull(certificate);
@@ -33,7 +33,7 @@ public static class CertificateNames
         return $"'{Printable(name.Length > 0 ? name : certificate.Subject)}'";
     }
 
-    /// <summary>It says that a server may use it.</summary>
+    /// <summary>Whether the certificate's extended key usage includes server authentication.</summary>
     public static bool IsForServers(X509Certificate2 certificate)
     {
         ArgumentNullException.ThrowIfNull(certificate);
@@ -42,13 +42,13 @@ public static class CertificateNames
             && uses.EnhancedKeyUsages.Cast<Oid>().Any(static use => use.Value == CertificateAuthority.ServerAuthentication);
     }
 
-    /// <summary>The common name of its subject; empty if it has none or several.</summary>
+    /// <summary>The common name in the certificate's subject. Empty if there is none, or more than one.</summary>
     public static string CommonName(X509Certificate2 certificate) => Parts(certificate, Name) is [var name] ? name : "";
 
-    /// <summary>The organizations in its subject.</summary>
+    /// <summary>The organizations in the certificate's subject.</summary>
     public static ImmutableArray<string> Organizations(X509Certificate2 certificate) => Parts(certificate, Organization);
 
-    /// <summary>The site of a node that got this certificate for a join token; null: it is another kind of certificate.</summary>
+    /// <summary>The site name in a certificate that was issued for a join token. Null for any other certificate.</summary>
     public static string? JoinedSite(X509Certificate2 certificate) =>
         Parts(certificate, Unit).Contains(JoinedUnit) ? CommonName(certificate) : null;
 
@@ -59,7 +59,7 @@ public static class CertificateNames
         return Convert.ToHexStringLower(SHA256.HashData(key.ExportSubjectPublicKeyInfo()));
     }
 
-    /// <summary>Replaces control characters in text of strangers before it is logged, so that it cannot imitate other log lines.</summary>
+    /// <summary>Replaces control characters in untrusted text, so that logging the text cannot forge log lines.</summary>
     public static string Printable(string text) => string.Concat(text.Select(static c => char.IsControl(c) ? '?' : c));
 
     private static ImmutableArray<string> Parts(X509Certificate2 certificate, string type)

@@ -27,15 +27,15 @@ public sealed partial class CertificateStore
             time);
     }
 
-    /// <summary>No certificate of its own; trusts the CAs of the operating system.</summary>
+    /// <summary>A store that has no certificate of its own and trusts the operating system's CAs.</summary>
     public static CertificateStore OfSystem { get; } = new(new CertificateFiles(), TimeProvider.System, NullLogger.Instance);
 
     /// <summary>The newest certificates that can be used.</summary>
     public Certificates Current => _files.Current;
 
     /// <summary>
-    /// Closes the connections whose other side has a certificate of a CA that was removed from the file. Call it regularly, from one thread
-    /// at a time: a connection is closed by the second call after the change.
+    /// Closes the connections to peers whose CA was removed from the trusted CA file. Call it regularly, from one thread at a time. The
+    /// first call after the removal marks a connection, and the second closes it.
     /// </summary>
     public void CloseUntrusted()
     {

@@ -15,7 +15,7 @@ public sealed class Certificates
 
     private readonly SslStreamCertificateContext? _own;
 
-    /// <summary>Null: those of the operating system.</summary>
+    /// <summary>The trusted CAs, or null to trust those of the operating system.</summary>
     private readonly X509Certificate2Collection? _authorities;
 
     private readonly X509Certificate2Collection _joinAuthorities;
@@ -54,8 +54,10 @@ public sealed class Certificates
         files.JoinAuthorities.Length > 0 ? Read(files.JoinAuthorities) : [],
         connections);
 
-    /// <summary>Options for the side that listens.</summary>
-    /// <param name="needsClientCertificate">Refuse clients without a certificate. One that is sent must be valid in any case.</param>
+    /// <summary>Builds the TLS options for a server.</summary>
+    /// <param name="needsClientCertificate">
+    /// Whether to refuse clients without a certificate. An invalid certificate is always refused.
+    /// </param>
     /// <param name="refused">Gets the reason when a client's certificate is refused; must not throw.</param>
     /// <param name="close">Closes the connection, see <see cref="CertificateStore.CloseUntrusted"/>; must not throw.</param>
     public SslServerAuthenticationOptions ForServer(bool needsClientCertificate, Action<string> refused, Action close)
@@ -145,7 +147,7 @@ public sealed class Certificates
     }
 
     /// <summary>The trusted root certificate that this process's own certificate leads to, in DER.</summary>
-    /// <exception cref="CertificateException">There is none.</exception>
+    /// <exception cref="CertificateException">This process has no valid certificate that chains to a trusted CA.</exception>
     public byte[] Root()
     {
         using X509Chain chain = new() { ChainPolicy = Policy() };
@@ -163,8 +165,11 @@ public sealed class Certificates
     private bool IsJoinAuthority(X509Certificate2 authority) =>
         _joinAuthorities.Any(known => known.GetPublicKey().AsSpan().SequenceEqual(authority.GetPublicKey()));
 
-    /// <summary>A join CA vouches only for joined nodes, and a joined node is never a client, even if a CA file says so.</summary>
-    /// <param name="expected">The name of the server; null: the other side is the one that has connected.</param>
+    /// <summary>
+    /// Returns why a peer's certificate is refused, or null. Beyond the usual checks, the join CA can only certify nodes that joined with a
+    /// token, and such a node cannot connect as an ordinary client, even if its CA is listed as a main CA.
+    /// </summary>
+    /// <param name="expected">The expected server name, or null if the peer is the client.</param>
     private string? Problem(X509Certificate? certificate, X509Chain? chain, SslPolicyErrors errors, string? expected)
     {
         if (RemoteCertificate.Problem(certificate, chain, errors, expected) is { } problem)
@@ -189,8 +194,8 @@ public sealed class Certificates
         try
         {
             using X509Certificate2 read = X509Certificate2.CreateFromPem(File.ReadAllText(file), File.ReadAllText(keyFile));
-            // TLS on Windows cannot use a key that was read from PEM. One from PKCS #12 works on every system.
-            // The export stays in memory and has no password, so more iterations would only cost time.
+            // Round-trip the key through PKCS #12, because TLS on Windows cannot use a key loaded from PEM. One iteration is enough, since
+            // the export has no password and stays in memory.
             PbeParameters cheapest = new(PbeEncryptionAlgorithm.TripleDes3KeyPkcs12, HashAlgorithmName.SHA1, iterationCount: 1);
             certificate = X509CertificateLoader.LoadPkcs12(read.ExportPkcs12(cheapest, password: null), password: null);
         }
@@ -234,7 +239,7 @@ public sealed class Certificates
 
     private X509ChainPolicy Policy()
     {
-        // Revocation lists are not used: short lifetimes, and rights that can be revoked, do their work.
+        // Do not check revocation lists. Regatta relies on short certificate lifetimes and revocable access rights instead.
         X509ChainPolicy policy = new() { RevocationMode = X509RevocationMode.NoCheck, DisableCertificateDownloads = true };
         if (_authorities is null)
             return policy;

@@ -37,7 +37,7 @@ public sealed class ReloadedFiles<T>
         _checkedAt = time.GetTimestamp();
     }
 
-    /// <summary>What the newest usable files have.</summary>
+    /// <summary>The value loaded from the most recent valid version of the files.</summary>
     public T Current
     {
         get
@@ -66,7 +66,8 @@ public sealed class ReloadedFiles<T>
         }
         catch (CertificateException e)
         {
-            // Tried again at the next check: the files may become valid soon, or may have been read while they were replaced.
+            // Report the error once, but retry at every check: the files might become valid, or might have been read halfway through a
+            // replacement.
             if (hash != _refusedHash)
                 _refused(e);
             _refusedHash = hash;
@@ -91,7 +92,7 @@ public sealed class ReloadedFiles<T>
             }
             catch (Exception e) when (e is IOException or UnauthorizedAccessException)
             {
-                // Loading the file reports the error.
+                // Ignore the error here. It is reported when the file is loaded.
             }
 
             hash.Append([0]);

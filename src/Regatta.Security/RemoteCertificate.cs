@@ -7,11 +7,11 @@ namespace Regatta.Security;
 /// <summary>Turns the result of validating a TLS peer's certificate into a readable reason for refusing it. Pure and thread-safe.</summary>
 internal static class RemoteCertificate
 {
-    /// <param name="certificate">Null: the other side sent none.</param>
-    /// <param name="chain">As built by the handshake.</param>
-    /// <param name="errors">As found by the handshake.</param>
+    /// <param name="certificate">The peer's certificate, or null if it sent none.</param>
+    /// <param name="chain">The certificate chain that the TLS handshake built.</param>
+    /// <param name="errors">The validation errors that the TLS handshake found.</param>
     /// <param name="expected">The name that the certificate must have; null: any.</param>
-    /// <returns>Null: it is accepted.</returns>
+    /// <returns>The reason for refusing the certificate, or null if it is accepted.</returns>
     public static string? Problem(X509Certificate? certificate, X509Chain? chain, SslPolicyErrors errors, string? expected)
     {
         if (certificate is not X509Certificate2 known || errors.HasFlag(SslPolicyErrors.RemoteCertificateNotAvailable))
@@ -24,7 +24,7 @@ internal static class RemoteCertificate
             : null;
     }
 
-    /// <returns>A predicate such as "expired on ..."; null: it is valid at that time.</returns>
+    /// <returns>A phrase such as "expired on ...", or null if the certificate is valid at the given time.</returns>
     public static string? ValidityProblem(X509Certificate2 certificate, DateTimeOffset now)
     {
         if (now.UtcDateTime > certificate.NotAfter.ToUniversalTime())

@@ -6,7 +6,7 @@ namespace Regatta.Security;
 /// </summary>
 public static class TlsFailure
 {
-    /// <summary>The other side answered with something else.</summary>
+    /// <summary>The explanation given when the peer responds with data that is not TLS.</summary>
     public const string NoTls = "the other side does not use TLS there";
 
     private static readonly (string Part, string Meaning)[] Known =
@@ -19,7 +19,7 @@ public static class TlsFailure
         ("frame size", NoTls),
     ];
 
-    /// <summary>Null: it is another error.</summary>
+    /// <summary>Explains a known TLS failure. Returns null for any other exception.</summary>
     public static string? Describe(Exception e)
     {
         for (Exception? cause = e; cause is not null; cause = cause.InnerException)

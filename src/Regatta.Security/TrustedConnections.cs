@@ -4,22 +4,22 @@ using System.Security.Cryptography.X509Certificates;
 namespace Regatta.Security;
 
 /// <summary>
-/// Remembers which CA has vouched for the other side of each TLS connection, so that the connection can be closed when that CA is no longer
-/// trusted. A connection that has ended is forgotten by the garbage collector. Thread-safe, but for <see cref="CloseUntrusted"/>.
+/// Remembers the peer's CA for each TLS connection, so that the connection can be closed when that CA is no longer trusted. Connections are
+/// held weakly, so closed ones need not be removed. Thread-safe, except for <see cref="CloseUntrusted"/>.
 /// </summary>
 internal sealed class TrustedConnections
 {
     private readonly ConditionalWeakTable<object, Connection> _open = [];
 
     /// <param name="stream">The connection's TLS stream.</param>
-    /// <param name="chain">As the handshake has validated it.</param>
+    /// <param name="chain">The peer's certificate chain, as validated by the handshake.</param>
     public void Add(object stream, X509Chain chain, Action close) =>
         _open.AddOrUpdate(stream, new Connection(chain.ChainElements[^1].Certificate.GetPublicKey(), close));
 
     /// <summary>
-    /// Closes the connections that the previous call has found untrusted. Between the two calls, requests that are under way can end.
+    /// Closes the connections that both this call and the previous one found untrusted. The delay lets requests in flight finish.
     /// </summary>
-    /// <returns>Whether there were any.</returns>
+    /// <returns>Whether any connection was closed.</returns>
     public bool CloseUntrusted(Certificates current)
     {
         bool hasClosed = false;
@@ -37,8 +37,10 @@ internal sealed class TrustedConnections
         return hasClosed;
     }
 
-    /// <summary>One connection.</summary>
-    /// <param name="AuthorityKey">The public key of the root CA. A CA certificate that is renewed with the same key closes nothing.</param>
+    /// <summary>An open TLS connection: the peer's root CA, and a callback that closes the connection.</summary>
+    /// <param name="AuthorityKey">
+    /// The root CA's public key. Comparing keys keeps connections open when a CA certificate is renewed with the same key.
+    /// </param>
     private sealed record Connection(byte[] AuthorityKey, Action Close)
     {
         public bool IsUntrusted { get; set; }

@@ -4,22 +4,25 @@ using Regatta.Tables;
 namespace Regatta.Server;
 
 /// <summary>
-/// One wait for the first of several changes. Name each source before reading its state, or a change can be missed. Not thread-safe.
+/// A single-use wait for the first change in any of several signals or Raft groups. Register each source with <c>Of</c> before reading its
+/// state, or a change can be missed. Not thread-safe.
 /// </summary>
 internal sealed class NextChange
 {
-    // Each wait registers with its groups again. Beyond this number that costs more than a timer.
+    // The maximum number of Raft groups to subscribe to. Every wait subscribes again, so for more groups polling is cheaper.
     private const int MostGroups = 32;
 
     private readonly List<Task> _signals = [];
     private readonly List<(ITableGroup Group, long Revision)> _groups = [];
 
-    /// <summary>Bounds a wait for what a group does not signal, such as a snapshot that does not raise its revision.</summary>
+    /// <summary>
+    /// The polling interval for changes that a Raft group does not signal, such as a snapshot that does not raise its revision.
+    /// </summary>
     public static TimeSpan Unsignalled { get; } = TimeSpan.FromSeconds(1);
 
     /// <summary>Waits until a condition holds.</summary>
-    /// <param name="holds">Names the sources of the condition, and then evaluates it.</param>
-    /// <returns>False: the wait was cancelled.</returns>
+    /// <param name="holds">Registers the signals and groups that the condition depends on, and then evaluates the condition.</param>
+    /// <returns>False if the wait was cancelled.</returns>
     public static async Task<bool> TryUntilAsync(Func<NextChange, bool> holds, TimeProvider time, CancellationToken cancellationToken)
     {
         for (NextChange next = new(); !holds(next); next = new())
@@ -45,7 +48,7 @@ internal sealed class NextChange
             _signals.Add(signal.Next);
     }
 
-    /// <summary>The group gets a new revision that is at least <paramref name="least"/>.</summary>
+    /// <summary>Also ends the wait when the group reaches a new revision that is at least <paramref name="least"/>.</summary>
     public void Of(ITableGroup group, long least = 0) => _groups.Add((group, Math.Max(least, group.Reader.Revision + 1)));
 
     /// <summary>Completes at the first change, after <paramref name="longest"/>, or when it is cancelled. Never throws.</summary>
@@ -67,7 +70,7 @@ internal sealed class NextChange
             .. _signals,
             .. _groups.Take(MostGroups).Select(async one => await one.Group.WaitForRevisionAsync(one.Revision, woken.Token)),
         ];
-        // A group that has stopped changes no more.
+        // The wait for a group fails if that group has stopped. Ignore it, and keep waiting for the other sources.
         while (await Task.WhenAny(changes) is { Exception: not null } stopped)
             changes.Remove(stopped);
         EndOthers();

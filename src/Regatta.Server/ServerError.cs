@@ -11,7 +11,10 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
 {
     public static readonly ServerError Stopping = Unavailable("the node is stopping; try another one");
 
-    /// <summary>The node stops, the table was deleted, or a snapshot has replaced its store and the next call finds the new one.</summary>
+    /// <summary>
+    /// The error for a table that was closed during a call: the node is stopping, the table was deleted, or a snapshot replaced its store.
+    /// In the last case a retry uses the new store.
+    /// </summary>
     public static readonly ServerError TableClosed = Unavailable("the table was closed while the call ran");
 
     public static readonly ServerError NotLeaderSite =
@@ -22,14 +25,14 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
     public static readonly ServerError LeaseNotFound = new(ErrorKind.LeaseNotFound,
         "there is no such lease; it may have expired or been revoked");
 
-    // These two have the texts of Go Regatta, whose clients may compare them.
+    // These two messages match Go Regatta's exactly, because its clients might compare the text.
     public static readonly ServerError TableMustBeSet = Invalid("table must be set");
     public static readonly ServerError TableNotFound = new(ErrorKind.TableNotFound, "table not found");
 
     /// <summary>Values that a client needs, so that it does not have to parse the message.</summary>
     public ImmutableSortedDictionary<string, string> Metadata { get; init; } = ImmutableSortedDictionary<string, string>.Empty;
 
-    /// <summary>The general kind of which <see cref="Kind"/> is a case.</summary>
+    /// <summary>The broad category that <see cref="Kind"/> belongs to, such as NotFound for TableNotFound.</summary>
     public ErrorKind General => Kind switch
     {
         ErrorKind.NotLeaderSite or ErrorKind.NoLeader => ErrorKind.Unavailable,
@@ -63,7 +66,7 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
 
     public static ServerError Unavailable(string message) => new(ErrorKind.Unavailable, message);
 
-    /// <summary>The error for a table that cannot be read; null: the exception has another cause.</summary>
+    /// <summary>Converts a storage exception to the error for the client. Returns null for other exceptions.</summary>
     public static ServerError? OfStorage(Exception exception) => exception switch
     {
         StorageCorruptionException or InvalidDataException => new ServerError(ErrorKind.DataLoss, exception.Message),
@@ -75,7 +78,7 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
 
     public ServerError With(string name, long value) => With(name, value.ToString(CultureInfo.InvariantCulture));
 
-    /// <summary>Points to a line of the file that the request was made from; 0: unknown.</summary>
+    /// <summary>Adds a line number in the user's input file, such as a release plan, to the error. Adds nothing if the line is 0.</summary>
     public ServerError AtLine(uint line) =>
         line == 0 ? this : With("line", line).With("problem", Message) with { Message = $"line {line}: {Message}" };
 

@@ -20,6 +20,6 @@ internal sealed class Signal
         },
         time, cancellationToken);
 
-    /// <summary>Call this after the state has changed.</summary>
+    /// <summary>Wakes all waiting tasks. Call this after the state has changed.</summary>
     public void Raise() => Interlocked.Exchange(ref _next, new(TaskCreationOptions.RunContinuationsAsynchronously)).SetResult();
 }

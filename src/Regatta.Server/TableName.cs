@@ -27,7 +27,7 @@ internal static class TableName
         return name.Length == 0 || !char.IsAsciiLetterOrDigit(name[0]) ? $"table name must be {Rule}" : null;
     }
 
-    // Unprintable characters as numbers: the message goes to terminals and logs.
+    // Show unprintable characters as code points, because the message goes to terminals and logs.
     private static string Show(string name, int index) =>
         name[index] is > ' ' and <= '~' ? $"'{name[index]}'"
         : Rune.TryGetRuneAt(name, index, out Rune rune) ? $"U+{rune.Value:X4}"

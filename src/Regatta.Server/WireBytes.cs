@@ -13,7 +13,7 @@ internal static class WireBytes
     /// <summary>Wraps the memory without copying it.</summary>
     public static ByteString Bytes(ReadOnlyMemory<byte> bytes) => bytes.IsEmpty ? ByteString.Empty : UnsafeByteOperations.UnsafeWrap(bytes);
 
-    /// <summary>Empty: unknown.</summary>
+    /// <summary>Encodes a chain hash. An unknown (null) hash becomes an empty field.</summary>
     public static ByteString Hash(ChainHash? chain) => chain is { } known ? Hash(known.Value) : ByteString.Empty;
 
     public static ByteString Hash(UInt128 value)

@@ -12,12 +12,14 @@ internal static partial class WorkLoop
 
     /// <summary>Runs passes until cancelled. An error is logged and does not end the loop.</summary>
     /// <param name="pass">Does the work, and returns the longest time until the next pass.</param>
-    /// <param name="signals">Each starts the next pass early.</param>
+    /// <param name="signals">Raising any of these signals starts the next pass early.</param>
     public static Task RunAsync(
         Func<CancellationToken, Task<TimeSpan>> pass, Signal[] signals, TimeProvider time, ILogger logger, CancellationToken stopping) =>
         RunAsync((_, token) => pass(token), signals, time, logger, stopping);
 
-    /// <summary>The same for a pass that names further changes which start the next one.</summary>
+    /// <summary>
+    /// Runs passes until cancelled, logging any errors. Each pass can register additional changes that start the next pass early.
+    /// </summary>
     public static async Task RunAsync(
         Func<NextChange, CancellationToken, Task<TimeSpan>> pass, Signal[] signals, TimeProvider time, ILogger logger,
         CancellationToken stopping)
@@ -73,7 +75,7 @@ internal static partial class WorkLoop
         }));
     }
 
-    // Anything else is a bug or damaged data.
+    // These failures occur in normal operation. Any other exception indicates a bug or damaged data.
     private static bool IsExpected(Exception e) =>
         e is ServerException or LeaderSiteException or TableClosedException or IOException or OperationCanceledException;
 

@@ -11,19 +11,20 @@ namespace Regatta.Storage;
 /// </param>
 public sealed record OpenFileLimit(long Files)
 {
-    /// <summary>A table's files without data, such as its lock and its manifest.</summary>
+    /// <summary>File descriptors that each table needs besides its SST files, such as for its lock and MANIFEST.</summary>
     private const int FixedPerTable = 6;
 
     private const int UsualPerTable = FixedPerTable + 10;
 
-    /// <summary>RocksDB never closes the first two data files that it has opened.</summary>
+    /// <summary>The minimum file descriptors per table. RocksDB never closes the first two SST files that it opens.</summary>
     private const int LeastPerTable = FixedPerTable + 2;
 
-    /// <summary>Reserved for the runtime, which has about 230 open files, for the log of the groups, compactions and snapshots.</summary>
+    /// <summary>File descriptors reserved for the .NET runtime (about 230), the Raft log, compactions and snapshots.</summary>
     private const int OfNode = 400;
 
     /// <summary>
-    /// The operator's limit of tables. The higher it is, the fewer data files each may keep open. 0: as many as can keep 10 open.
+    /// The configured maximum number of tables. A higher value leaves each table fewer open SST files. 0 allows as many tables as can keep
+    /// 10 SST files open each.
     /// </summary>
     public int WantedTables { get; init; }
 
@@ -31,10 +32,13 @@ public sealed record OpenFileLimit(long Files)
     public int MaxTables => (int)Math.Clamp(
         WantedTables == 0 ? Shared * 3 / 4 / UsualPerTable : Math.Min(WantedTables, Shared * 7 / 8 / LeastPerTable), 1, int.MaxValue);
 
-    /// <summary>Connections to all ports that the node can have open: a quarter of the files, and with the most tables an eighth.</summary>
+    /// <summary>
+    /// The maximum number of open connections over all ports. They get a quarter of the unreserved file descriptors, or as little as an
+    /// eighth if the table limit is high.
+    /// </summary>
     public int Connections => (int)Math.Clamp(Math.Min(Shared / 4, Shared - ((long)MaxTables * PerTable)), 1, int.MaxValue);
 
-    /// <summary>Files that RocksDB keeps open for the log of all groups.</summary>
+    /// <summary>The maximum number of files that RocksDB keeps open for the Raft log, which all groups share.</summary>
     public int FilesOfLog => Files >= 16_384 ? 256 : 64;
 
     /// <summary>Data files that every table may keep open. Others are opened when they are read.</summary>
@@ -47,12 +51,12 @@ public sealed record OpenFileLimit(long Files)
     /// <summary>The limit of this process: the hard limit, because .NET raises the soft limit to it at start.</summary>
     public static OpenFileLimit OfProcess() => new(ThisProcess.MaxOpenFiles());
 
-    /// <summary>The share of one of several nodes in a process.</summary>
+    /// <summary>Returns one node's share of the limit, for a process that runs several nodes.</summary>
     public OpenFileLimit DividedAmong(int nodes) => this with { Files = Files / nodes };
 
     /// <summary>
-    /// Files that the open tables may borrow from the reservations of tables that do not exist. At most as many as there are
-    /// <see cref="Connections"/>: if those tables are created later, connections may lack files, but the tables never do.
+    /// The file descriptors reserved for tables that do not exist yet, which open tables can borrow. Capped at <see cref="Connections"/>,
+    /// so that if more tables are created, only connections can run short of descriptors, never tables.
     /// </summary>
     internal long SpareFiles(int openTables) => Math.Min(Connections, Shared - Connections - ((long)openTables * PerTable));
 }

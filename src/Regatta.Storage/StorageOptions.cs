@@ -14,33 +14,35 @@ public sealed record StorageOptions
     public long BlockCacheBytes { get; init; } = 32 * MiB;
 
     /// <summary>
-    /// Limit on unflushed writes of all tables, at which the node flushes the largest and oldest. 1 MiB to 1 TiB. At twice as much RocksDB
-    /// flushes each table that writes.
+    /// The total size of all tables' memtables at which the node flushes the largest and oldest ones. At twice this size, RocksDB itself
+    /// flushes any table that is written to. 1 MiB to 1 TiB.
     /// </summary>
     public long WriteBufferBytes { get; init; } = 64 * MiB;
 
     /// <summary>
-    /// Bytes of unflushed writes at which one table is flushed by itself. Every put looks for its key in them, so more
-    /// is slower. 64 KiB to 4 GiB.
+    /// The memtable size at which RocksDB flushes a table. Larger values slow down puts, because each put looks up its key in the memtable.
+    /// 64 KiB to 4 GiB.
     /// </summary>
     public long TableWriteBufferBytes { get; init; } = 8 * MiB;
 
     /// <summary>Bytes of a data block in a file, which an uncached point read has to read. 1 KiB to 1 MiB.</summary>
     public int BlockBytes { get; init; } = 8 << 10;
 
-    /// <summary>Bits per key of the filters that spare reads of absent keys the disk; 10 lets 1 % through. 1 to 30.</summary>
+    /// <summary>Bits per key of the Bloom filters, which avoid disk reads for absent keys. 10 gives 1 % false positives. 1 to 30.</summary>
     public int FilterBitsPerKey { get; init; } = 10;
 
     /// <summary>Threads that compact, shared by all tables (and by all nodes of this process). 1 to 64.</summary>
     public int CompactionThreads { get; init; } = 2;
 
-    /// <summary>Threads that flush, shared likewise. 1 to 64.</summary>
+    /// <summary>The number of flush threads, shared by all tables and nodes in this process. 1 to 64.</summary>
     public int FlushThreads { get; init; } = 1;
 
-    /// <summary>The node's limit of open files. Tables keep all their files open as long as it allows that.</summary>
+    /// <summary>The node's file descriptor limit. Tables keep all their files open as long as they fit within it.</summary>
     public OpenFileLimit OpenFiles { get; init; } = OpenFileLimit.OfProcess();
 
-    /// <summary>Bytes of changelog between two marks, at which it can be compacted by bytes or age. 1 KiB to 1 GiB.</summary>
+    /// <summary>
+    /// Bytes of changelog between two entries of its sparse index. This is the granularity of compaction by size or age. 1 KiB to 1 GiB.
+    /// </summary>
     public long ChangelogMarkBytes { get; init; } = MiB;
 
     /// <exception cref="ArgumentOutOfRangeException">A value is out of its range.</exception>

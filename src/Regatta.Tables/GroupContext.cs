@@ -20,7 +20,7 @@ internal sealed record GroupContext(
     /// <summary>Free space on the disks of the site.</summary>
     public SiteDisks Disks { get; } = new(Members, Disk, Time);
 
-    /// <summary>Replicates the groups' logs.</summary>
+    /// <summary>The Raft engine that replicates the logs of all groups on this node.</summary>
     public INodeConsensus Consensus { get; } = Options.Engine.Start(
         new EngineContext(NodeId, Members, Log, ScratchPath, FailStop, Options, Loggers, Time));
 
@@ -33,16 +33,19 @@ internal sealed record GroupContext(
     /// </summary>
     public Action<SnapshotNeed> NeedSnapshot { get; init; } = static _ => { };
 
-    /// <summary>Called with a group's id when its state, which was withheld, is found to be part of the leader's history.</summary>
+    /// <summary>
+    /// Called with a group's id when a divergence check finds that this node's copy matches the Raft leader's history, so that the node can
+    /// start serving the table.
+    /// </summary>
     public Action<long> HistoryAgrees { get; init; } = static _ => { };
 
-    /// <summary>Called with a group's id after a commit or a change of its members. From any thread; must be cheap.</summary>
+    /// <summary>Called with a group's id after a commit or a membership change. May run on any thread and must be cheap.</summary>
     public Action<long> Changed { get; init; } = static _ => { };
 
     /// <summary>Completes when a table may add to the node's memtables again.</summary>
     public Func<Task> Throttle { get; init; } = static () => Task.CompletedTask;
 
-    /// <summary>Called with a group's id after its leader has changed. From any thread; must be cheap.</summary>
+    /// <summary>Called with a group's id after its leader has changed. May run on any thread and must be cheap.</summary>
     public Action<long> LeaderChanged { get; init; } = static _ => { };
 }
 
@@ -51,8 +54,8 @@ internal sealed record GroupContext(
 internal readonly record struct SnapshotNeed(long GroupId, long LeaderNodeId, long LeastIndex)
 {
     /// <summary>
-    /// The group's state differs from the leader's history and must be replaced whatever its index. LeastIndex is waived if the leader does
-    /// not reach it.
+    /// Whether this node's copy has diverged from the leader's history, and so must be replaced even by a snapshot with a lower index.
+    /// LeastIndex is ignored if the leader does not reach that index in time.
     /// </summary>
     public bool IsOtherHistory { get; init; }
 }

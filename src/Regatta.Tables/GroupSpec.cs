@@ -11,23 +11,28 @@ namespace Regatta.Tables;
 /// </param>
 public sealed record GroupSpec(long GroupId, string Name, Incarnation Incarnation)
 {
-    /// <summary>Earlier revisions can be read, see <see cref="ITableReader.OpenPast"/>. Each write costs a little more.</summary>
+    /// <summary>
+    /// Whether the table supports reads at earlier revisions (<see cref="ITableReader.OpenPast"/>), at a small extra cost per write.
+    /// </summary>
     public bool KeepsHistory { get; init; }
 
     /// <summary>
-    /// The table is served at once, before it was compared with the leader's: see <c>IGroupHost.HasUsableState</c>.
+    /// Whether the node serves the table right after its start, without first checking its copy against the Raft leader's. See
+    /// <c>IGroupHost.HasUsableState</c>.
     /// </summary>
     public bool IsServedUncompared { get; init; }
 
     /// <summary>
-    /// In a site of several nodes each change is flushed within a second or so. After a crash the node then has it without a leader's word
-    /// that it was committed. For tables that rarely change.
+    /// Whether each change is flushed within about a second in a multi-node site. After a crash, the node then has the change without
+    /// waiting for a leader to report the commit index. Meant for tables that rarely change.
     /// </summary>
     public bool FlushesAtOnce { get; init; }
 
     /// <summary>The changelog is compacted by its size only, not by age.</summary>
     public bool KeepsOldChanges { get; init; }
 
-    /// <summary>Commands accepted below the low-water mark because they do not add data. Must be the same on all nodes.</summary>
+    /// <summary>
+    /// Selects the commands that are still accepted when disk space is low, because they add no data. Must be the same on all nodes.
+    /// </summary>
     public Func<TableCommand, bool> UsesReserve { get; init; } = DiskReserve.Admits;
 }

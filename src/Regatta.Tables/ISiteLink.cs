@@ -8,10 +8,10 @@ public interface ISiteLink
     /// <summary>All nodes' ids, this one's included, ascending.</summary>
     ImmutableArray<long> Nodes { get; }
 
-    /// <summary>HOST:PORT of a node for the others; empty: not known.</summary>
+    /// <summary>Returns the HOST:PORT at which the other nodes reach the given node, or an empty string if it is unknown.</summary>
     string AddressOf(long nodeId);
 
-    /// <summary>The other nodes that are unreachable now, each as a clause with its address and the reason; empty: none.</summary>
+    /// <summary>One description for each node that is currently unreachable, with its address and the reason.</summary>
     ImmutableArray<string> Unreachable { get; }
 
     /// <summary>Sends a request of a higher layer to another node. At most 15 MiB each way.</summary>

@@ -9,10 +9,12 @@ namespace Regatta.Tables;
 /// </summary>
 public interface ITableGroup : IAsyncDisposable
 {
-    /// <summary>Never used again by another table of this site. 1 is the catalogue.</summary>
+    /// <summary>
+    /// The group's id, which is never reused within the site. Group 1 is the catalogue, the system table that lists all tables.
+    /// </summary>
     long GroupId { get; }
 
-    /// <summary>Local reads; what they see is a prefix of the table's history.</summary>
+    /// <summary>Reads this node's copy of the table, which can be stale but is always a prefix of the table's history.</summary>
     ITableReader Reader { get; }
 
     /// <summary>
@@ -41,23 +43,28 @@ public interface ITableGroup : IAsyncDisposable
     /// <exception cref="TableClosedException">The group has stopped.</exception>
     ValueTask WaitForRevisionAsync(long revision, CancellationToken cancellationToken);
 
-    /// <summary>As <see cref="WaitForRevisionAsync"/>, for <see cref="ITableReader.Compacted"/>: a compaction takes no revision.</summary>
+    /// <summary>
+    /// Like <see cref="WaitForRevisionAsync"/>, but waits for <see cref="ITableReader.Compacted"/>. A separate wait is needed because a
+    /// compaction does not advance the table's revision.
+    /// </summary>
     Task WaitForCompactionAsync(long revision, CancellationToken cancellationToken);
 
     /// <summary>
-    /// The table at the end of the first log entry whose revision is at or after <paramref name="revision"/>: the same content on every
-    /// node. Waits for that entry. The cost for writers is one smaller batch.
+    /// Waits for the first log entry that reaches <paramref name="revision"/>, and opens a view of the table right after that entry. The
+    /// view is the same on every node. The only cost to writers is that one apply batch ends early.
     /// </summary>
-    /// <returns>Null: this node's table has passed that revision. Otherwise the caller disposes the view.</returns>
+    /// <returns>The view, which the caller disposes; or null if this node's table is already past the requested revision.</returns>
     /// <exception cref="OperationCanceledException">Cancelled; nothing stays open.</exception>
     /// <exception cref="TableClosedException">The group has stopped.</exception>
     ValueTask<ExactView?> OpenViewAsync(long revision, CancellationToken cancellationToken);
 
     /// <summary>Transfers the leadership to a node of the site. Can be called on any node; writes wait meanwhile.</summary>
-    /// <returns>Null: that node is the leader. Otherwise the reason why not.</returns>
+    /// <returns>Null if the target node is now the leader; otherwise the reason for the failure.</returns>
     ValueTask<string?> MoveLeaderAsync(long nodeId, CancellationToken cancellationToken);
 
-    /// <summary>The term as this node knows it, for the header of every reply: a volatile read, unlike <see cref="Status"/>.</summary>
+    /// <summary>
+    /// The Raft term as this node knows it. Unlike <see cref="Status"/>, it is cheap enough to read for every response header.
+    /// </summary>
     long Term { get; }
 
     /// <summary>The leader as this node knows it, 0 when it knows none; as cheap as <see cref="Term"/>.</summary>
@@ -67,12 +74,12 @@ public interface ITableGroup : IAsyncDisposable
     string? Fault { get; }
 
     /// <summary>
-    /// Why this node must not serve the table: its state differs from the leader's history, or was not compared with it since the start.
-    /// Null while it may. As cheap as <see cref="Term"/>. <see cref="Status"/> reports it as a fault.
+    /// Why this node must not serve the table: its copy has diverged from the leader's, or has not been checked since the node started.
+    /// Null if serving is allowed. As cheap as <see cref="Term"/>. <see cref="Status"/> reports the reason as a fault.
     /// </summary>
     string? Withheld { get; }
 
-    /// <summary>The status for operators. May query the databases: not for every request.</summary>
+    /// <summary>The group's status, for operators. Too expensive to read on every request, because it can query the databases.</summary>
     GroupStatus Status { get; }
 }
 

@@ -9,11 +9,13 @@ public sealed class StartProgress
     /// <summary>Text that follows "the node is starting: ". Names each unreachable node and the reason.</summary>
     public string WaitsFor => string.Join("; ", [_waitsFor(), .. _site?.Unreachable ?? []]);
 
-    /// <param name="site">The nodes that the start may need.</param>
+    /// <param name="site">The link to the other nodes, used to name the unreachable ones in the status text.</param>
     public void Needs(ISiteLink site) => _site = site;
 
     public void Say(string what) => _waitsFor = () => what;
 
-    /// <param name="what">Called on any thread at each request. Must be fast and must not throw.</param>
+    /// <param name="what">
+    /// Returns the current status text. Called on any thread whenever the status is read; must be fast and must not throw.
+    /// </param>
     public void Say(Func<string> what) => _waitsFor = what;
 }

@@ -30,10 +30,10 @@ public static class TracedWrites
         }
     }
 
-    /// <returns>Null: it is not traced, or long ago.</returns>
+    /// <returns>The write's trace context, or null if the write was not traced or is too old to be remembered.</returns>
     public static ActivityContext? Find(Incarnation table, long revision)
     {
-        // Nearly always there is none, and then this is all it costs.
+        // Fast path without the lock: usually no writes are traced.
         if (Known.Count == 0)
             return null;
         lock (Gate)
@@ -42,8 +42,8 @@ public static class TracedWrites
 
     /// <summary>Begins a span for each traced write of a batch.</summary>
     /// <param name="before">The revision before the batch.</param>
-    /// <param name="count">Number of its revisions.</param>
-    /// <returns>Dispose each of them.</returns>
+    /// <param name="count">The number of revisions in the batch.</param>
+    /// <returns>The started spans, which the caller must dispose.</returns>
     public static IReadOnlyList<Activity> Begin(string name, Incarnation table, long before, int count)
     {
         if (Known.Count == 0 || !Source.HasListeners())

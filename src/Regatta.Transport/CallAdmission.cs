@@ -22,7 +22,7 @@ internal sealed class CallAdmission(long limit)
         return false;
     }
 
-    /// <summary>An admitted call has ended.</summary>
+    /// <summary>Returns a finished call's bytes to the in-flight budget.</summary>
     public void Leave(OutgoingCall call) => _taken -= call.Cost;
 
     /// <returns>Whether the call was still waiting.</returns>
@@ -35,7 +35,9 @@ internal sealed class CallAdmission(long limit)
         return true;
     }
 
-    /// <summary>The next waiting call that fits; null if there is none. Call until null.</summary>
+    /// <summary>
+    /// Admits and returns the first waiting call if it fits within the limit, otherwise null. Call repeatedly until it returns null.
+    /// </summary>
     public OutgoingCall? Next()
     {
         if (_waiting.First?.Value is not { } call || !TryTake(call))

@@ -9,10 +9,10 @@ namespace Regatta.Transport;
 /// </summary>
 internal sealed partial class ConnectionLog(ILogger logger, TimeProvider time)
 {
-    /// <summary>Per member, and for all strangers together.</summary>
+    /// <summary>The rate limit for failure log lines. Each member has its own limit, and all unknown clients share one.</summary>
     internal const int LinesPerMinute = 10;
 
-    /// <summary>Represents all strangers: there may be any number of them.</summary>
+    /// <summary>The placeholder node id that all unknown clients share, so that they cannot grow the dictionary without bound.</summary>
     private const long Strangers = long.MinValue;
 
     private readonly Lock _gate = new();
@@ -31,12 +31,12 @@ internal sealed partial class ConnectionLog(ILogger logger, TimeProvider time)
 
     public void Down(long nodeId, string reason) => LogDown(nodeId, reason);
 
-    /// <param name="nodeId">A member, or null for anybody else.</param>
+    /// <param name="nodeId">The member's node id, or null for an unknown client.</param>
     /// <param name="isDialled">
-    /// True if this node dialled. This node may fail to dial a member while an impostor dials this node: the two reasons are logged
-    /// separately.
+    /// True for an outgoing connection. The two directions are tracked separately, because dialling a member can fail while an impostor
+    /// with its id dials this node.
     /// </param>
-    /// <param name="reason">A predicate for the node: "is refused: ...".</param>
+    /// <param name="reason">The failure, worded to follow "it" in the log line, for example "is refused: ...".</param>
     public void NoConnection(long? nodeId, bool isDialled, string address, string reason)
     {
         int leftOut;
@@ -61,7 +61,7 @@ internal sealed partial class ConnectionLog(ILogger logger, TimeProvider time)
             LogLeftOut(leftOut);
     }
 
-    /// <returns>The reason why there is no connection to a member, as a predicate; null: unknown.</returns>
+    /// <returns>Why a member is not connected, worded to follow its name ("is refused: ..."). Null if unknown.</returns>
     public string? Reason(long nodeId)
     {
         lock (_gate)
@@ -102,7 +102,7 @@ internal sealed partial class ConnectionLog(ILogger logger, TimeProvider time)
         private int _lines;
         private int _leftOut;
 
-        /// <summary>Null: it has connected since.</summary>
+        /// <summary>The last failure reason. Null if the node has connected since that failure.</summary>
         public string? Reason { get; set; }
 
         public bool MayLog(TimeProvider time)

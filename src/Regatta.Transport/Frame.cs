@@ -22,10 +22,10 @@ internal enum FrameKind : byte
     /// <summary>The caller has cancelled: the rest of the request is not sent.</summary>
     Abandoned = 9,
 
-    /// <summary>Has no reply.</summary>
+    /// <summary>A one-way message, which gets no reply.</summary>
     Message = 10,
 
-    /// <summary>The sender closes the connection soon: make no new calls.</summary>
+    /// <summary>The sender is about to close the connection, so the receiver must not start new calls on it.</summary>
     Closing = 11,
 }
 

@@ -21,7 +21,7 @@ internal sealed record HandshakeOutcome(long? NodeId, string? Reason);
 /// </summary>
 internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
 {
-    /// <summary>Maximum sizes of a message and of a reason.</summary>
+    /// <summary>The maximum size of a handshake message, including one that carries a refusal reason.</summary>
     private const int MaxBytes = 1024;
 
     /// <summary>The first byte of a TLS connection.</summary>
@@ -58,7 +58,9 @@ internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
     }
 
     /// <param name="remote">The remote address.</param>
-    /// <param name="certificate">The other node's, which was checked but for its names; null: the connection has no TLS.</param>
+    /// <param name="certificate">
+    /// The peer's certificate, already validated except for its host names. Null if the connection has no TLS.
+    /// </param>
     public async Task<HandshakeOutcome> ListenAsync(
         EndPoint? remote, X509Certificate2? certificate, UnprovenMembers unproven, CancellationToken cancellationToken)
     {
@@ -103,7 +105,10 @@ internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
         return bytes.Length <= MaxBytes ? bytes : bytes[..MaxBytes];
     }
 
-    /// <summary>Configuration errors, which both nodes may log.</summary>
+    /// <summary>
+    /// Returns an error message if the peer's configuration conflicts with this node's, otherwise null. The message is worded to make sense
+    /// in either node's log.
+    /// </summary>
     private string? Objection(Hello peer)
     {
         if (peer.Site != options.SiteName)
@@ -140,7 +145,9 @@ internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
                 + $"the host of node {peer.NodeId} in this site.";
     }
 
-    /// <summary>Waits until the other side has closed: closing first could take the reason away from it.</summary>
+    /// <summary>
+    /// Sends the refusal reason and waits for the peer to close. If this node closed first, the peer might never receive the reason.
+    /// </summary>
     private async Task RefuseAsync(string reason, CancellationToken cancellationToken)
     {
         try
@@ -191,7 +198,7 @@ internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
         }
         catch (MalformedFrameException)
         {
-            // Not a frame: treated like a stranger whose first frame is no hello.
+            // The data is not a frame. Return its first byte, so that the caller can recognize TLS when it refuses the peer.
             (frame, body) = (default, [buffer.FirstSpan[0]]);
             pipe.Input.AdvanceTo(buffer.End);
             return true;

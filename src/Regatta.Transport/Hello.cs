@@ -70,7 +70,7 @@ internal sealed record Hello(string Site, long NodeId, long Expected, string Eng
             null);
     }
 
-    /// <summary>Whether the sender of this complete message knows the key.</summary>
+    /// <summary>Whether an encoded hello carries a valid HMAC made with the site's shared secret.</summary>
     public static bool IsProven(ReadOnlySpan<byte> bytes, SiteKey key) =>
         bytes[^ProofPart] == 1 && key.IsProof(bytes[^SiteKey.ProofBytes..], ProofPurpose.Dialler, bytes[..^ProofPart]);
 }

@@ -11,7 +11,7 @@ internal interface IPeer
     /// <summary>The connection is up, and the handshake has succeeded.</summary>
     bool IsConnected { get; }
 
-    /// <summary>Identifies the current connection: a restarted node has another one. Null without a connection.</summary>
+    /// <summary>Identifies the current connection, and changes when the peer reconnects or restarts. Null while disconnected.</summary>
     object? Connection { get; }
 
     /// <summary>Time since the last message from the node over this connection; <see cref="TimeSpan.MaxValue"/> without one.</summary>
@@ -21,18 +21,18 @@ internal interface IPeer
     /// Sends a request and waits for the reply. Calls of one group are sent in the order in which they were made; those of different groups
     /// are not ordered. Waits while the group has too many bytes in flight.
     /// </summary>
-    /// <param name="request">Not changed until the task completes; the callee gets a copy.</param>
-    /// <returns>The reply; the caller's own.</returns>
+    /// <param name="request">The request body, which the caller must not modify until the task completes.</param>
+    /// <returns>The reply, in a buffer that the caller owns.</returns>
     /// <exception cref="PeerUnavailableException">There is no connection, or it broke.</exception>
     /// <exception cref="PeerCallException">The other node refused the call or failed; the message is the other node's.</exception>
     /// <exception cref="OperationCanceledException">The other node may have received the request; its reply is dropped.</exception>
     Task<ReadOnlyMemory<byte>> CallAsync(long group, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
 
     /// <summary>
-    /// Sends a message that has no reply; it is dropped without a connection. Messages arrive in the order of calls. The caller limits how
-    /// many are on their way.
+    /// Sends a one-way message, or drops it if there is no connection. Messages arrive in the order in which they were posted. There is no
+    /// flow control, so the caller must limit how many are in flight.
     /// </summary>
-    /// <param name="message">Must not be changed any more.</param>
+    /// <param name="message">The message body, which the caller must not modify afterwards.</param>
     void Post(PeerMethod method, ReadOnlyMemory<byte> message) => _ = CallAsync(0, method, message, CancellationToken.None).ContinueWith(
         static call => call.Exception, CancellationToken.None, TaskContinuationOptions.OnlyOnFaulted, TaskScheduler.Default);
 }
@@ -43,12 +43,14 @@ internal interface IPeer
 /// </summary>
 internal interface IPeerHandler
 {
-    /// <summary>An exception becomes a <see cref="PeerCallException"/> at the caller, with the same message.</summary>
-    /// <param name="request">The callee's own.</param>
+    /// <summary>
+    /// Handles one request. If this throws, the calling node gets a <see cref="PeerCallException"/> with the same message.
+    /// </summary>
+    /// <param name="request">The request body, in a buffer that the handler owns.</param>
     ValueTask<ReadOnlyMemory<byte>> HandleAsync(
         long fromNode, long group, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
 
-    /// <summary>Takes a message that has no reply, see <see cref="IPeer.Post"/>. Called on the connection's reader: must be fast.</summary>
+    /// <summary>Handles a one-way message from <see cref="IPeer.Post"/>. Runs on the connection's read loop, so it must be fast.</summary>
     /// <param name="message">Valid only during the call.</param>
     /// <exception cref="IOException">The message is malformed: the connection is closed.</exception>
     void Receive(long fromNode, PeerMethod method, ReadOnlyMemory<byte> message) =>
@@ -73,28 +75,28 @@ internal enum PeerMethod : byte
     /// <summary>From the leader: start an election now.</summary>
     Campaign = 8,
 
-    /// <summary>To the leader: whether a point of the caller's history is part of its history.</summary>
+    /// <summary>Asks the leader whether its history of a table matches the caller's at a given point.</summary>
     Compare = 9,
 
-    /// <summary>Group 0: the node's information about the site, and its terms.</summary>
+    /// <summary>Asks a node what it knows about the site, and for its Raft terms. Sent with group id 0.</summary>
     Site = 16,
 
-    /// <summary>Group 0: the site was created.</summary>
+    /// <summary>Tells a node that the site has been founded. Sent with group id 0.</summary>
     Found = 17,
 
-    /// <summary>Group 0: commit indexes of groups that the sender leads.</summary>
+    /// <summary>Carries the commit indexes of the Raft groups that the sender leads. Sent with group id 0.</summary>
     Commits = 19,
 
-    /// <summary>Group 0: a request of a higher layer, not of the groups.</summary>
+    /// <summary>A request for the layers above Raft, rather than for a Raft group. Sent with group id 0.</summary>
     Node = 18,
 
-    /// <summary>Group 0: heartbeats of groups that the sender leads.</summary>
+    /// <summary>Carries the heartbeats of the Raft groups that the sender leads. Sent with group id 0.</summary>
     Heartbeats = 20,
 
-    /// <summary>Messages of all groups in one, without a reply.</summary>
+    /// <summary>A one-way batch of Raft messages for any number of groups.</summary>
     Frame = 21,
 
-    /// <summary>Group 0: level and free bytes of the sender's disk; answered by those of the callee's.</summary>
+    /// <summary>Reports how full the sender's disk is; the reply reports the same for the receiver. Sent with group id 0.</summary>
     Disk = 23,
 
     SnapshotOpen = 24,
@@ -102,15 +104,17 @@ internal enum PeerMethod : byte
     SnapshotClose = 26,
 
     /// <summary>
-    /// The sender has a staged snapshot of the group, named by the hash of its files (16 bytes LE), and asks this node to fetch it. Answers
-    /// 1 if this node has it, 0 while it is being fetched.
+    /// Asks the receiver to fetch a snapshot that the sender has ready to install, identified by the hash of its files (16 bytes,
+    /// little-endian). The reply is 1 once the receiver has the snapshot, and 0 until then.
     /// </summary>
     Stage = 27,
 
-    /// <summary>Group 0, to the leader of the catalogue's group: adds or removes a node of the site.</summary>
+    /// <summary>Asks the Raft leader of the catalogue (the list of tables) to add or remove a node. Sent with group id 0.</summary>
     ChangeNodes = 28,
 
-    /// <summary>Group 0: the callee was removed from the site, and no group needs it any more.</summary>
+    /// <summary>
+    /// Tells the receiver that it was removed from the site and that no Raft group needs it any more. Sent with group id 0.
+    /// </summary>
     Removed = 29,
 }
 

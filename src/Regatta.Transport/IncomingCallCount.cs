@@ -7,7 +7,7 @@ internal sealed class IncomingCallCount
 {
     private readonly TaskCompletionSource _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-    /// <summary>One for the network itself, until it closes.</summary>
+    /// <summary>The number of running calls, plus 1 until <c>EndAsync</c> is called, so that it cannot reach 0 before shutdown.</summary>
     private long _count = 1;
 
     public void Enter() => Interlocked.Increment(ref _count);
@@ -18,7 +18,7 @@ internal sealed class IncomingCallCount
             _ended.TrySetResult();
     }
 
-    /// <summary>Once, after the last connection has gone: completes with the last call.</summary>
+    /// <summary>Waits for all running calls to finish. Call this once, after the last connection has closed.</summary>
     public Task EndAsync()
     {
         Leave();

@@ -5,11 +5,11 @@ namespace Regatta.Transport;
 /// <summary>Describes why a server could not listen on its address, and what the operator can do. Pure and thread-safe.</summary>
 public static class ListenFailure
 {
-    /// <summary>The system refused the address or port; other errors are unexpected.</summary>
+    /// <summary>Whether an exception means that the operating system refused the address or port.</summary>
     public static bool Is(Exception e) => e is IOException or SocketException;
 
     /// <param name="option">The option that names the address.</param>
-    /// <param name="address">Its value.</param>
+    /// <param name="address">The configured address.</param>
     /// <param name="e">An exception that <see cref="Is"/> accepts.</param>
     public static string Describe(string option, object address, Exception e)
     {
@@ -17,7 +17,7 @@ public static class ListenFailure
         return $"{option}: cannot listen on {address}: {Reason(e)}";
     }
 
-    // The web server wraps some of the system's errors, up to twice.
+    // Use the innermost exception, because Kestrel wraps some socket errors up to twice.
     private static string Reason(Exception e) => (e.GetBaseException() as SocketException)?.SocketErrorCode switch
     {
         SocketError.AddressAlreadyInUse => "the port is in use; stop the process that listens there, or choose another port",

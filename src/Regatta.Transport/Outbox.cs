@@ -9,7 +9,7 @@ namespace Regatta.Transport;
 /// </summary>
 internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
 {
-    /// <summary>Number of groups above which idle ones are removed.</summary>
+    /// <summary>Once this many Raft groups have flow-control state, the state of idle groups is dropped.</summary>
     private const int GroupsKept = 1024;
 
     private readonly Lock _gate = new();
@@ -21,7 +21,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     private string? _closed;
     private string? _refusal;
 
-    /// <summary>Calls without an outcome, and cancelled calls whose reply has not arrived.</summary>
+    /// <summary>The number of pending calls, including cancelled calls whose reply has not arrived yet.</summary>
     public int CallsUnderWay
     {
         get
@@ -70,7 +70,8 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     }
 
     /// <summary>
-    /// A sent request counts against the group's limit until its late reply arrives, because the other side still processes it.
+    /// Cancels a call. If its request was already sent, it counts against the group's in-flight limit until the reply arrives, because the
+    /// peer still processes it.
     /// </summary>
     public void Cancel(OutgoingCall call, CancellationToken cancellationToken)
     {
@@ -95,8 +96,8 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     }
 
     /// <summary>
-    /// Sends a message without a reply; dropped when the connection is down. Such messages are batches already, so an idle connection sends
-    /// them on the caller's thread. That never blocks.
+    /// Sends a one-way message, or drops it if the connection is down. Callers already batch these messages, so an idle connection sends
+    /// each at once on the caller's thread, without blocking.
     /// </summary>
     public void Post(PeerMethod method, ReadOnlyMemory<byte> message) => Reply(FrameKind.Message, 0, 0, method, message);
 
@@ -138,7 +139,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
             return _closed is not null || (_calls.TryGetValue(id, out OutgoingCall? call) && call.WasSent && call.Message.Group == group);
     }
 
-    /// <summary>Completes a call with its complete reply.</summary>
+    /// <summary>Completes a call once its whole reply has arrived.</summary>
     public void Complete(uint id, FrameKind kind, byte[] reply)
     {
         OutgoingCall? call;
@@ -164,7 +165,8 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
 
     /// <summary>Writes the next frame, if there is one.</summary>
     /// <param name="ready">
-    /// If there is none: completes when there is one, on the thread that has queued it. False: the writer must leave that thread at once.
+    /// Set if no frame is queued: a task that completes on the thread that queues the next frame. If its result is false, the write loop
+    /// must yield that thread before it writes.
     /// </param>
     public bool TryWrite(IBufferWriter<byte> output, out int bytes, out Task<bool>? ready)
     {
@@ -172,7 +174,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
         ready = null;
         lock (_gate)
         {
-            // After a close the buffers belong to their callers again.
+            // Write nothing after Close: the calls have failed, so their callers might be reusing the request buffers.
             while (_closed is null && bytes == 0)
             {
                 bytes = _queue.Write(output, out OutgoingMessage? ended);
@@ -220,7 +222,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
         call.TrySetException(cause);
     }
 
-    /// <summary>Under the lock.</summary>
+    /// <summary>Marks a call as sent, or forgets it if it was cancelled before its last frame. Call with the lock held.</summary>
     private void Written(OutgoingCall call, bool isWhole)
     {
         call.WasSent = isWhole;
@@ -230,7 +232,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
         Release(call);
     }
 
-    /// <summary>Under the lock.</summary>
+    /// <summary>Frees a call's share of the in-flight limit and queues the waiting calls that now fit. Call with the lock held.</summary>
     private void Release(OutgoingCall call)
     {
         CallAdmission admission = AdmissionOf(call.Message.Group);
@@ -238,14 +240,14 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
         Admit(admission);
     }
 
-    /// <summary>Under the lock.</summary>
+    /// <summary>Queues the waiting calls that fit within the in-flight limit. Call with the lock held.</summary>
     private void Admit(CallAdmission admission)
     {
         while (admission.Next() is { } call)
             _queue.Add(call.Message);
     }
 
-    /// <summary>Under the lock.</summary>
+    /// <summary>Gets or creates a Raft group's flow-control state. Call with the lock held.</summary>
     private CallAdmission AdmissionOf(long group)
     {
         if (_admissions.TryGetValue(group, out CallAdmission? admission))
@@ -260,7 +262,9 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
         return admission;
     }
 
-    /// <summary>Call with the lock held. Ids wrap around after 4 billion calls; an old call may still be pending then.</summary>
+    /// <summary>
+    /// Returns the next call id, skipping any that are still in use after the counter wraps around. Call with the lock held.
+    /// </summary>
     private uint UnusedId()
     {
         while (_calls.ContainsKey(++_lastId))
@@ -271,7 +275,8 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     }
 
     /// <summary>
-    /// Call with the lock held. Returns what to complete after the lock is released, if the writer sleeps and there is something to write.
+    /// Returns the signal that wakes the write loop, or null if the loop is awake or has nothing to write. Call with the lock held, and
+    /// complete the signal after releasing the lock.
     /// </summary>
     private TaskCompletionSource<bool>? TakeWake() => _queue.IsEmpty ? null : Interlocked.Exchange(ref _sleeper, null);
 }

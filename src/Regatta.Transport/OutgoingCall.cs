@@ -20,18 +20,18 @@ internal sealed class OutgoingCall : TaskCompletionSource<ReadOnlyMemory<byte>>
 
     public uint Id { get; }
 
-    /// <summary>Bytes that it counts against its group's limit.</summary>
+    /// <summary>The bytes that this call counts against its Raft group's in-flight limit.</summary>
     public long Cost { get; }
 
     public OutgoingMessage Message { get; }
 
-    /// <summary>Its place in the queue while its group is at the limit.</summary>
+    /// <summary>This call's node in the flow-control wait queue. Null if the call is not waiting.</summary>
     public LinkedListNode<OutgoingCall>? Place { get; set; }
 
-    /// <summary>The last frame was handed to the connection: the other node may act on it.</summary>
+    /// <summary>Whether the whole request was handed to the connection, so that the peer might have executed it.</summary>
     public bool WasSent { get; set; }
 
-    /// <summary>The caller has its outcome, or is about to get it.</summary>
+    /// <summary>Whether the call's outcome (reply, failure or cancellation) is decided, even if its task has not completed yet.</summary>
     public bool IsSettled { get; private set; }
 
     public void Watch(CancellationToken cancellationToken)
@@ -40,7 +40,10 @@ internal sealed class OutgoingCall : TaskCompletionSource<ReadOnlyMemory<byte>>
             _cancellation = cancellationToken.UnsafeRegister(static (call, token) => ((OutgoingCall)call!).Cancel(token), this);
     }
 
-    /// <summary>Only the caller that gets true completes the task, after it has released the lock.</summary>
+    /// <summary>
+    /// Claims the right to complete this call. Only the first caller gets true, and must complete the task after releasing the outbox's
+    /// lock.
+    /// </summary>
     public bool TrySettle()
     {
         if (IsSettled)

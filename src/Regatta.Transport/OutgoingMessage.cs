@@ -34,7 +34,7 @@ internal sealed class OutgoingMessage(FrameKind kind, long group, uint id, PeerM
         return true;
     }
 
-    /// <summary>The caller may reuse the body after this.</summary>
+    /// <summary>Stops sending this message and releases its body, so that the caller can reuse the buffer.</summary>
     public void Abandon()
     {
         _isAbandoned = true;

@@ -26,7 +26,7 @@ internal static class PeerAddress
             : throw new ArgumentException($"'{address}' must have a numeric address, or localhost", nameof(address));
     }
 
-    /// <summary>Without port and brackets.</summary>
+    /// <summary>The host part of an address, without the port or IPv6 brackets.</summary>
     public static string HostOf(string address) => Split(address).Host;
 
     private static (string Host, int Port) Split(string address)

@@ -11,7 +11,8 @@ internal sealed class PeerConnection : IDisposable
 {
     private const int UnflushedBytes = 256 << 10;
 
-    // Less than an election timeout: an engine that replicates by calls has no heartbeats meanwhile.
+    // How long pending calls get to finish before an untrusted connection is closed. It is shorter than an election timeout, because new
+    // calls are refused meanwhile, including any that carry Raft heartbeats.
     private static readonly TimeSpan DrainTime = TimeSpan.FromMilliseconds(500);
 
     private readonly PeerSocket _socket;
@@ -41,7 +42,9 @@ internal sealed class PeerConnection : IDisposable
     /// <summary>Time since the last received bytes.</summary>
     public TimeSpan TimeSinceLastMessage => _time.GetElapsedTime(Volatile.Read(ref _heard));
 
-    /// <summary>Fails all calls in flight at once; <see cref="RunAsync"/> does the rest. The first reason is kept.</summary>
+    /// <summary>
+    /// Fails all calls in flight and signals <see cref="RunAsync"/> to close the socket. Only the first call has an effect.
+    /// </summary>
     public void Close(string reason)
     {
         if (Interlocked.CompareExchange(ref _reason, reason, null) is not null)
@@ -53,7 +56,9 @@ internal sealed class PeerConnection : IDisposable
     /// <summary>
     /// Completes when the connection is closed and its loops have ended. Handlers of its requests are cancelled and may still run.
     /// </summary>
-    /// <param name="untrusted">See <see cref="PeerTls.Untrusted"/>; null: the connection has no TLS.</param>
+    /// <param name="untrusted">
+    /// Completes when the CA of the peer's certificate is no longer trusted. Null if the connection has no TLS.
+    /// </param>
     /// <returns>The reason why the connection ended.</returns>
     public async Task<string> RunAsync(Task? untrusted, CancellationToken stopping)
     {
@@ -74,14 +79,15 @@ internal sealed class PeerConnection : IDisposable
         _down.Dispose();
     }
 
-    /// <summary>The end of any of the loops, by whatever cause, ends the connection.</summary>
+    /// <summary>Runs one of the connection's loops, and closes the connection when that loop ends for any reason.</summary>
     private async Task WatchAsync(Func<Task<string>> loop)
     {
         try
         {
             Task<string> running = Task.Run(loop);
             await ((Task)running).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            // The writer may have ended on the thread of a caller of Post, which must not run what follows the end of a connection.
+            // Yield first: the write loop might have ended on a thread that called Post, and that thread must not run the connection's
+            // teardown.
             Close(await running.ConfigureAwait(ConfigureAwaitOptions.ForceYielding));
         }
         catch (OperationCanceledException) when (_down.IsCancellationRequested)
@@ -94,7 +100,10 @@ internal sealed class PeerConnection : IDisposable
         }
     }
 
-    /// <summary>Runs on the thread pool, except for one flush on the thread that wakes it with <see cref="Outbox.Post"/>.</summary>
+    /// <summary>
+    /// The write loop. It runs on the thread pool, except that when <see cref="Outbox.Post"/> wakes it, the first flush runs on the posting
+    /// thread.
+    /// </summary>
     private async Task<string> WriteAsync()
     {
         PipeWriter output = _socket.Output;
@@ -135,7 +144,10 @@ internal sealed class PeerConnection : IDisposable
         }
     }
 
-    /// <summary>Lets the calls of both sides end first, so that no write has an unknown outcome when a CA is replaced.</summary>
+    /// <summary>
+    /// Ends the connection once the peer's CA is no longer trusted. Pending calls in both directions first get time to finish, so that
+    /// replacing a CA does not leave writes with an unknown outcome.
+    /// </summary>
     private async Task<string> DrainAsync(Task untrusted)
     {
         const string Reason = "the CA of its certificate is no longer trusted";

@@ -33,7 +33,7 @@ internal sealed class PeerDialer(long nodeId, PeerNetworkOptions options, PeerSe
 
     private static TimeSpan Min(TimeSpan a, TimeSpan b) => a < b ? a : b;
 
-    /// <summary>Random, so that nodes that lost each other at the same time do not all dial at the same time.</summary>
+    /// <summary>Picks a random reconnect delay, so that nodes that were disconnected together do not all dial at once.</summary>
     private TimeSpan BackOff(TimeSpan ceiling) =>
         options.MinBackOff + (Random.Shared.NextDouble() * (ceiling - options.MinBackOff));
 
@@ -49,7 +49,7 @@ internal sealed class PeerDialer(long nodeId, PeerNetworkOptions options, PeerSe
         }
         catch (Exception e) when (!stopping.IsCancellationRequested)
         {
-            // Any failure: dialling must go on, or the node would stay unreachable.
+            // Catch every failure: the dial loop must continue, or the peer would stay disconnected for good.
             journal.NoConnection(nodeId, isDialled: true, address, "cannot be reached: " + e.Message);
             return false;
         }

@@ -25,7 +25,9 @@ internal sealed class PeerLink(long nodeId, Action<PeerLink> changed) : IPeer
 
     public void Post(PeerMethod method, ReadOnlyMemory<byte> message) => Volatile.Read(ref _connection)?.Outbox.Post(method, message);
 
-    /// <summary>The newer connection wins: the other side dials only if it considers the old one dead.</summary>
+    /// <summary>
+    /// Makes a connection the current one and closes the previous one. A node only dials again if it considers the old connection dead.
+    /// </summary>
     public void Attach(PeerConnection connection)
     {
         PeerConnection? old;

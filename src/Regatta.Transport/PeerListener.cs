@@ -8,12 +8,14 @@ namespace Regatta.Transport;
 /// <param name="serve">Serves a connection until it ends.</param>
 internal sealed class PeerListener(IPEndPoint address, Func<PeerSocket, Task> serve, ConnectionLog journal, TimeProvider time)
 {
-    /// <summary>Far more than the nodes of a site. An unfinished handshake is closed after its timeout.</summary>
+    /// <summary>
+    /// The limit on accepted connections, far above a site's number of nodes. A stalled handshake times out and frees its place.
+    /// </summary>
     private const int MaxConnections = 256;
 
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(10);
 
-    /// <summary>With the port that the system chose, once started.</summary>
+    /// <summary>The listening address. If port 0 was requested, <c>Start</c> replaces it with the assigned port.</summary>
     public IPEndPoint Address { get; private set; } = address;
 
     /// <summary>Completes when the listener has stopped and all its connections have ended.</summary>
@@ -54,7 +56,7 @@ internal sealed class PeerListener(IPEndPoint address, Func<PeerSocket, Task> se
             }
             catch (Exception e) when (e is SocketException or OperationCanceledException)
             {
-                // The client has left, the process has no file descriptor now, or the node stops.
+                // The client has disconnected, the process is out of file descriptors, or the node is stopping.
                 await Task.Delay(RetryDelay, time, stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             }
         }

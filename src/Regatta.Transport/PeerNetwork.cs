@@ -14,7 +14,7 @@ internal sealed class PeerNetwork : IAsyncDisposable
 {
     private readonly ConcurrentDictionary<long, PeerLink> _links = new();
 
-    /// <summary>As <see cref="PeerNetworkOptions.Members"/>, now.</summary>
+    /// <summary>The current HOST:PORT of every node, by id. Initialized from <see cref="PeerNetworkOptions.Members"/>.</summary>
     private readonly ConcurrentDictionary<long, string> _members;
     private readonly Dictionary<long, (CancellationTokenSource End, Task Running)> _dialling = [];
     private readonly IncomingCallCount _served = new();
@@ -56,7 +56,7 @@ internal sealed class PeerNetwork : IAsyncDisposable
     /// </summary>
     public event Action<PeerLink>? PeerChanged;
 
-    /// <summary>Where this node listens, with the port that the system chose; once started.</summary>
+    /// <summary>The address that this node listens on. If port 0 was requested, it has the assigned port after the start.</summary>
     public IPEndPoint ListensAt => _listener.Address;
 
     public IEnumerable<PeerLink> Peers => _links.Values;
@@ -64,10 +64,10 @@ internal sealed class PeerNetwork : IAsyncDisposable
     /// <summary>HOST:PORT of every node, this one included.</summary>
     public IReadOnlyDictionary<long, string> Members => _members;
 
-    /// <summary>Another node; if it is no member any more, it has no connection.</summary>
+    /// <summary>The link to another node. For a node that is not a member, returns a link that never connects.</summary>
     public PeerLink this[long nodeId] => _links.TryGetValue(nodeId, out PeerLink? link) ? link : NewLink(nodeId);
 
-    /// <summary>Each of the other nodes that there is no connection with, as a clause with its address and the reason.</summary>
+    /// <summary>Describes each disconnected peer for messages: its id, its address and why it is not connected.</summary>
     public ImmutableArray<string> Unreachable =>
     [
         .. _links.Values.Where(link => !link.IsConnected).OrderBy(link => link.NodeId).Select(
@@ -95,7 +95,7 @@ internal sealed class PeerNetwork : IAsyncDisposable
         }
     }
 
-    /// <summary>Other nodes are members now, or have other addresses. Connections with those that are none any more are closed.</summary>
+    /// <summary>Updates the members and their addresses, and closes the connections to removed members.</summary>
     /// <param name="members">HOST:PORT of every node, this one included.</param>
     public async Task SetMembersAsync(IReadOnlyDictionary<long, string> members)
     {

@@ -12,7 +12,8 @@ internal sealed record PeerNetworkOptions
     public required IReadOnlyDictionary<long, string> Members { get; init; }
 
     /// <summary>
-    /// HOST:PORT of nodes according to the configuration. Either these or <see cref="Members"/> may be out of date, so both are dialled.
+    /// HOST:PORT of the nodes according to the configuration. If an address differs from the one in <see cref="Members"/>, both are
+    /// dialled, because either could be out of date.
     /// </summary>
     public IReadOnlyDictionary<long, string> Configured { get; init; } = new Dictionary<long, string>();
 
@@ -21,27 +22,35 @@ internal sealed record PeerNetworkOptions
 
     public required string SiteName { get; init; }
 
-    /// <summary>Name of the consensus engine. Nodes with another one are refused: they would not understand each other.</summary>
+    /// <summary>
+    /// The name of the Raft implementation. Peers that use a different one are refused, because their messages are incompatible.
+    /// </summary>
     public string Engine { get; init; } = "";
 
-    /// <summary>The key that proves membership; null while the disk is empty. Called for each handshake, on any thread.</summary>
+    /// <summary>
+    /// Returns the site's shared secret, or null if this node has not joined a site yet. Called for each handshake, on any thread.
+    /// </summary>
     public required Func<SiteKey?> Key { get; init; }
 
     /// <summary>This node's certificate and the CA that signed those of the others; null: connections are not encrypted.</summary>
     public CertificateStore? Certificates { get; init; }
 
     /// <summary>
-    /// Returns a member's address before each attempt; null: use <see cref="Members"/>. Tests let the system choose ports.
+    /// Overrides a member's address before each dial, for tests whose nodes listen on ephemeral ports. If null, <see cref="Members"/> is
+    /// used.
     /// </summary>
     public Func<long, EndPoint>? AddressOf { get; init; }
 
     /// <summary>
-    /// The largest request or reply. Above the largest write that the node's options can allow, whatever they are: an entry that cannot be
-    /// sent would block its table for ever.
+    /// The maximum size of a request or reply. It exceeds the largest write that any configuration allows, because a Raft entry too large
+    /// to send would block its table forever.
     /// </summary>
     public int MaxMessageBytes { get; init; } = 272 << 20;
 
-    /// <summary>Maximum size of a frame. Then other groups get their turn. Must be the same on all nodes.</summary>
+    /// <summary>
+    /// The maximum size of a frame. Larger messages are split, so that Raft groups can take turns on the connection. Must be the same on
+    /// all nodes.
+    /// </summary>
     public int FrameBytes { get; init; } = 64 << 10;
 
     /// <summary>
@@ -66,10 +75,16 @@ internal sealed record PeerNetworkOptions
     /// <summary>Time without any message after which the connection is closed.</summary>
     public TimeSpan PeerTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
-    /// <summary>Overhead of a call against <see cref="GroupBytesInFlight"/>: empty requests need memory, too.</summary>
+    /// <summary>
+    /// The bytes that a request counts against <see cref="GroupBytesInFlight"/>. Includes a fixed overhead, because even an empty request
+    /// uses memory.
+    /// </summary>
     public static long CostOf(int requestBytes) => requestBytes + 512L;
 
-    /// <summary>Where a member may be: at its address, or else at another one that the configuration has. Empty: it is no member.</summary>
+    /// <summary>
+    /// The addresses to try for a node: the one in the member list, then the configured one if it differs. Empty if the node is not a
+    /// member.
+    /// </summary>
     public string[] AddressesOf(long nodeId) =>
         !Members.TryGetValue(nodeId, out string? known) ? []
         : Configured.TryGetValue(nodeId, out string? configured) && configured != known ? [known, configured]

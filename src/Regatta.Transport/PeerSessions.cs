@@ -14,7 +14,7 @@ internal sealed class PeerSessions(
 
     /// <param name="dialled">The node that was dialled; null when the other side has dialled.</param>
     /// <param name="host">The host that was dialled, which its certificate must name; null when the other side has dialled.</param>
-    /// <returns>Whether both sides had accepted each other.</returns>
+    /// <returns>Whether the handshake succeeded.</returns>
     public async Task<bool> RunAsync(PeerSocket socket, long? dialled, string? host, CancellationToken stopping)
     {
         string address = socket.RemoteEndPoint?.ToString() ?? "an unknown address";
@@ -38,7 +38,8 @@ internal sealed class PeerSessions(
         PeerLink? link = outcome.NodeId is { } id ? links.GetValueOrDefault(id) : null;
         if (outcome.Reason is not null || link is null)
         {
-            // A connected member does not dial again, so this was another client.
+            // If the caller claims to be a member that is already connected, log it as an unknown client: a connected member does not dial
+            // again.
             long? member = link is null || (dialled is null && link.IsConnected) ? null : link.NodeId;
             if (!stopping.IsCancellationRequested)
                 journal.NoConnection(member, dialled is not null, address, outcome.Reason ?? "is unknown");
@@ -87,7 +88,7 @@ internal sealed class PeerSessions(
         }
         catch (Exception e)
         {
-            // An aborted connection comes as a cancellation too.
+            // Check the tokens rather than the exception type, because an aborted connection also throws a cancellation exception.
             string reason = late.IsCancellationRequested ? $"did not answer within {options.HandshakeTimeout.TotalSeconds:0.#} s"
                 : crowded.IsCancellationRequested ? $"sent no handshake while {options.MaxPendingHandshakes} newer connections arrived"
                 : "broke the connection off before it was accepted: " + e.Message;

@@ -10,12 +10,12 @@ namespace Regatta.Transport;
 /// </summary>
 internal sealed class PeerSocket : IDuplexPipe, IDisposable
 {
-    // A flush should need one write: each becomes a system call.
+    // Large enough that a flush usually takes a single write system call.
     private const int BufferBytes = 64 << 10;
 
     private readonly Socket _socket;
 
-    /// <param name="socket">Connected. This object closes it.</param>
+    /// <param name="socket">A connected socket, which this object owns and closes.</param>
     public PeerSocket(Socket socket)
     {
         socket.NoDelay = true;
@@ -24,7 +24,7 @@ internal sealed class PeerSocket : IDuplexPipe, IDisposable
 
     public EndPoint? RemoteEndPoint { get; }
 
-    /// <summary>TLS replaces it, before <see cref="Input"/> and <see cref="Output"/> are first used.</summary>
+    /// <summary>The connection's stream. To use TLS, replace it before <see cref="Input"/> or <see cref="Output"/> is first used.</summary>
     public Stream Stream { get; set; }
 
     public PipeReader Input => field ??= PipeReader.Create(Stream, new StreamPipeReaderOptions(bufferSize: BufferBytes));
@@ -35,12 +35,12 @@ internal sealed class PeerSocket : IDuplexPipe, IDisposable
     {
         try
         {
-            // Otherwise .NET resets a connection that is being read, and the last bytes sent may be lost.
+            // Shut down first. Disposing a socket with a pending read resets the connection, which can lose the last bytes sent.
             _socket.Shutdown(SocketShutdown.Both);
         }
         catch (Exception e) when (e is SocketException or ObjectDisposedException)
         {
-            // It has ended already.
+            // The connection is already closed.
         }
 
         _socket.Dispose();

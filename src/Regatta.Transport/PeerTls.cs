@@ -22,7 +22,7 @@ internal sealed class PeerTls : IAsyncDisposable
     /// <summary>The certificate of the other node, which is valid and signed by a trusted CA.</summary>
     public X509Certificate2 Remote => (X509Certificate2)_stream.RemoteCertificate!;
 
-    /// <param name="certificates">This node's.</param>
+    /// <param name="certificates">This node's certificate and trusted CAs.</param>
     /// <param name="site">The name of this node's site.</param>
     /// <param name="dialled">The dialled host, which the peer's certificate must name; null if the peer dialled.</param>
     /// <exception cref="AuthenticationException">One side refuses the other's certificate, or the other does not use TLS.</exception>
@@ -41,7 +41,8 @@ internal sealed class PeerTls : IAsyncDisposable
                 await stream.AuthenticateAsServerAsync(
                     certificates.ForServer(needsClientCertificate: true, reason => refused = reason, untrusted.SetResult),
                     cancellationToken).ConfigureAwait(false);
-            // All joined sites share one CA, and may have the same private addresses.
+            // Check the site in the certificate. The CA and host are not enough: sites that joined with a token share one CA, and can have
+            // the same private addresses.
             X509Certificate2 remote = (X509Certificate2)stream.RemoteCertificate!;
             if (certificates.Certificate is { } own && CertificateNames.JoinedSite(remote) != CertificateNames.JoinedSite(own))
                 throw new AuthenticationException($"the certificate of {CertificateNames.Subject(remote)} is for another site: "
@@ -69,8 +70,9 @@ internal sealed class PeerTls : IAsyncDisposable
     public ValueTask DisposeAsync() => _stream.DisposeAsync();
 
     /// <summary>
-    /// The CA may certify other servers for the same hosts. So a certificate must name the site, or else have this node's organizations.
-    /// A wildcard proves no host, so then the whole subject must be the same, as it is when all nodes share one certificate.
+    /// Whether a peer's certificate belongs to this site, since the CA might certify other servers on the same hosts. Its organizations
+    /// must include the site's name or equal those of this node. In the latter case a wildcard certificate, which identifies no host, must
+    /// match this node's whole subject.
     /// </summary>
     private static bool IsOfSameSite(X509Certificate2 remote, X509Certificate2 own, string site)
     {

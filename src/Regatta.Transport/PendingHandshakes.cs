@@ -9,7 +9,7 @@ internal sealed class PendingHandshakes(int most)
     private readonly Lock _gate = new();
     private readonly LinkedList<CancellationTokenSource> _pending = new();
 
-    /// <param name="end">Ends the handshake; not disposed before <see cref="Leave"/>.</param>
+    /// <param name="end">Cancelled to abort the handshake. The caller must not dispose it before calling <see cref="Leave"/>.</param>
     public LinkedListNode<CancellationTokenSource> Enter(CancellationTokenSource end)
     {
         lock (_gate)

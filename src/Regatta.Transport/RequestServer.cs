@@ -16,7 +16,10 @@ internal sealed class RequestServer(
 
     private readonly Dictionary<long, IncomingGroup> _groups = [];
 
-    /// <summary>The limit that the other side must keep, doubled because the option may differ while it is being changed.</summary>
+    /// <summary>
+    /// The maximum bytes of unanswered requests per Raft group. It is twice the sender's limit, because nodes can have different limits
+    /// while the option is being changed.
+    /// </summary>
     private readonly long _limit = 2 * PeerNetworkOptions.CostOf(Math.Max(options.GroupBytesInFlight, options.MaxMessageBytes));
 
     /// <param name="length">Bytes of a request so far.</param>
@@ -40,7 +43,7 @@ internal sealed class RequestServer(
         group.Add(request);
     }
 
-    /// <summary>A message without a reply.</summary>
+    /// <summary>Passes a one-way message to the handler.</summary>
     public void Receive(PeerMethod method, ReadOnlyMemory<byte> message) => handler.Receive(peer, method, message);
 
     private IncomingGroup NewGroup()
@@ -49,7 +52,9 @@ internal sealed class RequestServer(
         return group = new IncomingGroup(request => _ = ServeAsync(group!, request));
     }
 
-    /// <summary>Not awaited here: <see cref="IncomingCallCount"/> counts it, and closing the network waits for that.</summary>
+    /// <summary>
+    /// Handles one request and queues its reply. The task is not awaited; shutdown waits for it through <see cref="IncomingCallCount"/>.
+    /// </summary>
     private async Task ServeAsync(IncomingGroup group, IncomingRequest request)
     {
         (FrameKind kind, ReadOnlyMemory<byte> reply) = (FrameKind.Failure, default);
@@ -69,7 +74,7 @@ internal sealed class RequestServer(
             reply = Encoding.UTF8.GetBytes(e.Message.Length <= MaxMessageChars ? e.Message : e.Message[..MaxMessageChars]);
         }
 
-        // Release the bytes before the reply: after it the other side may send more.
+        // Free the request's flow-control bytes before replying, because the peer can send more as soon as it has the reply.
         group.Leave(request);
         outbox.Reply(kind, request.Group, request.Id, request.Method, reply);
         served.Leave();

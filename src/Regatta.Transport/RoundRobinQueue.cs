@@ -9,7 +9,9 @@ namespace Regatta.Transport;
 /// </summary>
 internal sealed class RoundRobinQueue(int frameBytes)
 {
-    /// <summary>Number of groups above which idle ones are removed. Keeping them saves allocations.</summary>
+    /// <summary>
+    /// Once this many Raft groups have a queue, the empty queues are removed. Until then they are kept, to save allocations.
+    /// </summary>
     private const int GroupsKept = 1024;
 
     private readonly Dictionary<long, Queue<OutgoingMessage>> _groups = [];
@@ -37,7 +39,9 @@ internal sealed class RoundRobinQueue(int frameBytes)
     }
 
     /// <summary>Writes the next frame.</summary>
-    /// <param name="ended">The message whose last frame it was. It may also have been dropped without a frame.</param>
+    /// <param name="ended">
+    /// The message that has left the queue, because its last frame was written or it was cancelled before its first. Otherwise null.
+    /// </param>
     /// <returns>The bytes written; 0 when a message was dropped, or nothing is ready and <paramref name="ended"/> is null.</returns>
     public int Write(IBufferWriter<byte> output, out OutgoingMessage? ended)
     {

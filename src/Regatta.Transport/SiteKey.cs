@@ -9,13 +9,13 @@ namespace Regatta.Transport;
 /// </summary>
 internal enum ProofPurpose : byte
 {
-    /// <summary>The first message: the node that dials knows the key.</summary>
+    /// <summary>The first handshake message, which proves that the dialling node knows the key.</summary>
     Dialler = 1,
 
-    /// <summary>The answer: the node that listens knows the key.</summary>
+    /// <summary>The second handshake message, which proves that the listening node knows the key.</summary>
     Listener = 2,
 
-    /// <summary>The end: the first message was not a recorded one.</summary>
+    /// <summary>The last handshake message, which proves that the first one was not a replay.</summary>
     Presence = 3,
 }
 
@@ -42,7 +42,7 @@ internal sealed class SiteKey
         return new SiteKey(SHA256.HashData(known));
     }
 
-    /// <param name="transcript">All messages so far.</param>
+    /// <param name="transcript">The handshake messages exchanged so far.</param>
     public byte[] Prove(ProofPurpose what, ReadOnlySpan<byte> transcript) => HMACSHA256.HashData(_key, (byte[])[(byte)what, .. transcript]);
 
     public bool IsProof(ReadOnlySpan<byte> proof, ProofPurpose what, ReadOnlySpan<byte> transcript) =>

@@ -10,9 +10,9 @@ namespace Regatta.Transport;
 /// </summary>
 internal sealed class UnprovenMembers(PeerNetworkOptions options, IReadOnlyDictionary<long, PeerLink> links)
 {
-    /// <param name="nodeId">A member.</param>
+    /// <param name="nodeId">The id of the member that the peer claims to be.</param>
     /// <param name="hasCertificate">The peer has a certificate for that member's host.</param>
-    /// <returns>The reason for refusing it; null: it is accepted.</returns>
+    /// <returns>The reason for refusing the peer, or null if it is accepted.</returns>
     public async Task<string?> ObjectionAsync(long nodeId, EndPoint? remote, bool hasCertificate, CancellationToken cancellationToken)
     {
         if (links[nodeId].IsConnected)
@@ -43,7 +43,9 @@ internal sealed class UnprovenMembers(PeerNetworkOptions options, IReadOnlyDicti
                 + $"{string.Join(", ", known.Select(static address => address.ToString()))}. Make that name resolve to {source}, too.";
     }
 
-    /// <summary>A machine reaches itself by any of its loopback addresses.</summary>
+    /// <summary>
+    /// Whether two addresses are equal. All loopback addresses count as equal, because a local peer can connect from any of them.
+    /// </summary>
     private static bool IsSame(IPAddress one, IPAddress other) =>
         (IPAddress.IsLoopback(one) && IPAddress.IsLoopback(other)) || one.MapToIPv6().Equals(other.MapToIPv6());
 }

@@ -13,7 +13,7 @@ internal static class Welcome
     private const int Bytes = NonceBytes + 1 + SiteKey.ProofBytes;
 
     /// <param name="hello">The message to answer.</param>
-    /// <param name="key">Null: this node's disk is empty.</param>
+    /// <param name="key">The site's shared secret, or null if this node has an empty disk and so does not know it.</param>
     public static byte[] Encode(ReadOnlySpan<byte> hello, SiteKey? key)
     {
         byte[] bytes = new byte[Bytes];
@@ -25,13 +25,15 @@ internal static class Welcome
         return bytes;
     }
 
-    /// <summary>The error in the answer, as a predicate for the node that sent it; null: none.</summary>
-    /// <param name="key">Null: this node's disk is empty, and every proof is accepted.</param>
+    /// <summary>
+    /// Validates a welcome message. Returns null if it is valid, or else the problem, worded to follow the peer's name in a log line.
+    /// </summary>
+    /// <param name="key">The site's shared secret. If null (this node's disk is empty), the peer's proof is not checked.</param>
     public static string? Fault(ReadOnlySpan<byte> bytes, ReadOnlySpan<byte> hello, SiteKey? key)
     {
         if (bytes.Length != Bytes || bytes[NonceBytes] > 1)
             return "does not speak the protocol between nodes; check that this is its raft.address";
-        // A node without a proof has an empty disk. It is identified by its address: this node has dialled it.
+        // Accept a peer that sends no proof, as a node with an empty disk does. This node dialled its address, which identifies it.
         return key is null || bytes[NonceBytes] == 0
             || key.IsProof(bytes[(NonceBytes + 1)..], ProofPurpose.Listener, [.. hello, .. bytes[..NonceBytes]])
             ? null

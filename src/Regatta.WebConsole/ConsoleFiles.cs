@@ -19,14 +19,14 @@ public static class ConsoleFiles
             .Where(static name => name.StartsWith(Resources, StringComparison.Ordinal)))
         {
             string name = resource[Resources.Length..];
-            // Read when it is first asked for: most nodes are never looked at.
+            // Load each file on first request, because the console is never opened on most nodes.
             Lazy<ConsoleFile> file = new(() => ConsoleFile.Read(assembly, resource));
             routes.MapGet(
                 name == "index.html" ? "/" : "/" + resource, (RequestDelegate)(http => file.Value.SendAsync(http, tokenEndpoint())));
         }
     }
 
-    // Everything but ID tokens comes from this node, and no other page may show the console in a frame.
+    // The Content-Security-Policy: the console loads everything except ID tokens from this node, and cannot be framed by another page.
     private static string Policy(string tokenEndpoint)
     {
         string issuer = Uri.TryCreate(tokenEndpoint, UriKind.Absolute, out Uri? url) ? $" {url.Scheme}://{url.IdnHost}:{url.Port}" : "";
@@ -57,10 +57,10 @@ public static class ConsoleFiles
         {
             http.Response.Headers.ContentSecurityPolicy = Policy(tokenEndpoint);
             http.Response.Headers.XContentTypeOptions = "nosniff";
-            // The next version of the node may have other files.
+            // Make browsers revalidate, because the files can change when the node is upgraded.
             http.Response.Headers.CacheControl = "no-cache";
             http.Response.Headers.ETag = Tag;
-            // A proxy that compresses the file makes its ETag weak.
+            // Accept weak ETags too, because a proxy that compresses the file marks its ETag as weak.
             if (http.Request.GetTypedHeaders().IfNoneMatch.Any(known => known.Tag == Tag))
             {
                 http.Response.StatusCode = StatusCodes.Status304NotModified;

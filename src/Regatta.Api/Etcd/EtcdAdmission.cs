@@ -35,7 +35,9 @@ internal static class EtcdAdmission
 
     public static ServerError? Check(DeleteRangeRequest request) => request.Key.IsEmpty ? KeyIsEmpty : null;
 
-    /// <param name="most">Maximum number of compares, and of operations in each branch. Inner transactions have the rest.</param>
+    /// <param name="most">
+    /// The maximum number of compares, and of operations in each branch. A nested transaction gets what its parent leaves of this limit.
+    /// </param>
     public static ServerError? Check(TxnRequest request, int most) => CheckOperations(request, most) ?? Written.Check(request);
 
     private static ServerError? CheckOperations(TxnRequest request, int most)
@@ -73,7 +75,7 @@ internal static class EtcdAdmission
         {
             foreach (RequestOp operation in operations)
             {
-                // etcd does not look at deletes without an end, whose range_end is one zero byte: as an interval that is empty.
+                // Like etcd, this check ignores an open-ended delete (range_end is one zero byte) by treating it as an empty interval.
                 if (operation.RequestDeleteRange is { } delete)
                     _deletes.Add(delete.RangeEnd.IsEmpty
                         ? KeyRange.Single(delete.Key.Memory)
@@ -84,7 +86,9 @@ internal static class EtcdAdmission
                 && operations.All(operation => operation.RequestPut is not { } put || Add(put.Key));
         }
 
-        /// <summary>Only one of the branches is taken, so both may put the same key.</summary>
+        /// <summary>
+        /// Adds the keys of a nested transaction. Only one of its branches runs, so both are allowed to put the same key.
+        /// </summary>
         private bool Add(TxnRequest inner)
         {
             Written success = new(), failure = new();

@@ -37,15 +37,15 @@ internal sealed class EtcdForwardedService(EtcdServices services, FollowerReques
             };
         }
 
-        // Not as unavailable, which would say that the write can be repeated.
+        // Report UNKNOWN rather than UNAVAILABLE, which would tell the client that the write is safe to retry.
         ServedTable table = tables.Find(request.Table)
             ?? throw new ServerException(ErrorKind.Unknown, $"the table was closed while the call ran: {Failures.FateUnknown}");
-        // A refused client may have no right to know the revision.
+        // Omit the revision from an error reply, because the client might not be authorized to see it.
         reply.Header = V1Replies.Header(reply.Error is null ? table.Header() : table.Header(0));
         return reply;
     }
 
-    // A missing table is reported as a gRPC status instead, as in regatta.v1.
+    // Whether the error travels inside the reply, with etcd's text. A missing table is reported as a gRPC status, as in regatta.v1.
     private static bool HasEtcdText(ServerError error) => error.Kind == ErrorKind.InvalidArgument
         || (error.Kind != ErrorKind.TableNotFound && EtcdErrors.Table.GetValueOrDefault(error.Kind) is not null);
 

@@ -51,7 +51,9 @@ internal sealed class EtcdKvService(EtcdTable table, WritePipeline writes, ReadP
         return EtcdReplies.Txn(read.Txn!, table.Header(read.Header));
     }
 
-    /// <summary>Reads at earlier revisions are refused from now on. The disk space comes back by itself, see changelog.max-bytes.</summary>
+    /// <summary>
+    /// Makes reads at earlier revisions fail from now on. Disk space is reclaimed separately and automatically; see changelog.max-bytes.
+    /// </summary>
     public override async Task<CompactionResponse> Compact(CompactionRequest request, ServerCallContext context) =>
         new() { Header = table.Header((await WriteAsync(new CompactCommand(request.Revision), context)).Header) };
 
@@ -61,7 +63,10 @@ internal sealed class EtcdKvService(EtcdTable table, WritePipeline writes, ReadP
             throw error.ToException();
     }
 
-    /// <summary>etcd's Go client repeats every call that a server ends with DEADLINE_EXCEEDED, so a write could be applied twice.</summary>
+    /// <summary>
+    /// Executes a write, and reports a timeout as UNKNOWN if the write might have been applied. etcd's Go client retries every call that a
+    /// server ends with DEADLINE_EXCEEDED, so that status could apply the write twice.
+    /// </summary>
     private async ValueTask<WriteResult> WriteAsync(TableCommand command, ServerCallContext context)
     {
         GrpcCall call = GrpcCall.Of(context);
@@ -79,7 +84,7 @@ internal sealed class EtcdKvService(EtcdTable table, WritePipeline writes, ReadP
     private ValueTask<ReadResult> ReadAsync(Query query, bool isSerializable, ServerCallContext context)
     {
         GrpcCall call = GrpcCall.Of(context);
-        // Another site forwards only global reads, whatever etcd.reads says here.
+        // Other sites forward only global (linearizable across sites) reads, so the option etcd.reads does not apply to them.
         ReadConsistency consistency =
             call.IsFromSite ? ReadConsistency.Global : isSerializable ? ReadConsistency.Local : options.Linearizable;
         return reads.ExecuteAsync(call, table.Name, query, new Recency(consistency));

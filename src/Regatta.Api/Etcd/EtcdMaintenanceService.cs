@@ -94,7 +94,9 @@ internal sealed class EtcdClusterService(EtcdTable table, TableMaintenance maint
     }
 }
 
-/// <summary>Implements the part of etcd's Auth gRPC service that clients need to log in. Users and roles are the access rules.</summary>
+/// <summary>
+/// Implements the part of etcd's Auth gRPC service that clients need to log in. Regatta's access rules replace etcd's users and roles.
+/// </summary>
 internal sealed class EtcdAuthService(EtcdTable table, TableMaintenance maintenance, Authorizer access) : Auth.AuthBase
 {
     /// <summary>Clients ask this before they log in. So it answers anonymous callers, but does not show them the revision.</summary>
@@ -106,7 +108,10 @@ internal sealed class EtcdAuthService(EtcdTable table, TableMaintenance maintena
             : new() { Header = table.Header(await maintenance.HeaderAsync(call, table.Name)), Enabled = access.HasRules };
     }
 
-    /// <summary>The token is the password itself, so it works at every node of every site until it is deleted.</summary>
+    /// <summary>
+    /// Checks the password, which is a Regatta access token, and returns it as etcd's auth token. So the login is valid at every node of
+    /// every site until the access token is deleted.
+    /// </summary>
     public override async Task<AuthenticateResponse> Authenticate(AuthenticateRequest request, ServerCallContext context)
     {
         if (!access.HasRules)

@@ -13,7 +13,10 @@ internal sealed class EtcdTable(ByteString name, LocalTerms terms, ServerOptions
 {
     public ByteString Name => name;
 
-    /// <summary>Takes only the revision from the reply. Its node and term are the leader site's if the call was forwarded.</summary>
+    /// <summary>
+    /// Builds etcd's response header. Only the revision is copied from the given header, because the node and term in the header of a
+    /// forwarded call belong to the leader site.
+    /// </summary>
     public ResponseHeader Header(in ReplyHeader header)
     {
         (ulong cluster, long term) = terms.Of(name);

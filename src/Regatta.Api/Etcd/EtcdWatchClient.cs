@@ -23,7 +23,7 @@ internal sealed class EtcdWatchService(
         IAsyncStreamReader<WatchRequest> requestStream, IServerStreamWriter<WatchResponse> responseStream, ServerCallContext context)
     {
         GrpcCall call = GrpcCall.Of(context);
-        // Fails without a table, and brings an empty one to its first revision.
+        // Fetching the header fails if the table does not exist, and advances an empty table to its first revision.
         await maintenance.HeaderAsync(call, table.Name);
         using EtcdWatchClient client = new(table, watches, requestStream, responseStream);
         await streams.RunAsync(
@@ -39,14 +39,15 @@ internal sealed class EtcdWatchClient(
     EtcdTable table, WatchHub watches, IAsyncStreamReader<WatchRequest> requests, IServerStreamWriter<WatchResponse> answers)
     : IWatchClient, IDisposable
 {
-    /// <summary>The id in answers that concern no watch, or all of them.</summary>
+    /// <summary>The watch id in responses that refer to no watch, or to all watches of the stream.</summary>
     private const long NoId = -1;
 
-    /// <summary>Approximate size of the parts of a large revision, for clients that want it in parts.</summary>
+    /// <summary>The approximate size of each fragment of a large revision, for watches that enable fragmentation.</summary>
     private const int FragmentBytes = 1 << 20;
 
     /// <summary>
-    /// A revision is collected until it is complete. This is more than one write can have, unless it deletes a large range.
+    /// The maximum size of the events that a watch buffers until it has a whole revision. A single write exceeds this limit only if it
+    /// deletes a large range.
     /// </summary>
     private long MostBytes => watches.MostRevisionBytes;
 
@@ -59,10 +60,10 @@ internal sealed class EtcdWatchClient(
 
     private readonly System.Threading.Lock _gate = new();
 
-    /// <summary>The open watches by their ids in the inner stream, which are never used again.</summary>
+    /// <summary>The open watches by inner id, which is the id that the <c>WatchHub</c> sees. Inner ids are never reused.</summary>
     private readonly Dictionary<long, OpenedWatch> _open = [];
 
-    /// <summary>Maps the client's ids of open watches to the inner ones.</summary>
+    /// <summary>Maps the client's id of each open watch to its inner id, which the <c>WatchHub</c> uses.</summary>
     private readonly Dictionary<long, long> _innerIds = [];
     private long _lastInner;
     private long _nextId;
@@ -113,14 +114,14 @@ internal sealed class EtcdWatchClient(
             return;
         }
 
-        // Nothing may come between the parts of a revision.
+        // Send the responses as one batch, because no other message is allowed between the fragments of a revision.
         await SendAsync([.. Translate(message, watch)], cancellationToken);
     }
 
     public void Dispose() => Writing.Dispose();
 
-    /// <param name="refusal">The answers to a watch that ends at once.</param>
-    /// <returns>Null: it ends at once.</returns>
+    /// <param name="refusal">The responses to send if the watch is rejected; otherwise empty.</param>
+    /// <returns>Null if the watch is rejected.</returns>
     private WatchCommand.Create? Create(WatchCreateRequest request, out WatchResponse[] refusal)
     {
         ByteString key = request.Key.IsEmpty ? Zero : request.Key;
@@ -170,7 +171,7 @@ internal sealed class EtcdWatchClient(
             return _innerIds.TryGetValue(id, out long inner) ? new WatchCommand.Cancel(inner) : null;
     }
 
-    /// <summary>The events that watches have collected, and then the notification that everything was sent.</summary>
+    /// <summary>Returns the buffered events of all watches, followed by a progress notification for the whole stream.</summary>
     private WatchResponse[] Progress(ReplyHeader reached)
     {
         lock (_gate)
@@ -195,7 +196,7 @@ internal sealed class EtcdWatchClient(
         PrevKv = previous,
     };
 
-    /// <summary>Events that watches share have no previous values.</summary>
+    /// <summary>Serializes events once for all the watches that share them. Shared events never carry previous values.</summary>
     private static byte[] Encode(ImmutableArray<WatchEvent> events) =>
         new WatchResponse { Events = { events.Select(static change => EventOf(change, previous: null)) } }.ToByteArray();
 
@@ -205,7 +206,7 @@ internal sealed class EtcdWatchClient(
         {
             case WatchMessage.Created created:
                 watch.IsCreated = true;
-                // A watch from now on begins after the revision in this header.
+                // A watch without a start revision begins right after the revision in this header.
                 ResponseHeader header = watch.Request.StartRevision > 0 ? Newest() : table.Header(created.Header);
                 yield return new WatchResponse { Header = header, WatchId = watch.Id, Created = true };
                 break;
@@ -229,12 +230,13 @@ internal sealed class EtcdWatchClient(
             case WatchMessage.Changes changes:
                 if (!watch.Add(changes.Events, MostBytes))
                     throw TooLarge.ToException();
-                // All events of a revision are in one message, unless the client wants large ones in parts.
+                // Keep buffering: all events of a revision go in one response, unless the client has enabled fragmentation.
                 if (changes.More && !watch.Request.Fragment)
                     break;
                 foreach (WatchResponse part in Take(watch, changes.Header, changes.More))
                     yield return part;
-                // A watch that waits for a future revision reports the one before its start, which etcd's clients take for the table's.
+                // Send no progress for a watch that starts at a future revision. The notification would carry the revision before the
+                // start, which etcd's clients would mistake for the table's current revision.
                 if (changes.Events.IsEmpty && watch.Request.ProgressNotify && changes.Header.Revision <= Newest().Revision)
                     yield return Progress(changes.Header, watch.Id);
                 break;
@@ -260,7 +262,7 @@ internal sealed class EtcdWatchClient(
     }
 
     /// <summary>One open watch of the stream: the client's id and options, and the events buffered for its next response.</summary>
-    /// <param name="compacted">The revision before which the table was compacted when the watch began.</param>
+    /// <param name="compacted">The table's compaction revision at the time the watch was created.</param>
     private sealed class OpenedWatch(long id, WatchCreateRequest request, long compacted)
     {
         private readonly bool _wantsPuts = !request.Filters.Contains(WatchCreateRequest.Types.FilterType.Noput);
@@ -280,7 +282,7 @@ internal sealed class EtcdWatchClient(
         /// <summary>Whether events can be sent unchanged: the watch has no filters, no fragments and no buffered events.</summary>
         public bool TakesAll => _events.Count == 0 && _wantsPuts && _wantsDeletes && !request.Fragment;
 
-        /// <returns>False: there are too many.</returns>
+        /// <returns>False if the buffered events now exceed the size limit.</returns>
         public bool Add(ImmutableArray<WatchEvent> events, long mostBytes)
         {
             foreach (WatchEvent change in events)
@@ -294,8 +296,8 @@ internal sealed class EtcdWatchClient(
             return _bytes <= mostBytes;
         }
 
-        /// <summary>The collected events: in one message, unless the client wants large ones in parts.</summary>
-        /// <param name="more">More events of the last revision follow.</param>
+        /// <summary>Drains the buffered events into one response, or into several if the client has enabled fragmentation.</summary>
+        /// <param name="more">True if more events of the last revision will follow.</param>
         public IEnumerable<WatchResponse> Take(int fragmentBytes, bool more)
         {
             WatchResponse part = new() { WatchId = id };
@@ -325,7 +327,10 @@ internal sealed class EtcdWatchClient(
             _bytes = 0;
         }
 
-        /// <summary>The key before the revision, unless that is compacted. What the revision itself has written does not count.</summary>
+        /// <summary>
+        /// Returns the event's prev_kv: the key's state before the event's revision, or null if that state is compacted. Earlier writes to
+        /// the key within the same revision are ignored.
+        /// </summary>
         private KeyValue? Previous(WatchEvent change) => change.Previous is not { } previous || change.Revision <= compacted ? null
             : previous.Header.ModRevision < change.Revision ? EtcdReplies.Pair(previous)
             : _events.Find(

@@ -9,7 +9,7 @@ namespace Regatta.Api.Http;
 /// <param name="names">The option rest.allowed-hosts. If it is empty, only loopback connections without TLS are checked.</param>
 internal sealed class AllowedHosts(IReadOnlyList<string> names)
 {
-    /// <returns>Null: the request may proceed.</returns>
+    /// <returns>The error to send, or null if the request's host name is allowed.</returns>
     public ServerError? Refusal(HttpContext http)
     {
         bool isChecked =

@@ -6,7 +6,7 @@ using System.Text.Json.Nodes;
 
 namespace Regatta.Api.Http;
 
-/// <summary>Writes JSON as etcd does. Scripts search the text, so it has neither spaces nor escapes that etcd's lacks.</summary>
+/// <summary>Writes JSON as etcd does, without extra spaces or escapes, because scripts search the raw text.</summary>
 internal static class CompactJson
 {
     public static string Of(JsonNode value) => Of(writer => value.WriteTo(writer));

@@ -12,8 +12,8 @@ using Regatta.Server;
 namespace Regatta.Api.Http;
 
 /// <summary>
-/// The Connect protocol (connectrpc.com): <c>POST /SERVICE/METHOD</c>. Each message of a stream follows a byte of flags and its length. The
-/// last one carries the trailers and the error, if any.
+/// The Connect protocol (connectrpc.com): <c>POST /SERVICE/METHOD</c>. In a stream, each message is prefixed with a flags byte and its
+/// length. The last message carries the trailers and the error, if any.
 /// </summary>
 internal sealed class ConnectProtocol : IJsonProtocol
 {

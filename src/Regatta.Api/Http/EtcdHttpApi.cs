@@ -13,7 +13,7 @@ using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Api.Http;
 
-/// <summary>Serves what an etcd port has beside gRPC: the version, health checks, metrics and the JSON gateway. Thread-safe.</summary>
+/// <summary>Serves the non-gRPC endpoints of an etcd port: the version, health checks, metrics and the JSON gateway. Thread-safe.</summary>
 /// <param name="metrics">Answers /metrics.</param>
 internal sealed class EtcdHttpApi(
     Readiness readiness, LeaderPresence leaders, Authorizer access, RequestDelegate metrics, ServerOptions options, TimeProvider time)
@@ -28,7 +28,7 @@ internal sealed class EtcdHttpApi(
         ["etcdcluster"] = Version.Parse(EtcdReplies.Version).ToString(fieldCount: 2) + ".0",
     });
 
-    /// <summary>The handler of one table's port.</summary>
+    /// <summary>Creates the HTTP handler for the etcd port of one table.</summary>
     /// <param name="addServices">Adds the gRPC services that the gateway calls.</param>
     public RequestDelegate For(string table, Port port, Action<IServicePort> addServices)
     {
@@ -53,7 +53,9 @@ internal sealed class EtcdHttpApi(
     private static bool IsGrpc(HttpContext http) =>
         http.Request.ContentType?.StartsWith("application/grpc", StringComparison.Ordinal) == true;
 
-    /// <summary>The refusal of a method that this port lacks, with the command that does its job; null: there is no such command.</summary>
+    /// <summary>
+    /// Returns the error for an unsupported etcd method, naming the CLI command to use instead. Null if there is no such command.
+    /// </summary>
     private static RpcException? Unsupported(string path) => path.Split('/') switch
     {
         [_, "etcdserverpb.Auth", _] or [_, _, "auth", ..] =>
@@ -82,15 +84,18 @@ internal sealed class EtcdHttpApi(
 
     private static int StatusOf(string? problem) => problem is null ? StatusCodes.Status200OK : StatusCodes.Status503ServiceUnavailable;
 
-    /// <param name="needsLeader">False: a liveness check, which fails only while the node stops.</param>
-    /// <returns>Null: none.</returns>
+    /// <param name="needsLeader">False for a liveness check, which fails only while the node is shutting down.</param>
+    /// <returns>The reason why the health check fails, or null if it passes.</returns>
     private string? Problem(string table, bool needsLeader) => readiness.IsStopping ? ServerError.Stopping.Message
         : !needsLeader ? null
         : !leaders.HasLeader(ByteString.CopyFromUtf8(table)) ? "RAFT NO LEADER"
         : readiness.IsReady(table) != true ? "the table is not ready; /readyz at rest.address says why"
         : null;
 
-    /// <summary>The metrics name all tables of the node, and clients can reach this port.</summary>
+    /// <summary>
+    /// Serves /metrics only to callers with read access, because the metrics reveal the names of all tables and ordinary clients can reach
+    /// this port.
+    /// </summary>
     private Task MetricsAsync(HttpContext http, string table, Port port)
     {
         GrpcCall call = new(port, new JsonCall(http, "/metrics", time.GetUtcNow()));

@@ -3,7 +3,7 @@ using Regatta.Server.Calls;
 
 namespace Regatta.Api.Http;
 
-/// <summary>Refusals that all APIs at rest.address share.</summary>
+/// <summary>The authentication check that all HTTP APIs at rest.address share.</summary>
 internal static class HttpAdmission
 {
     private static readonly ServerError NoName = new(
@@ -11,7 +11,10 @@ internal static class HttpAdmission
         "this port does not accept client certificates: send a token as `authorization: Bearer TOKEN`; "
             + "`regatta access token create NAME` makes one");
 
-    /// <summary>Why a caller is refused if the gRPC port requires a client certificate; null: it has an identity.</summary>
+    /// <summary>
+    /// Returns the error for an unauthenticated HTTP caller, or null if the caller has an identity. Used when the gRPC port requires a
+    /// client certificate.
+    /// </summary>
     public static ServerError? Objection(Caller caller) =>
         caller.IsKnown ? null : caller.Problem is { } problem ? new ServerError(ErrorKind.IdentityRefused, problem) : NoName;
 }

@@ -48,14 +48,14 @@ internal static class HttpBodies
         await http.Response.Body.WriteAsync(body, http.RequestAborted);
     }
 
-    /// <summary>Marks a response as a stream, so that nginx does not hold its parts back.</summary>
+    /// <summary>Marks a response as a stream, so that an nginx proxy does not buffer it.</summary>
     public static void SetStreamHeaders(HttpContext http, string contentType)
     {
         http.Response.ContentType = contentType;
         http.Response.Headers["X-Accel-Buffering"] = "no";
     }
 
-    /// <summary>Sends a part of a response at once.</summary>
+    /// <summary>Writes one part of a streamed response and flushes it immediately.</summary>
     public static async Task WritePartAsync(HttpContext http, string contentType, byte[] part, CancellationToken cancellationToken)
     {
         if (!http.Response.HasStarted)

@@ -5,21 +5,26 @@ using Regatta.Server;
 
 namespace Regatta.Api.Http;
 
-/// <summary>How calls look as JSON over HTTP: paths, the framing of streams, and the form of replies and errors. Thread-safe.</summary>
+/// <summary>
+/// Defines how gRPC calls map to JSON over HTTP: paths, stream framing, and the format of replies and errors. Thread-safe.
+/// </summary>
 internal interface IJsonProtocol
 {
     JsonParser Parser { get; }
 
-    /// <summary>The path of one method, for error messages.</summary>
+    /// <summary>A valid method path that error messages show as an example.</summary>
     string ExamplePath { get; }
 
-    /// <summary>Empty: the protocol does not have the method.</summary>
+    /// <summary>Returns the URL paths of a gRPC method. Empty if this protocol does not expose the method.</summary>
     IEnumerable<string> PathsOf(IMethod method);
 
-    /// <summary>Why the request is refused unread; null: it is not. Web pages must not call with their visitor's access.</summary>
+    /// <summary>
+    /// Checks the headers before the body is read, to prevent cross-site requests from web pages. Returns the error, or null if the request
+    /// is acceptable.
+    /// </summary>
     ServerError? Objection(HttpContext http, bool isStream);
 
-    /// <summary>Splits the body of a streaming call into the JSON texts of its requests, as they are enumerated.</summary>
+    /// <summary>Lazily splits the body of a streaming call into the JSON texts of its requests.</summary>
     /// <exception cref="RpcException">The framing is wrong.</exception>
     IEnumerable<ReadOnlyMemory<byte>> Split(byte[] body);
 
@@ -31,6 +36,6 @@ internal interface IJsonProtocol
     Task SendAsync(HttpContext http, IMessage reply, CancellationToken cancellationToken);
 
     /// <summary>Ends a stream.</summary>
-    /// <param name="error">Null: the call has succeeded.</param>
+    /// <param name="error">Null if the call succeeded.</param>
     Task EndAsync(HttpContext http, RpcException? error, Metadata trailers);
 }

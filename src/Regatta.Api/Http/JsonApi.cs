@@ -21,7 +21,7 @@ namespace Regatta.Api.Http;
 /// True if anonymous calls must be refused, because the gRPC port for clients requires a client certificate and this port asks for none.
 /// Its callers then need a token.
 /// </param>
-/// <param name="maxRequestBytes">Of a request in its binary form.</param>
+/// <param name="maxRequestBytes">The maximum size of a request, measured in its protobuf encoding.</param>
 internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer access, bool needsName, long maxRequestBytes, TimeProvider time)
     : ServiceBinderBase, IServicePort
 {
@@ -33,7 +33,7 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
     /// <summary>A double represents every integer of up to this many digits exactly.</summary>
     private const int ExactDigits = 15;
 
-    /// <summary>The one method that a caller needs in order to get a token.</summary>
+    /// <summary>The only method that is always open to anonymous callers, who need it to get a token.</summary>
     private const string SignInMethod = "/regatta.v1ext.Access/GetSignIn";
 
     private readonly Dictionary<string, RequestDelegate> _methods = new(StringComparer.Ordinal);
@@ -160,7 +160,9 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
             throw objection.ToRpcException();
     }
 
-    /// <exception cref="RpcException">INVALID_ARGUMENT: it is no such message. RESOURCE_EXHAUSTED: it is too large.</exception>
+    /// <exception cref="RpcException">
+    /// INVALID_ARGUMENT if the JSON is not a valid message of this type. RESOURCE_EXHAUSTED if the message is too large.
+    /// </exception>
     private T Parse<T>(Marshaller<T> marshaller, ReadOnlyMemory<byte> json)
     {
         MessageDescriptor type =

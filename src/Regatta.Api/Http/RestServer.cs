@@ -19,13 +19,13 @@ namespace Regatta.Api.Http;
 /// not affect readiness.
 /// </param>
 /// <param name="Metrics">Answers /metrics.</param>
-/// <param name="Kv">Answers /v1/.</param>
+/// <param name="Kv">Handles the key-value API under /v1/.</param>
 /// <param name="TokenEndpoint">Returns the URL at which the console gets ID tokens, or null if it is not known.</param>
 internal sealed record RestHandlers(
     Readiness Readiness, Func<string> Stalest, RequestDelegate Metrics, JsonApi Json, RequestDelegate Kv, Authorizer Access,
     Func<string?> TokenEndpoint)
 {
-    /// <summary>Why the caller may not see names, addresses and sizes; null: it may.</summary>
+    /// <summary>Returns an error if the caller is not allowed to see names, addresses and sizes; otherwise null.</summary>
     public ServerError? ObjectionToListing(HttpContext http) => Access.ObjectionToListing(
         GrpcCall.BearerTokenOf(http.Request.Headers), http.Features.Get<ClientConnection>()!.Certified(http.Connection.ClientCertificate));
 }
@@ -37,7 +37,7 @@ internal static class RestServer
 {
     public static readonly ServerError Starting = new(ErrorKind.Unavailable, "the node is starting; /readyz says what it waits for");
 
-    /// <param name="tls">Null: none.</param>
+    /// <param name="tls">Null if the port does not use TLS.</param>
     /// <param name="handlers">Returns null while the node is starting.</param>
     /// <param name="notStarted">Why the node has not started yet.</param>
     /// <param name="mapMore">Adds further routes.</param>

@@ -9,7 +9,9 @@ internal static class EtcdErrors
 {
     public const string Compacted = "etcdserver: mvcc: required revision has been compacted";
 
-    /// <summary>The status of each specific kind; null: etcd has no such error, and that of regatta.v1 is sent.</summary>
+    /// <summary>
+    /// etcd's status for each specific error kind. Null if etcd has no such error, in which case the native API's status is sent.
+    /// </summary>
     public static readonly FrozenDictionary<ErrorKind, Status?> Table = new Dictionary<ErrorKind, Status?>
     {
         [ErrorKind.NotLeaderSite] = null,
@@ -22,7 +24,7 @@ internal static class EtcdErrors
         [ErrorKind.DiskFull] = new(StatusCode.ResourceExhausted, "etcdserver: mvcc: database space exceeded"),
         [ErrorKind.TableFull] = new(StatusCode.ResourceExhausted, "etcdserver: mvcc: database space exceeded"),
         [ErrorKind.Overloaded] = new(StatusCode.ResourceExhausted, "etcdserver: too many requests"),
-        // Not UNAVAILABLE, which means here that nothing was written. Clients of etcd look at the text.
+        // Use UNKNOWN, because in Regatta UNAVAILABLE promises that nothing was written. etcd's clients match on the text.
         [ErrorKind.ProposalLost] = new(StatusCode.Unknown, "etcdserver: request timed out, possibly due to previous leader failure"),
         [ErrorKind.KeyNotFound] = new(StatusCode.InvalidArgument, "etcdserver: key not found"),
         [ErrorKind.FutureRevision] = new(StatusCode.OutOfRange, "etcdserver: mvcc: required revision is a future revision"),
@@ -47,7 +49,10 @@ internal static class EtcdErrors
         [ErrorKind.KeyLeased] = null,
     }.ToFrozenDictionary();
 
-    /// <summary>Why a watch was cancelled. Clients compare the refusals of access with the text that Go gives a gRPC status.</summary>
+    /// <summary>
+    /// Returns the cancel reason of a watch. Access errors are formatted the way Go prints a gRPC status, because etcd's clients compare
+    /// them with that text.
+    /// </summary>
     public static string ReasonOf(ServerError error) =>
         error.General is ErrorKind.Unauthenticated or ErrorKind.PermissionDenied && StatusOf(error) is var status
             ? $"rpc error: code = {status.StatusCode} desc = {status.Detail}"

@@ -12,7 +12,7 @@ namespace Regatta.Api.Messages;
 /// </summary>
 internal static class EtcdReplies
 {
-    /// <summary>The version of etcd whose API this is. Clients such as Kubernetes turn on features by it.</summary>
+    /// <summary>The etcd version that this API reports. Clients such as Kubernetes use it to decide which features to enable.</summary>
     public const string Version = "3.5.21";
 
     public static RangeResponse Range(RangePage page, ResponseHeader header)
@@ -35,7 +35,8 @@ internal static class EtcdReplies
     public static TxnResponse Txn(TxnResult result, ResponseHeader header)
     {
         TxnResponse reply = new() { Header = header, Succeeded = result.Succeeded };
-        // The answers inside show the revision as it was at their operation: the transaction's own from its first change on.
+        // Each operation's response carries the revision at the time it ran: the previous revision until the transaction's first change,
+        // and the transaction's own revision from then on.
         long revision = result.Responses.Any(Changes) ? result.Revision - 1 : result.Revision;
         Fill(reply.Responses, result.Responses, ref revision, result.Revision);
         return reply;

@@ -47,7 +47,7 @@ internal static class EtcdRequests
         _ => throw new ArgumentException($"No client sends a {command.GetType().Name}.", nameof(command)),
     };
 
-    /// <summary>A linearizable read.</summary>
+    /// <summary>Converts a query to a linearizable etcd read request.</summary>
     public static EtcdCall Request(Query query) =>
         query is Query.Sorted sorted
             ? new() { Range = Request(sorted.Selection) }

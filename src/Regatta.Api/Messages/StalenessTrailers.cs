@@ -12,12 +12,12 @@ namespace Regatta.Api.Messages;
 /// </summary>
 internal sealed class StalenessTrailers(ServerOptions options)
 {
-    /// <summary>In milliseconds, rounded up, when the answer was created; omitted if it is unknown.</summary>
+    /// <summary>The trailer with the data's staleness at the time of the reply, in milliseconds, rounded up. Omitted if unknown.</summary>
     public const string StalenessName = "regatta-staleness-ms";
 
     public const string SiteName = "regatta-site";
 
-    // Almost all answers have one of these values, which saves creating a string.
+    // Prebuilt trailers for 0 to 1023 ms. They cover almost all replies, which avoids allocating a string for each.
     private static readonly Metadata.Entry[] Usual = [.. Enumerable.Range(0, 1024).Select(static milliseconds => Entry(milliseconds))];
 
     // Percent-encoded like gRPC's status messages: trailers can only contain printable ASCII.

@@ -20,7 +20,9 @@ internal static class V1Errors
 
     public static RpcException ToRpcException(this ServerError error) => new(StatusOf(error), [DetailsOf(error)]);
 
-    /// <summary>The error of a failed call. Without a known reason, the status code decides its kind.</summary>
+    /// <summary>
+    /// Converts a failed call to a server error. If the error details have no known reason, the status code determines the kind.
+    /// </summary>
     public static ServerError Read(RpcException e)
     {
         Google.Rpc.ErrorInfo info = ErrorDetails.Of(e);
@@ -30,7 +32,7 @@ internal static class V1Errors
         };
     }
 
-    /// <param name="kind">0, or an unknown number: the status code decides.</param>
+    /// <param name="kind">The numeric error kind. If it is 0 or unknown, the kind is derived from the status code.</param>
     public static ErrorKind KindOf(int kind, int code) =>
         Enum.IsDefined((ErrorKind)kind) ? (ErrorKind)kind : Enum.IsDefined((ErrorKind)code) ? (ErrorKind)code : ErrorKind.Unknown;
 }

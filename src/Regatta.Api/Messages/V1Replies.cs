@@ -65,7 +65,7 @@ internal static class V1Replies
 
     public static ReadResult Read(RangeResponse reply) => new(Read(reply.Header), new RangePage(Read(reply.Kvs), reply.More, reply.Count));
 
-    /// <summary>The reply to a write, or to a transaction that only reads.</summary>
+    /// <summary>Converts the reply to a write or a read-only transaction back to a server result.</summary>
     public static WriteResult ReadResultOf(IMessage reply) => reply switch
     {
         PutResponse put when Read(put.Header) is var header => new(header, new PutResult(header.Revision, Read(put.PrevKv))),

@@ -20,7 +20,7 @@ namespace Regatta.Api.Messages;
 /// </summary>
 internal static class V1Requests
 {
-    /// <summary>Neither branch can write. An unset operation counts as a write: it is refused later.</summary>
+    /// <summary>Whether both branches contain only reads. An empty operation counts as a write, and is rejected later.</summary>
     public static bool IsReadOnly(TxnRequest request) =>
         request.Success.Concat(request.Failure).All(static operation => operation.RequestRange is not null);
 
@@ -47,7 +47,10 @@ internal static class V1Requests
     public static TxnCommand Command(TxnRequest request) =>
         new([.. request.Compare.Select(Compare)], Operations(request.Success, "success"), Operations(request.Failure, "failure"));
 
-    /// <summary>A global read. Go Regatta knows only the field <c>linearizable</c> for that.</summary>
+    /// <summary>
+    /// Builds the request for a global read (linearizable across sites). Also sets <c>linearizable</c>, because Go Regatta does not know
+    /// the field <c>consistency</c>.
+    /// </summary>
     public static RangeRequest Request(ByteString table, Query.Paged query, long minRevision) => new()
     {
         Table = table,

@@ -1,12 +1,12 @@
 namespace Regatta.Api.RemoteSites;
 
 /// <summary>
-/// Divides the bytes that may be on their way to a follower node among the tables of its stream. Tables that lag share the budget among
-/// themselves, so one of them alone can fill a long link. Thread-safe.
+/// Flow control for replication: divides the bytes that are allowed in flight to a follower node among the tables on its stream. Lagging
+/// tables split the whole budget among themselves, so a single one can saturate a high-latency link. Thread-safe.
 /// </summary>
 internal sealed class CreditBudget(long bytes)
 {
-    /// <summary>An update of this size needs a turn, see <see cref="TakeTurnAsync"/>.</summary>
+    /// <summary>An update of at least this size must wait in <see cref="TakeTurnAsync"/> before it is unpacked.</summary>
     public const int LargeBytes = 64 << 10;
 
     private const long LeastWindow = 32 << 10;
@@ -17,8 +17,14 @@ internal sealed class CreditBudget(long bytes)
 
     private SemaphoreSlim Turns { get; } = new((int)Math.Clamp(bytes / MostWindow, 1, int.MaxValue));
 
-    /// <summary>A revision cannot be split, so it may exceed any credit. Only a few large updates are unpacked at a time.</summary>
-    /// <returns>Ends the turn. It also ends after some seconds, so that a table that is held up does not stop the others.</returns>
+    /// <summary>
+    /// Waits for a turn to unpack a large update; only a few are unpacked at a time. Flow-control credit alone cannot bound memory, because
+    /// a revision is never split and so can exceed any credit.
+    /// </summary>
+    /// <returns>
+    /// A handle that ends the turn when disposed. The turn also expires after a few seconds, so that a stalled table does not block the
+    /// others.
+    /// </returns>
     public async Task<IDisposable> TakeTurnAsync(TimeProvider time, CancellationToken cancellationToken)
     {
         await Turns.WaitAsync(cancellationToken);
@@ -55,15 +61,19 @@ internal sealed class CreditBudget(long bytes)
         private void End() => Interlocked.Exchange(ref _turns, null)?.Release();
     }
 
-    /// <summary>The credit of one table. Not thread-safe; dispose it once.</summary>
+    /// <summary>
+    /// Tracks one table's flow-control credit: how many more bytes the sender is allowed to send. Not thread-safe; dispose it once.
+    /// </summary>
     public sealed class Account(CreditBudget budget) : IDisposable
     {
         private long _credit;
         private bool _lags;
 
-        /// <param name="used">Bytes of the update that the table has just taken; 0 at the start.</param>
-        /// <param name="lags">The sender has more.</param>
-        /// <returns>The further credit to send; 0: three quarters of the table's window are left.</returns>
+        /// <param name="used">The size in bytes of the update that was just processed, or 0 for the initial grant.</param>
+        /// <param name="lags">True if the sender has more changes waiting for this table.</param>
+        /// <returns>
+        /// The additional credit to grant, in bytes. 0 if more than three quarters of the table's window are still unused.
+        /// </returns>
         public uint Refill(int used, bool lags)
         {
             SetLag(lags);

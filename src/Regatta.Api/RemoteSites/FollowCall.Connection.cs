@@ -9,11 +9,12 @@ internal sealed partial class FollowCall
 {
     private const int MostMergedRequests = 256;
 
-    // Silence is counted in ticks, not in time, so that a pause of this process is not blamed on the other node.
+    // Timeouts count timer ticks rather than elapsed time, so that a pause of this process is not blamed on the other node.
     private const int StalledTicks = 5;
     private const int ProbeTicks = 3;
 
-    // Four slow round trips. Each step of connecting has a timeout of its own, with a better error message.
+    // Allows four slow round trips for connecting. This is a fallback: each connection step has its own timeout, with a better error
+    // message.
     private const int ConnectTicks = 20;
 
     private static readonly TimeSpan Tick = TimeSpan.FromMilliseconds(500);
@@ -40,7 +41,7 @@ internal sealed partial class FollowCall
             await Task.Delay(delay, _time, ending);
             using AsyncDuplexStreamingCall<FollowRequest, FollowResponse> call =
                 new Log.LogClient(_route.Invoker).Follow(cancellationToken: ending);
-            // If sending fails, receiving fails too, and has the call's status.
+            // Send errors need no handling here: the receive loop then fails too, and reports the call's status.
             sending = SendAsync(call.RequestStream);
             while (await call.ResponseStream.MoveNext(CancellationToken.None))
             {
@@ -84,7 +85,8 @@ internal sealed partial class FollowCall
 
             if (Interlocked.Increment(ref _ticksSinceProbe) >= ProbeTicks)
                 Probe(answer: null);
-            // Any byte counts: on a slow link the answer to a probe may wait long for a large revision or a snapshot.
+            // Any received byte shows that the node is alive. On a slow link, the reply to a probe can be stuck for a long time while a
+            // large revision or a snapshot is transferred.
             long now = activity.Reads;
             (reads, silentTicks) = (now, now == reads ? silentTicks + 1 : 0);
         }

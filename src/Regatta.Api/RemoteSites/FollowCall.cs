@@ -8,7 +8,10 @@ using Regatta.Replication.Pull;
 
 namespace Regatta.Api.RemoteSites;
 
-/// <summary>One call of <c>Log.Follow</c> to one node. When it ends, all its subscriptions and probes fail. Thread-safe.</summary>
+/// <summary>
+/// One replication stream (<c>Log.Follow</c>) to one upstream node. When it ends, all its table subscriptions and pending freshness probes
+/// fail. Thread-safe.
+/// </summary>
 internal sealed partial class FollowCall : IDisposable
 {
     private readonly ChannelSet _upstream;
@@ -55,7 +58,8 @@ internal sealed partial class FollowCall : IDisposable
                 if (update.Failure is { } failure)
                     throw Failed(failure);
                 int size = update.CalculateSize();
-                // The catalogue is exempt, to avoid a deadlock: tables may wait for it while they hold a turn.
+                // Only a few large updates are processed at a time. The catalogue (the table of tables) is exempt to avoid a deadlock:
+                // other tables can wait for the catalogue while they hold a turn.
                 bool takesTurn = size >= CreditBudget.LargeBytes && from.Table.ToStringUtf8() != LeaderSiteTables.Catalogue;
                 using (takesTurn ? await budget.TakeTurnAsync(_time, cancellationToken) : null)
                     yield return PullMessages.Item(update);
@@ -68,7 +72,8 @@ internal sealed partial class FollowCall : IDisposable
             }
 
             RpcException end = await _ended.Task;
-            // Only Go Regatta lacks this method, and it has no catalogue. The puller then fences the site.
+            // Only Go Regatta lacks Log.Follow, and it has no catalogue table either. Report the catalogue as missing, so that the caller
+            // fences this site (stops replicating).
             throw end.StatusCode == StatusCode.Unimplemented && from.Table.ToStringUtf8() == LeaderSiteTables.Catalogue
                 ? new LeaderSiteException(LeaderSiteFailure.NoTable, LeaderSiteEndpoints.Describe(end, Address), end)
                 : LeaderSiteEndpoints.Failure(end, Address);
@@ -99,7 +104,7 @@ internal sealed partial class FollowCall : IDisposable
 
     private static RpcException Broken(string cause) => new(new Status(StatusCode.Unavailable, cause, new IOException(cause)));
 
-    /// <returns>False: the call has ended.</returns>
+    /// <returns>False if the call has already ended.</returns>
     private bool Send(FollowRequest request) => _requests.Writer.TryWrite(request);
 
     private ulong Probe(TaskCompletionSource<ProbeResponse?>? answer)
@@ -123,7 +128,8 @@ internal sealed partial class FollowCall : IDisposable
         if (message.Watermarks is not { } delta)
             return;
         _watermarks.Apply(delta);
-        // An answer is valid only for the probe that it echoes and for earlier ones (guarantee G5).
+        // Complete only the probe whose number the reply echoes, and earlier ones. For a later probe, the reply could understate the
+        // staleness (guarantee G5).
         foreach ((_, TaskCompletionSource<ProbeResponse?> answer) in _probes.Where(probe => probe.Key <= delta.Probe))
         {
             if (delta.Failure is { } failure)

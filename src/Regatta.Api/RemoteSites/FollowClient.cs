@@ -9,14 +9,14 @@ namespace Regatta.Api.RemoteSites;
 /// The client of <c>Log.Follow</c>: carries the changes and watermarks of all tables on one stream, which it opens on demand. Thread-safe.
 /// </summary>
 /// <remarks>
-/// If one table fails at a node, later requests go to the next node, but the other tables stay. So there can be one stream for each node
-/// of the upstream site.
+/// If an upstream node fails for one table, later requests go to the next node, while the other tables keep using the existing stream. So
+/// there can be one stream for each node of the upstream site.
 /// </remarks>
-/// <param name="upstream">The nodes to follow. Streams to nodes that it no longer lists end within half a second.</param>
-/// <param name="budgetBytes">See <see cref="CreditBudget"/>.</param>
+/// <param name="upstream">The nodes to replicate from. If a node is removed from this set, its stream ends within half a second.</param>
+/// <param name="budgetBytes">The number of bytes allowed in flight for all tables together; see <see cref="CreditBudget"/>.</param>
 internal sealed class FollowClient(ChannelSet upstream, TimeProvider time, long budgetBytes = long.MaxValue) : IDisposable
 {
-    /// <summary>Spreads the reconnects of all sites that have lost the same node.</summary>
+    /// <summary>The maximum random delay before reconnecting, so that sites that lost the same node do not all reconnect at once.</summary>
     private static readonly TimeSpan MostJitter = TimeSpan.FromMilliseconds(250);
 
     private readonly Lock _gate = new();
@@ -28,11 +28,16 @@ internal sealed class FollowClient(ChannelSet upstream, TimeProvider time, long 
     public IAsyncEnumerable<PulledItem> PullAsync(string table, FeedPosition position, CancellationToken cancellationToken) =>
         Current().PullAsync(PullMessages.Request(table, position), _budget, cancellationToken);
 
-    /// <summary>The watermarks of all tables. Their ages count from before this call.</summary>
-    /// <exception cref="LeaderSiteException">The stream has broken, or the node serves no followers now.</exception>
+    /// <summary>
+    /// Fetches the freshness watermarks of all tables, from which staleness is calculated. The caller must measure their age from a time
+    /// before this call.
+    /// </summary>
+    /// <exception cref="LeaderSiteException">
+    /// The stream is broken, or the upstream node is not serving follower sites at the moment.
+    /// </exception>
     public Task<ProbeResponse> ProbeAsync(CancellationToken cancellationToken) => Current().ProbeAsync(cancellationToken);
 
-    /// <summary>Ends the streams to nodes that the upstream no longer lists at once.</summary>
+    /// <summary>Immediately ends the streams to nodes that are no longer among the upstream addresses.</summary>
     public void EndUnlisted()
     {
         lock (_gate)

@@ -2,16 +2,16 @@ using Regatta.Protocol.Channels;
 
 namespace Regatta.Api.RemoteSites;
 
-/// <summary>Keeps the channels to the latest partners in gossip open, and closes all others. Thread-safe.</summary>
+/// <summary>An LRU cache of gRPC channels to the nodes that this node has recently gossiped with. Thread-safe.</summary>
 internal sealed class GossipChannels(Func<Uri, ChannelSet> open, TimeProvider time) : IDisposable
 {
-    // As many as the largest round of gossip has calls.
+    // The cache capacity, which equals the maximum number of calls in one gossip round.
     private const int Most = 32;
 
-    // Longer than the time between two quiet rounds, so the channel to the upstream stays open.
+    // Longer than the interval between gossip rounds when nothing changes, so that the channel to the upstream site stays open.
     private static readonly TimeSpan IdleTime = TimeSpan.FromSeconds(15);
 
-    // The least recently used first.
+    // Ordered from least to most recently used.
     private readonly OrderedDictionary<Uri, (ChannelSet Channel, long Used)> _open = [];
 
     public ChannelSet To(Uri node)

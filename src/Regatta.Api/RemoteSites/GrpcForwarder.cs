@@ -23,7 +23,8 @@ internal sealed class GrpcForwarder(LeaderSiteCalls calls, ServerOptions setting
     private const int LeastRanges = 4;
 
     /// <summary>
-    /// Limits concurrent forwarded range reads. A reply's size is not known in advance, so this assumes the largest, with its copies.
+    /// Limits concurrent forwarded range reads to bound memory. A reply's size is not known in advance, so the limit assumes replies of the
+    /// maximum size, plus their in-memory copies.
     /// </summary>
     private SemaphoreSlim Ranges { get; } = new((int)Math.Max(LeastRanges, settings.HeapBytes / 4 / settings.ReplicationMaxReceiveBytes));
 
@@ -168,7 +169,10 @@ internal sealed class GrpcForwarder(LeaderSiteCalls calls, ServerOptions setting
         ? throw new ServerException(V1Errors.KindOf(error.Kind, error.Code), error.Reason)
         : reply;
 
-    /// <summary>The reply's own header has the newest revision of the table, which may be later than that of the answer in it.</summary>
+    /// <summary>
+    /// Returns the reply's header with the revision of the etcd response inside it. The outer header has the table's newest revision, which
+    /// can be later.
+    /// </summary>
     private static ReplyHeader HeaderOf(EtcdReply reply) =>
         (reply.Range?.Header ?? reply.Put?.Header ?? reply.Txn?.Header ?? reply.LeaseRevoke?.Header) is { } inner
             ? V1Replies.Read(reply.Header) with { Revision = inner.Revision }
@@ -177,7 +181,10 @@ internal sealed class GrpcForwarder(LeaderSiteCalls calls, ServerOptions setting
     private async Task<EtcdReply> ReadAsync(ForwardedCall call, EtcdCall request, CallDeadline deadline) =>
         ThrowOnError((await calls.ReadAsync(call, EtcdMethod(call, request), deadline)).Reply);
 
-    /// <summary>The answer contains everything that was committed before the call began.</summary>
+    /// <summary>
+    /// Returns the staleness and the answering site of a forwarded read. The reply reflects every write committed before the call began, so
+    /// the elapsed time bounds its staleness.
+    /// </summary>
     private ReadOrigin Origin(long began, Metadata trailers) =>
         new(time.GetElapsedTime(began), trailers.GetValue(StalenessTrailers.SiteName) ?? "");
 }

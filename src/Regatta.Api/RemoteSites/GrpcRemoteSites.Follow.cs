@@ -6,7 +6,8 @@ using Metadata = Regatta.Protocol.Replication.Metadata;
 
 namespace Regatta.Api.RemoteSites;
 
-// Changes and watermarks come by Log.Follow. Only a forced promotion pulls each table with a call of its own.
+// Pulls the changes and freshness watermarks of all tables over a shared Log.Follow stream. Only a forced promotion of this site uses a
+// separate call for each table.
 internal sealed partial class GrpcRemoteSites
 {
     private readonly FollowClient _stream = new(endpoints, time, options.ReplicationBudgetBytes);
@@ -37,7 +38,7 @@ internal sealed partial class GrpcRemoteSites
         }
         catch (OperationCanceledException e) when (!cancellationToken.IsCancellationRequested)
         {
-            // The link may only be slow. The stream itself leaves a node that has stalled.
+            // Do not switch nodes here, because the link might just be slow. The stream detects a stalled node and switches by itself.
             throw new LeaderSiteException(LeaderSiteFailure.Unreachable, $"{asked.Authority} did not answer a probe in time", e);
         }
     }

@@ -15,18 +15,20 @@ internal sealed partial class GrpcRemoteSites
 {
     public IGoNode GoNode => new GrpcGoNode(this, endpoints.Current, time);
 
-    /// <summary>Sends all its calls to one node.</summary>
+    /// <summary>A client that sends all its calls to the same Go Regatta node.</summary>
     private sealed class GrpcGoNode(GrpcRemoteSites sites, ChannelRoute route, TimeProvider time) : IGoNode
     {
-        /// <summary>Go Regatta refuses <c>Log.Replicate</c> without a deadline. This is the one that its own followers use.</summary>
+        /// <summary>
+        /// Go Regatta refuses <c>Log.Replicate</c> without a deadline, so use the same timeout as Go Regatta's own followers.
+        /// </summary>
         private static readonly TimeSpan ChangesTimeout = TimeSpan.FromMinutes(1);
 
-        /// <summary>Without a deadline Go Regatta ends a snapshot after an hour.</summary>
+        /// <summary>An explicit deadline for snapshots, because Go Regatta otherwise aborts the transfer after an hour.</summary>
         private static readonly TimeSpan SnapshotTimeout = TimeSpan.FromHours(12);
 
         public async Task<long> ShardAsync(string table, CancellationToken cancellationToken)
         {
-            // The replication port has no call for it, but the header of every read names the shard.
+            // Go Regatta's replication port has no method that returns a table's shard id, so take the id from the header of a read.
             RangeRequest read = new() { Table = ByteString.CopyFromUtf8(table), Key = ByteString.CopyFrom(0), CountOnly = true };
             try
             {

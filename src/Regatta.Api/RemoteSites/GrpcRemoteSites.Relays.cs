@@ -9,11 +9,11 @@ using Metadata = Regatta.Protocol.Replication.Metadata;
 
 namespace Regatta.Api.RemoteSites;
 
-// The choice of the upstream, and calls that may reach the leader site through it. Offers and traces use the connections of gossip: a
-// snapshot on a slow link must not make the upstream look dead.
+// Calls for choosing the upstream (the site to replicate from), and calls that the upstream can relay to the leader site. Offer and Trace
+// use the gossip connections, so that a snapshot transfer on a slow link does not make the upstream look dead.
 internal sealed partial class GrpcRemoteSites
 {
-    /// <summary>By default there is no relay.</summary>
+    /// <summary>Tells whether this site reaches the leader site through a relay site. If null, no relay is used.</summary>
     public SiteLeadership? Leadership { private get; init; }
 
     public Uri UpstreamNode => endpoints.Current.Address;
@@ -34,7 +34,7 @@ internal sealed partial class GrpcRemoteSites
         () => new Metadata.MetadataClient(_gossip.To(node).Current.Invoker).TraceAsync(request, cancellationToken: cancellationToken),
         cancellationToken);
 
-    /// <summary>Makes an idempotent call on one route after the other.</summary>
+    /// <summary>Makes an idempotent call to the leader site, and tries the next route whenever a node is unreachable.</summary>
     private async Task<TReply> CallLeaderSiteAsync<TReply>(
         Func<CallInvoker, AsyncUnaryCall<TReply>> call, Func<RpcException, bool> isUnreachable, CancellationToken cancellationToken)
     {

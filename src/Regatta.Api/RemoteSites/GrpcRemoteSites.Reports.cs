@@ -4,7 +4,7 @@ using Metadata = Regatta.Protocol.Replication.Metadata;
 
 namespace Regatta.Api.RemoteSites;
 
-// The reports of sites.
+// Sends and fetches the health reports of sites.
 internal sealed partial class GrpcRemoteSites
 {
     public Task<ReportReceipt> SendReportsAsync(ReportBatch batch, CancellationToken cancellationToken) =>

@@ -20,7 +20,7 @@ namespace Regatta.Api.RemoteSites;
 /// sites. Thread-safe.
 /// </summary>
 /// <param name="endpoints">The gRPC channels to the nodes of the upstream.</param>
-/// <param name="leaderSite">Those to the nodes of the leader site.</param>
+/// <param name="leaderSite">The gRPC channels to the nodes of the leader site.</param>
 /// <param name="certificates">The TLS certificates for connections to https:// addresses.</param>
 internal sealed partial class GrpcRemoteSites(
     ChannelSet endpoints, ChannelSet leaderSite, CertificateStore certificates, ServerOptions options, TimeProvider time, OpenChannel? open)
@@ -29,7 +29,8 @@ internal sealed partial class GrpcRemoteSites(
     private const int GossipBytes = 1 << 20;
     private static readonly TimeSpan AnswerTimeout = RoundTrips.Longest;
 
-    // A replaced leader site must also hear of its successor over a link that is too slow to follow it.
+    // The connect timeout is long, because a replaced leader site must learn of its successor even over a link that is too slow for
+    // replication.
     private readonly GossipChannels _gossip = new(
         node => LeaderSiteEndpoints.Open(
             [node], GossipBytes, first: 0, isPatient: false, certificates, options, time, open, connectSeconds: 6),
@@ -37,7 +38,9 @@ internal sealed partial class GrpcRemoteSites(
 
     private readonly Dictionary<Uri, GrpcRemoteSites> _sources = [];
 
-    /// <summary>This client was made by <see cref="SourceAt"/>.</summary>
+    /// <summary>
+    /// True if <see cref="SourceAt"/> created this client, to fetch data from one node while this site is being promoted.
+    /// </summary>
     private bool IsForPromotion { get; init; }
 
     private CallInvoker Current => endpoints.Current.Invoker;
@@ -68,7 +71,7 @@ internal sealed partial class GrpcRemoteSites(
 
     public async Task<bool> BreakAsync(string table, Guid history, long above, CancellationToken cancellationToken)
     {
-        // The promotion that follows makes the break.
+        // No request is needed: the promotion will create the history break (a jump in revisions) itself.
         if (IsForPromotion)
             return false;
         BreakRequest request =
@@ -84,7 +87,7 @@ internal sealed partial class GrpcRemoteSites(
         catch (LeaderSiteException e)
             when (e.InnerException is RpcException { StatusCode: StatusCode.NotFound or StatusCode.PermissionDenied })
         {
-            // Treat a table that this site may not replicate as missing.
+            // If this site is not allowed to replicate the table, treat the table as missing.
             throw new LeaderSiteException(LeaderSiteFailure.NoTable, e.Message, e);
         }
     }
@@ -151,7 +154,9 @@ internal sealed partial class GrpcRemoteSites(
         }
     }
 
-    /// <summary>Calls one node of any site. Only a status that the node itself has sent is a refusal.</summary>
+    /// <summary>
+    /// Calls one node of any site. A failure counts as Refused only if that node itself rejected the call, and otherwise as Unreachable.
+    /// </summary>
     private static async Task<TReply> AskAsync<TReply>(Func<AsyncUnaryCall<TReply>> call, CancellationToken cancellationToken)
     {
         try
@@ -160,7 +165,7 @@ internal sealed partial class GrpcRemoteSites(
         }
         catch (ObjectDisposedException e)
         {
-            // Gossip has evicted the channel, or the node stops.
+            // The channel was evicted from the gossip cache, or this node is shutting down.
             throw new LeaderSiteException(LeaderSiteFailure.Unreachable, "this node has closed the connection", e);
         }
         catch (RpcException e)
@@ -185,7 +190,7 @@ internal sealed partial class GrpcRemoteSites(
         }
         catch (ObjectDisposedException e)
         {
-            // The node stops.
+            // This node is shutting down.
             throw new LeaderSiteException(LeaderSiteFailure.Unreachable, "this node has closed the connection", e);
         }
         catch (RpcException e) when (route is not null)

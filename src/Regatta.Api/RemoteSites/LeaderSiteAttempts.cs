@@ -8,39 +8,43 @@ using Regatta.Server.Sites;
 namespace Regatta.Api.RemoteSites;
 
 /// <summary>
-/// The routes of one call for the leader site: each of that site's nodes, and then the relay if none has answered. The caller decides
-/// whether the call may be sent again. Not thread-safe.
+/// Picks the route for each attempt of one call to the leader site: first each of that site's nodes, then the relay site if none has
+/// answered. The caller decides whether the call is safe to retry. Not thread-safe.
 /// </summary>
-/// <param name="leadership">Null: the call never goes through a relay.</param>
+/// <param name="leadership">If null, the call never goes through a relay.</param>
 internal sealed class LeaderSiteAttempts(ChannelSet relay, ChannelSet leaderSite, SiteLeadership? leadership, RelayOrder order)
 {
     private readonly bool _hadRelay = leadership?.Upstream.Relay is not null;
     private bool _isRelayed = leadership?.Upstream is { Relay: not null, Detours: true };
 
-    // Without a relay one connection serves both purposes, so calls avoid a node whose stream has failed.
+    // If the upstream is the leader site itself, reuse the replication channels, so that calls also avoid a node whose replication stream
+    // has failed.
     private readonly ChannelSet _direct = relay.Addresses.SequenceEqual(leaderSite.Addresses) ? relay : leaderSite;
     private bool _wasAnswered;
     private int _failures;
 
     private ChannelSet Nodes => _isRelayed ? relay : _direct;
 
-    /// <summary>Without an address this site has led until now, and does not know yet where the new leader site is.</summary>
+    /// <summary>
+    /// Returns the route for the next attempt. Throws if there is no address, which happens when this site has just stopped being the
+    /// leader site and does not yet know its successor's address.
+    /// </summary>
     public ChannelRoute Next() => Nodes.Count > 0 ? WithOrder(Nodes.Current) : throw ServerError.NotLeaderSite.ToException();
 
-    /// <summary>The route to the next node of the same site; null: it has no other.</summary>
+    /// <summary>Returns the route to the next node of the same site, or null if the site has only one node.</summary>
     public ChannelRoute? After(ChannelRoute route) => Nodes.Count > 1 ? WithOrder(Nodes.After(route)) : null;
 
-    /// <summary>Notes that the next node answers sooner.</summary>
+    /// <summary>Moves later calls from this route to the next node, which has answered faster.</summary>
     public void Skip(ChannelRoute route) => Nodes.Leave(route);
 
-    /// <summary>Notes that a node is gone, or does not serve now.</summary>
-    /// <returns>Whether there is another route.</returns>
+    /// <summary>Records that the route's node is unreachable or not serving, and moves on to the next route.</summary>
+    /// <returns>True if there is another route to try.</returns>
     public bool Leave(ChannelRoute route, RpcException failure)
     {
         bool isAnswer = !BrokenCall.NeverSent(failure) && !BrokenCall.Broke(failure);
         if (_isRelayed)
         {
-            // A relay that answers has tried its own routes.
+            // If the relay itself returned the error, it has already tried all its routes, so do not try its other nodes.
             if (!isAnswer)
                 relay.Leave(route);
             return !isAnswer && ++_failures < relay.Count;

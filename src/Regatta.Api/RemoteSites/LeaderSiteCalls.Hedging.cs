@@ -2,14 +2,16 @@ using Regatta.Protocol.Channels;
 
 namespace Regatta.Api.RemoteSites;
 
-// Keepalive pings take ten seconds to detect a node that is paused or has lost power. Many leases are shorter.
+// Hedged requests for lease renewals. Keepalive pings take ten seconds to detect a node that is paused or has lost power, and many leases
+// would expire in that time.
 internal sealed partial class LeaderSiteCalls
 {
     private static readonly TimeSpan HedgeDelay = TimeSpan.FromSeconds(1);
 
     /// <summary>
-    /// Sends a repeatable call to the next node, too, if the first one is slow. The first call continues, because the link may be slow. If
-    /// the next node succeeds sooner, later calls go there. Errors are always those of <paramref name="route"/>.
+    /// Sends an idempotent call, and also sends it to the next node if the first one is slow. The first attempt keeps running, because the
+    /// link might just be slow. If the next node succeeds sooner, later calls go there. Only errors from <paramref name="route"/> are
+    /// reported.
     /// </summary>
     private async Task<T> HedgeAsync<T>(
         Func<ChannelRoute, CancellationToken, Task<T>> send, ChannelRoute route, LeaderSiteAttempts attempts, CancellationToken token)

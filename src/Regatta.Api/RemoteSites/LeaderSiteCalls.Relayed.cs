@@ -7,11 +7,11 @@ using Regatta.Server.Calls;
 
 namespace Regatta.Api.RemoteSites;
 
-// At a relay: passes on the calls of other sites, and the leader site's answers.
+// The part that runs at a relay site: forwards other sites' calls to the leader site, and returns its replies.
 internal sealed partial class LeaderSiteCalls
 {
-    /// <param name="send">Sends a reply to the caller. A unary call is a stream of one reply.</param>
-    /// <exception cref="ServerException">The leader site's error, or why it has not answered.</exception>
+    /// <param name="send">Sends a reply to the caller. A unary call is treated as a stream with one reply.</param>
+    /// <exception cref="ServerException">The leader site returned an error or did not answer.</exception>
     public async Task PassOnAsync<TRequest, TReply>(
         Method<TRequest, TReply> method, TRequest request, RelayOrder order, ServerCallContext context, Func<TReply, Task> send)
         where TRequest : class
@@ -54,7 +54,10 @@ internal sealed partial class LeaderSiteCalls
             context.ResponseTrailers.Add(trailer);
     }
 
-    /// <summary>UNAVAILABLE from this node tells the caller that its write had no effect.</summary>
+    /// <summary>
+    /// Converts the failure of a relayed call to an error for the caller. Never returns UNAVAILABLE for a write that might have been
+    /// applied, because that status promises that the write had no effect.
+    /// </summary>
     private static ServerException RelayFailed(RpcException e, ChannelRoute route, bool mayRepeat)
     {
         bool isBroken = BrokenCall.NeverSent(e) || BrokenCall.Broke(e);

@@ -24,7 +24,7 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
     private const string HereInstead = "local reads still work";
 
     /// <exception cref="ServerException">
-    /// It failed. The error says whether the write may have been done; such a write is not repeated.
+    /// The write failed. The error says whether it might still have been applied; such a write is never retried.
     /// </exception>
     public async Task<TReply> WriteAsync<TReply>(
         ForwardedCall call, Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> method, CallDeadline deadline)
@@ -50,7 +50,9 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
         }
     }
 
-    /// <param name="hedges">The call is cheap and urgent: see <see cref="HedgeAsync"/>.</param>
+    /// <param name="hedges">
+    /// True to also send the call to a second node if the first is slow; see <see cref="HedgeAsync"/>. For cheap, urgent calls.
+    /// </param>
     /// <exception cref="ServerException">No node of the leader site answered, or it refused the call.</exception>
     public async Task<(TReply Reply, Metadata Trailers)> ReadAsync<TReply>(
         ForwardedCall call, Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> method, CallDeadline deadline, bool hedges = false)
@@ -80,8 +82,11 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
         }
     }
 
-    /// <summary>Until the first reply another node can take over; after it that node's stream would show another revision.</summary>
-    /// <returns>The trailers.</returns>
+    /// <summary>
+    /// Forwards a streaming read. Fails over to another node only before the first reply, because the other node's stream could be at a
+    /// different revision.
+    /// </summary>
+    /// <returns>The gRPC trailers that the leader site sent.</returns>
     public async Task<Metadata> StreamAsync<TReply>(
         ForwardedCall call, Func<CallInvoker, CallOptions, AsyncServerStreamingCall<TReply>> method, Func<TReply, Task> send)
     {
@@ -126,21 +131,26 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
         return new CallOptions(headers, deadline, cancellationToken);
     }
 
-    /// <summary>The answer has a session token, so it comes from a Regatta node and not from a proxy or Go Regatta.</summary>
+    /// <summary>
+    /// Whether the trailers have a session token, which shows that a Regatta node answered rather than a proxy or Go Regatta.
+    /// </summary>
     private static bool IsAnswer(Metadata trailers) => trailers.Get(SessionToken.MetadataName) is not null;
 
     /// <summary>
-    /// The write had no effect. UNAVAILABLE alone does not prove that: a proxy may return it for a write that it has forwarded.
+    /// Whether the write certainly had no effect. UNAVAILABLE alone is no proof: a proxy can return it for a write that it has forwarded.
     /// </summary>
     private static bool IsUndone(RpcException e) =>
         BrokenCall.NeverSent(e) || (e.StatusCode == StatusCode.Unavailable && WriteOutcomes.Of(e) == WriteOutcome.NotApplied);
 
-    /// <summary>There was no answer in time. The call's deadline equals the token's and may expire slightly earlier.</summary>
+    /// <summary>
+    /// Whether the call timed out without an answer. Both statuses count, because the gRPC deadline and the cancellation token expire at
+    /// about the same time.
+    /// </summary>
     private static bool IsLate(RpcException e, CallDeadline deadline) => !IsAnswer(e.Trailers)
         && (e.StatusCode == StatusCode.DeadlineExceeded
             || (e.StatusCode == StatusCode.Cancelled && deadline.Token.IsCancellationRequested));
 
-    /// <summary>This node has closed the connection, because it stops or the leader site has changed.</summary>
+    /// <summary>Whether this node closed the connection itself, because it is shutting down or the leader site has changed.</summary>
     private static bool IsClosedHere(RpcException e) => e.StatusCode == StatusCode.Cancelled && !IsAnswer(e.Trailers);
 
     private static ServerException WriteFailed(RpcException e, ChannelRoute route, ForwardedCall call, CallDeadline deadline)
@@ -170,7 +180,7 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
             ? new ServerException(ErrorKind.Unavailable, $"{LeaderSiteEndpoints.Describe(e, route.Address)}; {HereInstead}")
             : Refusal(e, route, call);
 
-    /// <summary>The leader site's error, for the client.</summary>
+    /// <summary>Converts an error from the leader site to the error that the client receives.</summary>
     private static ServerException Refusal(RpcException e, ChannelRoute route, ForwardedCall call)
     {
         ServerError error = V1Errors.Read(e);
@@ -187,7 +197,8 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
                         + "`regatta status` shows what this site is waiting for").ToException();
             }
 
-            // The table was recreated, or has given up what the session has seen. This node may not know that yet.
+            // The leader site has recreated the table, or discarded writes that the session has seen. Update the session from the leader
+            // site's token, because this node might not know of the change yet.
             if (theirs.Find(call.History, call.Table.Span) is { } restart
                 && (restart.Number, restart.Revision).CompareTo((Seen(call).Number, Seen(call).Revision)) > 0)
                 call.Client.Session = call.Client.Session?.With(call.Table.Span, restart);
@@ -196,7 +207,7 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
         return new ServerException(error with { Message = "leader error: " + error.Message }, WriteOutcomes.Of(e));
     }
 
-    /// <returns>Whether the node is gone, and there is another route.</returns>
+    /// <returns>True if the node is unavailable and there is another route to try.</returns>
     private static bool LeaveIfGone(RpcException e, ChannelRoute route, LeaderSiteAttempts attempts) =>
         (e.StatusCode == StatusCode.Unavailable || BrokenCall.NeverSent(e) || BrokenCall.Broke(e)) && attempts.Leave(route, e);
 

@@ -13,14 +13,16 @@ namespace Regatta.Api.RemoteSites;
 /// </summary>
 internal static class LeaderSiteEndpoints
 {
-    /// <param name="addresses">As for <see cref="ChannelSet"/>.</param>
+    /// <param name="addresses">The URLs of the nodes; see <see cref="ChannelSet"/>.</param>
     /// <param name="maxReceiveBytes">The largest message that is accepted.</param>
     /// <param name="first">Index of the first endpoint to use. The nodes of a site should use different ones.</param>
     /// <param name="isPatient">
     /// True for Go Regatta, whose nodes close connections that send keepalive pings more often than every 30 seconds.
     /// </param>
-    /// <param name="certificates">For https:// addresses.</param>
-    /// <param name="connectSeconds">Limits the wait for a paused or unreachable node, and so also the round trip of a link.</param>
+    /// <param name="certificates">The TLS certificates for connections to https:// addresses.</param>
+    /// <param name="connectSeconds">
+    /// The connect timeout. It bounds the wait for a paused or unreachable node, but also caps the round-trip time of a usable link.
+    /// </param>
     public static ChannelSet Open(
         ImmutableArray<Uri> addresses, int maxReceiveBytes, int first, bool isPatient, CertificateStore certificates,
         ServerOptions options, TimeProvider time, OpenChannel? open, int connectSeconds = 3) => new(
@@ -31,7 +33,7 @@ internal static class LeaderSiteEndpoints
                 PingDelay = TimeSpan.FromSeconds(isPatient ? 40 : 5),
                 PingTimeout = TimeSpan.FromSeconds(5),
                 MaxReceiveBytes = maxReceiveBytes,
-                // Large enough for a piece of a file without waiting for window updates.
+                // Large enough to receive a chunk of a snapshot file without waiting for HTTP/2 window updates.
                 StreamWindowBytes = 2 << 20,
                 Clock = time,
                 OpenChannel = open,
@@ -41,14 +43,16 @@ internal static class LeaderSiteEndpoints
             },
             first);
 
-    /// <summary>What a failed request for tables or their changes means for the puller.</summary>
+    /// <summary>Converts a failed request for the table list or for changes to the exception that the replication loop handles.</summary>
     public static LeaderSiteException Failure(RpcException e, Uri address) => new(KindOf(e), Describe(e, address), e);
 
-    /// <summary>Whether the next request should go to another node, which may also have undamaged data.</summary>
+    /// <summary>
+    /// Whether the next request should go to another node, because this one is unreachable, has damaged data or denies access.
+    /// </summary>
     public static bool IsFaultOfNode(RpcException e) =>
         KindOf(e) == LeaderSiteFailure.Unreachable || e.StatusCode == StatusCode.DataLoss || IsDenial(e);
 
-    /// <summary>The other node has answered, and does not admit this site. A failed handshake is no answer.</summary>
+    /// <summary>Whether the other node answered and denied this site access. A failed TLS handshake does not count.</summary>
     public static bool IsDenial(RpcException e) =>
         e.StatusCode is StatusCode.PermissionDenied or StatusCode.Unauthenticated && !BrokenCall.Broke(e);
 

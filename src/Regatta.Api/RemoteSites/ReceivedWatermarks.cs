@@ -4,7 +4,9 @@ using Regatta.Protocol.Replication;
 
 namespace Regatta.Api.RemoteSites;
 
-/// <summary>Adds up the deltas of one stream to the watermarks of all tables. Not thread-safe.</summary>
+/// <summary>
+/// Maintains the freshness watermarks of all tables by applying the deltas that arrive on one replication stream. Not thread-safe.
+/// </summary>
 internal sealed class ReceivedWatermarks
 {
     private readonly Dictionary<ulong, TableWatermark> _tables = [];
@@ -23,7 +25,9 @@ internal sealed class ReceivedWatermarks
             _tables[table.Incarnation] = table;
     }
 
-    /// <summary>With the ages that they had when the probe of the last delta arrived.</summary>
+    /// <summary>
+    /// Returns the watermarks of all tables, with their ages as of the moment when the upstream node received the last answered probe.
+    /// </summary>
     public ProbeResponse All()
     {
         ProbeResponse all = new() { HistoryId = _history, Epoch = _epoch };

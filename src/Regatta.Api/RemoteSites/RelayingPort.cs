@@ -5,13 +5,16 @@ using Regatta.Server.Sites.Relays;
 
 namespace Regatta.Api.RemoteSites;
 
-/// <summary>Wraps the port for sites: a call with a <see cref="RelayOrder"/> goes to the leader site instead of its service.</summary>
+/// <summary>
+/// Wraps the replication port, so that a call with a <see cref="RelayOrder"/> is forwarded to the leader site instead of being served
+/// locally.
+/// </summary>
 internal sealed class RelayingPort(IServicePort port, RelayedCalls relayed, LeaderSiteCalls leaderSite) : IServicePort
 {
     public void Add(Action<ServiceBinderBase> bind) =>
         port.Add(binder => bind(new UntypedBinder(new Binder(binder, relayed, leaderSite))));
 
-    /// <summary>Registers each method with a handler that first asks whether the call is passed on.</summary>
+    /// <summary>Registers each method with a handler that first checks whether the call must be relayed to the leader site.</summary>
     private sealed class Binder(ServiceBinderBase inner, RelayedCalls relayed, LeaderSiteCalls leaderSite) : ServiceBinderBase
     {
         public override void AddMethod<TRequest, TResponse>(
@@ -43,7 +46,7 @@ internal sealed class RelayingPort(IServicePort port, RelayedCalls relayed, Lead
             Method<TRequest, TResponse> method, DuplexStreamingServerMethod<TRequest, TResponse>? handler) =>
             inner.AddMethod(method, handler);
 
-        /// <returns>Null: this node answers the call.</returns>
+        /// <returns>The call's relay instructions, or null if this node should answer the call itself.</returns>
         private RelayOrder? OrderOf(IMethod method, ServerCallContext context)
         {
             if (SiteMetadata.ReadOrder(HttpCall.Of(context).Request.Headers) is not { } order)

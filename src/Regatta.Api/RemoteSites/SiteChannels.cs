@@ -2,13 +2,16 @@ using Regatta.Protocol.Channels;
 
 namespace Regatta.Api.RemoteSites;
 
-/// <summary>This node's channels to its upstream and to the leader site. Without a relay both have the same addresses.</summary>
+/// <summary>
+/// This node's gRPC channels to its upstream (the site that it replicates from) and to the leader site. Both have the same addresses unless
+/// the upstream is a relay.
+/// </summary>
 internal sealed class SiteChannels(ChannelSet upstream, ChannelSet leaderSite) : IDisposable
 {
-    /// <summary>For changes, watermarks, snapshots and reports.</summary>
+    /// <summary>The channels for replicating changes, freshness watermarks and snapshots, and for health reports.</summary>
     public ChannelSet Upstream => upstream;
 
-    /// <summary>For calls that only the leader site can answer.</summary>
+    /// <summary>The channels for calls that only the leader site can answer.</summary>
     public ChannelSet LeaderSite => leaderSite;
 
     public void Dispose()

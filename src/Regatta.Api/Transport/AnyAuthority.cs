@@ -3,8 +3,8 @@ using System.Text;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Decodes every value of the header <c>:authority</c> as one host name. etcd's Go clients up to 3.5.0 send text such as
-/// <c>#initially=[127.0.0.1:2379]</c>, for which Kestrel would reset the stream. No call over HTTP/2 depends on the value.
+/// Decodes every <c>:authority</c> header to the same fixed host name. etcd's Go clients up to 3.5.0 send values such as
+/// <c>#initially=[127.0.0.1:2379]</c>, for which Kestrel would reset the stream. No HTTP/2 call depends on the value.
 /// </summary>
 internal sealed class AnyAuthority : Encoding
 {
@@ -12,7 +12,7 @@ internal sealed class AnyAuthority : Encoding
 
     private static readonly AnyAuthority Instance = new();
 
-    /// <returns>Null: the header has the usual encoding.</returns>
+    /// <returns>This encoding for <c>:authority</c>. Null for other headers, which keep the default encoding.</returns>
     public static Encoding? Select(string header) => header == ":authority" ? Instance : null;
 
     public override int GetMaxCharCount(int byteCount) => Host.Length;

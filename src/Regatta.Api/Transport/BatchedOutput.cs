@@ -57,7 +57,7 @@ internal sealed class BatchedOutput(PipeReader input, PipeWriter output) : IDupl
         }
         catch (Exception e)
         {
-            // The connection is broken: the web server learns it with its next answer.
+            // The connection is broken. Pass the error through the pipe, so that the web server sees it on its next write.
             failure = e;
         }
 

@@ -23,7 +23,9 @@ internal sealed class BoundedTransport(IConnectionListenerFactory inner, int mos
     public async ValueTask<IConnectionListener> BindAsync(EndPoint endpoint, CancellationToken cancellationToken = default) =>
         endpoint as IConnectionListener ?? new Listener(await inner.BindAsync(endpoint, cancellationToken), most);
 
-    /// <summary>Turns TCP keep-alive on. HTTP/1.1 has no pings, so a silent watch of a dead host would keep its place for ever.</summary>
+    /// <summary>
+    /// Enables TCP keep-alive. HTTP/1.1 has no pings, so an idle watch from a dead host would otherwise hold its socket forever.
+    /// </summary>
     private static void Probe(Socket socket)
     {
         try
@@ -34,7 +36,7 @@ internal sealed class BoundedTransport(IConnectionListenerFactory inner, int mos
         }
         catch (Exception e) when (e is SocketException or ObjectDisposedException)
         {
-            // The client has left already.
+            // The client has already disconnected.
         }
     }
 
@@ -46,7 +48,7 @@ internal sealed class BoundedTransport(IConnectionListenerFactory inner, int mos
 
         public EndPoint EndPoint => inner.EndPoint;
 
-        /// <returns>Null: the listener was closed.</returns>
+        /// <returns>Null if the listener was closed.</returns>
         public async ValueTask<ConnectionContext?> AcceptAsync(CancellationToken cancellationToken = default)
         {
             try
@@ -70,7 +72,7 @@ internal sealed class BoundedTransport(IConnectionListenerFactory inner, int mos
             await inner.UnbindAsync(cancellationToken);
         }
 
-        // The semaphore and the token source need no disposal, and connections may end after this.
+        // Do not dispose the semaphore or the token source. Neither needs it, and connections that end later still release the semaphore.
         public ValueTask DisposeAsync() => inner.DisposeAsync();
     }
 

@@ -9,8 +9,8 @@ namespace Regatta.Api.Transport;
 internal static class CallEnd
 {
     /// <summary>
-    /// The call's token alone does not tell: the library cancels it last. At the deadline it first sets the status and
-    /// completes the response.
+    /// Whether the call has ended. Checking the cancellation token is not enough: at the deadline, the gRPC library sets the status and
+    /// completes the response before it cancels the token.
     /// </summary>
     public static bool HasEnded(ServerCallContext context) => context.CancellationToken.IsCancellationRequested
         || context.Status.StatusCode == StatusCode.DeadlineExceeded

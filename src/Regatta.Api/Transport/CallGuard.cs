@@ -37,7 +37,7 @@ internal sealed partial class CallGuard(CallStatistics statistics, ILogger<CallG
                     "the deadline passed before the call was complete; if it was a write, it may have been applied, or may still be");
             case TableClosedException:
                 return ServerError.TableClosed.ToException();
-            // The HTTP port closes last, so its calls can outlive the node's other parts.
+            // During shutdown the HTTP port closes last, so its calls can reach components that are already disposed.
             case ObjectDisposedException:
                 return ServerError.Stopping.ToException();
             default:

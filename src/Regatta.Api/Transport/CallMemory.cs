@@ -20,7 +20,7 @@ namespace Regatta.Api.Transport;
 internal sealed class CallMemory(ClientConnection connection, HttpContext context, PipeReader body)
     : PipeReader, IRequestBodyPipeFeature, IReplyMemory
 {
-    /// <summary>Bytes of a call that waits, its small messages included; measured: 10 KB.</summary>
+    /// <summary>The bytes charged for every pending call, including its small messages. A call was measured to use 10 KB.</summary>
     public const int Least = IReplyMemory.Small;
 
     // Each message is preceded by a compression flag and its length.
@@ -32,35 +32,38 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     private long _held;
     private long _since;
 
-    /// <summary>Bytes that are counted now.</summary>
+    /// <summary>The number of bytes currently charged to this call.</summary>
     public long Held => Volatile.Read(ref _held);
 
-    /// <summary>When the call, or its last large message, began; a timestamp.</summary>
+    /// <summary>The timestamp at which the call, or its latest large message, began.</summary>
     public long Since => Volatile.Read(ref _since);
 
-    /// <summary>Its connection has few calls, so it did not cause the shortage.</summary>
+    /// <summary>Whether the call's connection has so few calls that it cannot be the cause of a memory shortage.</summary>
     public bool IsOneOfFew => connection.HasFewCalls;
 
-    /// <summary>It waits for memory that other connections use.</summary>
+    /// <summary>Whether the call is waiting for memory that other connections hold.</summary>
     public bool WaitsForOthers { get; set; }
 
-    /// <summary>Kept here and not as a feature of its own: setting one makes ASP.NET Core look up all features again.</summary>
+    /// <summary>
+    /// The server's call object. Stored here rather than as its own HTTP feature, because setting a feature makes ASP.NET Core look up all
+    /// features again.
+    /// </summary>
     public Call? Call { get; set; }
 
     PipeReader IRequestBodyPipeFeature.Reader => this;
 
     public static CallMemory Of(HttpContext context) => (CallMemory)context.Features[typeof(IRequestBodyPipeFeature)]!;
 
-    /// <summary>Serves a method so that the memory of its calls is counted and bounded.</summary>
-    /// <param name="refuse">Answers a call for which there is none.</param>
+    /// <summary>Wraps a request handler so that the memory of its calls is tracked and limited.</summary>
+    /// <param name="refuse">Sends the error response when there is no memory for a call.</param>
     public static RequestDelegate Counting(RequestDelegate call, Func<HttpContext, RpcException, Task> refuse) =>
         context => CountAsync(context, call, static (http, serve) => serve(http), refuse);
 
-    /// <summary>As <see cref="Counting"/>, for one call.</summary>
+    /// <summary>Runs a single call with the same memory accounting as <see cref="Counting"/>.</summary>
     public static Task CountAsync<TState>(
         HttpContext context, TState state, Func<HttpContext, TState, Task> call, Func<HttpContext, RpcException, Task> refuse)
     {
-        // Not Get and Set: native code looks up a generic virtual method at each call.
+        // Use the indexer rather than Features.Get and Set: with Native AOT, those generic virtual methods cost a lookup on every call.
         var connection = (ClientConnection)context.Features[typeof(ClientConnection)]!;
         connection.MarkUsed();
         if (connection.All.IsFull && !connection.HasFewCalls)
@@ -73,7 +76,9 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
 
     public static CallMemory Of(ServerCallContext context) => Of(HttpCall.Of(context));
 
-    /// <summary>The size of a message that is counted by itself; 0: it is small.</summary>
+    /// <summary>
+    /// Returns a message's size in bytes, or 0 if the message is small enough to be covered by the fixed charge for each call.
+    /// </summary>
     public static long LargeSize<T>(T message) => message switch
     {
         IMessage known => known.CalculateSize() + ((known as IHasEncodedFields)?.EncodedFields.Length ?? 0),
@@ -94,10 +99,10 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     }
 
     /// <summary>
-    /// Waits for memory and holds none meanwhile, else calls could wait for each other. The caller must not keep the message in memory
-    /// either.
+    /// Waits for memory for a reply. Releases the call's earlier reservation first, because calls could otherwise deadlock. The caller must
+    /// not keep the reply in memory while it waits.
     /// </summary>
-    /// <exception cref="RpcException">RESOURCE_EXHAUSTED.</exception>
+    /// <exception cref="RpcException">RESOURCE_EXHAUSTED if other connections hold all of the port's memory.</exception>
     public async ValueTask TakeReplyAsync(long bytes, CancellationToken cancellationToken)
     {
         if (bytes <= _reply)
@@ -108,7 +113,8 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     }
 
     /// <summary>
-    /// Other replies of this connection wait for memory. A message read now would have to wait after them, and be read again.
+    /// Whether other replies on this connection are waiting for memory. If so, a large reply built now would be dropped, and its read
+    /// repeated once memory is free.
     /// </summary>
     public bool HasReplyQueue => connection.Replies.IsWaitedFor;
 
@@ -116,8 +122,11 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
 
     public LargeReads.OfConnection Reads => connection.Reads;
 
-    /// <summary>Starts a read when it has a turn (see <see cref="LargeReads"/>), or memory if its connection is short of that.</summary>
-    /// <exception cref="RpcException">RESOURCE_EXHAUSTED.</exception>
+    /// <summary>
+    /// Runs a read when the scheduler admits it (see <see cref="LargeReads"/>). If the connection is short of reply memory, waits for
+    /// memory instead.
+    /// </summary>
+    /// <exception cref="RpcException">RESOURCE_EXHAUSTED if other connections hold all of the port's memory.</exception>
     public async Task<T> ReadInTurnAsync<T>(Func<Task<T>> read, CancellationToken cancellationToken)
     {
         Task<T>? started = null;
@@ -135,10 +144,10 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     }
 
     /// <summary>
-    /// Waits for memory to read a message whose size is not known yet. This limits how many calls of a connection read at the same time,
-    /// and stops reading while the client receives nothing.
+    /// Reserves a fixed amount of memory before a read whose reply size is not yet known. This limits the concurrent reads of a connection,
+    /// and holds them back while the client is not receiving.
     /// </summary>
-    /// <exception cref="RpcException">RESOURCE_EXHAUSTED.</exception>
+    /// <exception cref="RpcException">RESOURCE_EXHAUSTED if other connections hold all of the port's memory.</exception>
     public ValueTask TakeToReadAsync(CancellationToken cancellationToken) =>
         TakeReplyAsync(connection.All.Limits.Bytes / ClientConnection.Share / 4, cancellationToken);
 
@@ -154,7 +163,7 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
         _reply = needed;
     }
 
-    /// <summary>Counts a reply that must be sent even over the limit, because it reports a write that was done.</summary>
+    /// <summary>Charges the reply to a write without checking the limit: the write has been applied, so its reply must be sent.</summary>
     public void TakeFinalReply(long bytes)
     {
         long more = Math.Max(0, bytes - _reply);
@@ -170,8 +179,8 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
         Count(bytes);
     }
 
-    /// <summary>Sends a large message of a stream; reserves memory if that was not done.</summary>
-    /// <exception cref="RpcException">RESOURCE_EXHAUSTED.</exception>
+    /// <summary>Sends a large stream message, first reserving memory for it unless the call has already reserved enough.</summary>
+    /// <exception cref="RpcException">RESOURCE_EXHAUSTED if the port's memory stays exhausted.</exception>
     public async Task SendAsync(long bytes, Func<Task> send)
     {
         if (bytes <= _reply)
@@ -212,10 +221,13 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
 
     public override void Complete(Exception? exception = null) => body.Complete(exception);
 
-    /// <summary>Size of the message that begins there. The library refuses a message above the limit at once.</summary>
+    /// <summary>
+    /// Returns the size of the request message at the start of the buffer. For an oversized message, returns only the bytes received so
+    /// far, because the gRPC library rejects it immediately.
+    /// </summary>
     private long SizeOf(in ReadOnlySequence<byte> received)
     {
-        // gRPC needs HTTP/2. Other bodies have no frames, and are read as a whole.
+        // A request that does not use HTTP/2 is not gRPC, so its body has no frame header and is read whole.
         if (!HttpProtocol.IsHttp2(context.Request.Protocol))
             return context.Request.ContentLength ?? received.Length;
         Span<byte> header = stackalloc byte[FrameHeader];
@@ -250,9 +262,7 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
         return result;
     }
 
-    /// <summary>
-    /// Counts the call until it ends: the client may still send the request or receive the reply, or the call waits for the node.
-    /// </summary>
+    /// <summary>Charges memory for a call that is still pending, waits for the call to end, and then releases all its memory.</summary>
     private async Task FinishAsync(Task call)
     {
         connection.All.Take(Least);
@@ -261,17 +271,18 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
         try
         {
             await call;
-            // The library is done with a reply as soon as it is encoded; only a flush waits for the client.
+            // The gRPC library returns as soon as it has encoded the reply. Flush, so that the memory stays charged until the client takes
+            // the data.
             if (_hasLargeReply)
                 await context.Response.BodyWriter.FlushAsync(context.RequestAborted);
         }
         catch (InvalidOperationException) when (call.IsCompletedSuccessfully)
         {
-            // The library has completed the response at the deadline.
+            // The deadline passed and the gRPC library has already completed the response, so there is nothing to flush.
         }
         catch (OperationCanceledException) when (context.RequestAborted.IsCancellationRequested)
         {
-            // The client is gone, and with it the reply.
+            // The client has disconnected, so the reply was discarded.
         }
         finally
         {

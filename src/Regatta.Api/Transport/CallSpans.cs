@@ -23,7 +23,7 @@ internal static class CallSpans
     /// <summary>
     /// Begins the span of a call. Call it from an async method, so that <see cref="Activity.Current"/> is reset when that returns.
     /// </summary>
-    /// <returns>Null: the call is not traced.</returns>
+    /// <returns>Null if the call is not traced.</returns>
     public static Activity? Start(object request, ServerCallContext call)
     {
         HttpContext http = HttpCall.Of(call);
@@ -40,7 +40,7 @@ internal static class CallSpans
         return span;
     }
 
-    /// <summary>Adds the outcome.</summary>
+    /// <summary>Records the call's status code, revision and error on its span.</summary>
     public static void End(Activity? span, object? reply, RpcException? error)
     {
         if (span is not { IsAllDataRequested: true })

@@ -18,10 +18,10 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
     /// <summary>One connection's calls and replies may use 1/Share of the port's memory.</summary>
     public const int Share = 8;
 
-    /// <summary>How long a client may take to react to the notice that its connection is closed.</summary>
+    /// <summary>How long a client has to react to a graceful close (GOAWAY) before its connection is dropped.</summary>
     public static readonly TimeSpan CloseTime = TimeSpan.FromSeconds(1);
 
-    // Requests that do not fit are refused, not delayed.
+    // One connection's requests can use 1/RequestShare of the port's memory. Requests beyond that are refused, not delayed.
     private const int RequestShare = 4;
 
     private const int FewCalls = 8;
@@ -40,7 +40,7 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
 
     public LargeReads.OfConnection Reads { get; } = new(all.LargeReads);
 
-    /// <summary>Index in the list of <see cref="ClientConnections"/>, which maintains it.</summary>
+    /// <summary>This connection's index in the list of open connections. Maintained by <see cref="ClientConnections"/>.</summary>
     public int Position { get; set; }
 
     public string Remote => context.RemoteEndPoint?.ToString() ?? "an unknown address";
@@ -54,7 +54,7 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
     /// <summary>Memory for replies that the client has not received yet.</summary>
     public ByteBudget Replies { get; } = new(all.Limits.Bytes / Share);
 
-    /// <summary>Whether it has calls that wait for anything.</summary>
+    /// <summary>Whether the connection has pending calls.</summary>
     public bool HasCalls
     {
         get
@@ -64,7 +64,10 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
         }
     }
 
-    /// <summary>It may make a further call even when the port's memory is used up: this connection did not cause it.</summary>
+    /// <summary>
+    /// Whether the connection has too few calls to be the cause of a memory shortage. If so, it is allowed another call even when the
+    /// port's memory is used up.
+    /// </summary>
     public bool HasFewCalls
     {
         get
@@ -77,7 +80,7 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
     /// <summary>Records that a call has arrived.</summary>
     public void MarkUsed() => _isUsed = _wasUsed = true;
 
-    /// <returns>Whether calls have arrived since the last time.</returns>
+    /// <returns>Whether any call has arrived since this method was last called.</returns>
     public bool ClearUsed()
     {
         bool isUsed = _isUsed;
@@ -98,7 +101,8 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
     }
 
     /// <summary>
-    /// Bytes of its calls whose last message began at least <paramref name="age"/> ago, without calls that wait for other connections.
+    /// The bytes held by calls whose latest message began at least <paramref name="age"/> ago. Excludes calls that are waiting for other
+    /// connections to free memory.
     /// </summary>
     public long HeldFor(TimeSpan age, TimeProvider time)
     {
@@ -119,7 +123,7 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
         return false;
     }
 
-    /// <summary>Reserves memory for a message; waits while the connection's own messages use it.</summary>
+    /// <summary>Reserves memory for a message, waiting first for room in the connection's budget and then in the port's.</summary>
     /// <exception cref="RpcException">RESOURCE_EXHAUSTED: other connections use all memory.</exception>
     public async ValueTask TakeAsync(CallMemory call, ByteBudget budget, long bytes, CancellationToken cancellationToken)
     {
@@ -136,11 +140,11 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
     }
 
     /// <summary>
-    /// Reserves memory for a request that is arriving. It never waits for other requests of the connection: the waiting bytes use up the
-    /// client's flow control window, so the rest of the other requests could not arrive.
+    /// Reserves memory for an incoming request. Fails instead of waiting for the connection's other requests, which could deadlock: this
+    /// request's unread bytes fill the flow control window, so the others could not finish arriving.
     /// </summary>
-    /// <param name="received">Bytes of it that are in memory already.</param>
-    /// <exception cref="RpcException">RESOURCE_EXHAUSTED.</exception>
+    /// <param name="received">The number of bytes of the request that have already been received.</param>
+    /// <exception cref="RpcException">RESOURCE_EXHAUSTED if the connection or the port has no memory for the request.</exception>
     public async ValueTask TakeRequestAsync(CallMemory call, long bytes, long received, CancellationToken cancellationToken)
     {
         if (!Requests.TryTake(bytes))
@@ -167,13 +171,13 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
         }
     }
 
-    /// <summary>Whom the client's certificate names, which stays the same on a connection.</summary>
+    /// <summary>Returns the identity in the client's certificate. Cached, because a connection's certificate never changes.</summary>
     public Caller Certified(X509Certificate2? certificate) => _certified ??= certificate is null ? Caller.Unknown : Caller.Of(certificate);
 
-    /// <summary>The site that the certificate names, on the port for sites.</summary>
+    /// <summary>Returns the site identity in the client's certificate, for connections to the replication port.</summary>
     public Caller CertifiedSite(X509Certificate2? certificate) => _certified ??= Caller.OfSite(certificate);
 
-    /// <summary>Closes the connection; calls that are already on their way are still answered.</summary>
+    /// <summary>Closes the connection gracefully, giving calls in flight a short time to finish.</summary>
     public void Close(string reason, TimeProvider time)
     {
         if (!_wasUsed || context.Features.Get<IConnectionLifetimeNotificationFeature>() is not { } lifetime)

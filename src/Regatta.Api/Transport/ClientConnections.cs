@@ -13,18 +13,18 @@ namespace Regatta.Api.Transport;
 /// </summary>
 internal sealed partial class ClientConnections(ConnectionLimits limits, TimeProvider time, ILogger<ClientConnections> logger)
 {
-    // On any usable link a message makes progress within this time.
+    // How long a call can hold memory before its connection risks being closed. On any usable link, a message makes progress sooner.
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
 
-    // Long enough to close many connections that hold memory, one after the other.
+    // The maximum time that a call waits for memory. Long enough to close many memory-holding connections, one after the other.
     private static readonly TimeSpan LongestWait = 5 * Patience;
 
-    // Gives closed connections time to release their memory.
+    // The minimum time between searches for a connection to close, so that those already closed can release their memory first.
     private static readonly TimeSpan SearchInterval = TimeSpan.FromMilliseconds(50);
 
     private static readonly TimeSpan LogInterval = TimeSpan.FromSeconds(10);
 
-    // Connections to examine, at most, to find one that a new one can replace.
+    // The maximum number of connections to examine when looking for one to evict in favor of a new connection.
     private const int MostLookedAt = 1000;
 
     private readonly Lock _gate = new();
@@ -42,7 +42,7 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
 
     public LargeReads LargeReads { get; } = new(time);
 
-    /// <summary>Open connections.</summary>
+    /// <summary>The number of open connections.</summary>
     public int Count
     {
         get
@@ -52,13 +52,14 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
         }
     }
 
-    /// <summary>Bytes that calls and their messages take.</summary>
+    /// <summary>The bytes currently held by the port's calls and their messages.</summary>
     public long Held => Volatile.Read(ref _held);
 
-    /// <summary>A timestamp.</summary>
     public long Now => time.GetTimestamp();
 
-    /// <summary>No memory is left even for a small call.</summary>
+    /// <summary>
+    /// Whether no memory is left even for a small call. If so, the getter also tries to free memory by closing a connection.
+    /// </summary>
     public bool IsFull
     {
         get
@@ -91,7 +92,9 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
         }
     }
 
-    /// <summary>Reserves memory for a large message if there is enough. One that is alone always fits.</summary>
+    /// <summary>
+    /// Reserves memory for a large message if there is enough. If no other memory is held, a message of any size is accepted.
+    /// </summary>
     public bool TryTake(long bytes)
     {
         long held = Interlocked.Add(ref _held, bytes);
@@ -103,7 +106,7 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
     }
 
     /// <summary>Reserves memory for a large message; waits until other calls have ended or were closed.</summary>
-    /// <exception cref="RpcException">RESOURCE_EXHAUSTED: there was not enough for too long.</exception>
+    /// <exception cref="RpcException">RESOURCE_EXHAUSTED if not enough memory became free in time.</exception>
     public async ValueTask TakeAsync(CallMemory call, long bytes, CancellationToken cancellationToken)
     {
         if (TryTake(bytes))
@@ -125,7 +128,7 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
         }
     }
 
-    /// <summary>The error for a refused call.</summary>
+    /// <summary>Creates the error for a call that is refused for lack of memory.</summary>
     public RpcException Full() => new ServerError(
         ErrorKind.ResourceExhausted,
         $"the open calls use {Held} bytes of memory, and limits.max-call-bytes is {limits.Bytes}: nothing was written; try again later")
@@ -176,7 +179,9 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
         _closing++;
     }
 
-    /// <summary>Clock algorithm: the next connection that was not used since the last search, preferably one without calls.</summary>
+    /// <summary>
+    /// Picks a connection to evict with the clock algorithm: the next one that is unused since the last search, preferably without calls.
+    /// </summary>
     private ClientConnection? LeastUsed()
     {
         ClientConnection? withCalls = null;
@@ -222,7 +227,8 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
                 largest = Math.Max(largest, connection.HeldFor(TimeSpan.Zero, time));
             }
 
-            // Another connection holds much more, but for less than a second: wait for it.
+            // Close nothing if enough memory is already being freed, or if another connection holds much more but has not yet held it for a
+            // second.
             if (worst is null || most < largest / 2 || left <= limits.Bytes / 2)
                 return;
             BeginClosing(worst);

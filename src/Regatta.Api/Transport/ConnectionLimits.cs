@@ -7,15 +7,15 @@ namespace Regatta.Api.Transport;
 /// <param name="RequestBytes">Maximum size of a request, in bytes.</param>
 internal sealed record ConnectionLimits(int Connections, long Bytes, int Streams, long RequestBytes)
 {
-    /// <summary>Memory of a connection without calls; measured: 25 KB.</summary>
+    /// <summary>The memory budgeted for an idle connection, which was measured to use 25 KB.</summary>
     private const long ConnectionBytes = 32 << 10;
 
     /// <summary>Maximum number of sockets, including connections that are being closed to make room.</summary>
     public int Sockets => Connections + (Connections / 8) + 8;
 
-    /// <summary>The limits of a port that has this much memory and so many file descriptors.</summary>
-    /// <param name="connections">0: as many as the files and half of the memory allow.</param>
-    /// <param name="streams">The most calls on a connection, if the memory allows that many.</param>
+    /// <summary>Derives a port's limits from its share of memory and file descriptors.</summary>
+    /// <param name="connections">The connection limit, or 0 for as many as the file descriptors and half of the memory allow.</param>
+    /// <param name="streams">The maximum number of concurrent calls per connection. Reduced if there is not enough memory.</param>
     public static ConnectionLimits Of(long bytes, long files, long connections, long streams, long requestBytes)
     {
         if (connections == 0)

@@ -11,7 +11,8 @@ namespace Regatta.Api.Transport;
 internal sealed class EndpointMethods(Port port, ShortPath shortPath)
     : IServicePort, IServiceMethodProvider<GrpcEndpoint>, IGrpcServiceActivator<GrpcEndpoint>
 {
-    // The library requires a service object per call. The methods ignore it: they are bound to the node's instance.
+    // The gRPC library requires a service object for each call. The handlers ignore this placeholder, because they are already bound to the
+    // real services.
     private static readonly GrpcEndpoint Endpoint = new();
 
     private readonly List<Action<ServiceBinderBase>> _services = [];
@@ -37,7 +38,8 @@ internal sealed class EndpointMethods(Port port, ShortPath shortPath)
         {
             GuardedMethod guarded = port.Method(method);
             context.AddUnaryMethod(GuardedMarshaller.Of(method), [], (_, request, call) => guarded.RunAsync(handler!, request, call));
-            // A relay needs the library's metadata to pass a call on.
+            // Do not use the fast path on the replication port: relaying a call needs the request metadata that only the gRPC library
+            // provides.
             if (method.Name is "Range" or "Put" && !port.IsForSites)
                 shortPath.Add(method, guarded, handler!);
         }

@@ -52,7 +52,9 @@ internal sealed class GrpcCall : Call
 
     public override string? BearerToken => BearerTokenOf(Headers, _port);
 
-    /// <summary>The second name is that of etcd's JSON gateway.</summary>
+    /// <summary>
+    /// Whether the client set etcd's require-leader flag. etcd's JSON gateway uses the header name with the grpc-metadata- prefix.
+    /// </summary>
     public override bool RequiresLeader => Headers["hasleader"] == "true" || Headers["grpc-metadata-hasleader"] == "true";
 
     public override bool IsObserver => Headers[SiteMetadata.Observer] == "true";
@@ -88,20 +90,23 @@ internal sealed class GrpcCall : Call
 
     private IHeaderDictionary Headers => _http.Request.Headers;
 
-    /// <summary>The token in <c>authorization: Bearer TOKEN</c>; null: there is none.</summary>
+    /// <summary>The token in <c>authorization: Bearer TOKEN</c>, or null if there is none.</summary>
     public static string? BearerTokenOf(IHeaderDictionary headers) =>
         (string?)headers.Authorization is { } header && header.StartsWith(BearerScheme, StringComparison.OrdinalIgnoreCase)
             ? header[BearerScheme.Length..]
             : null;
 
-    /// <summary>etcd's clients also send it as <c>token</c>, or as <c>authorization</c> without a scheme.</summary>
+    /// <summary>
+    /// Returns the bearer token. On an etcd port, also accepts the header <c>token</c>, or <c>authorization</c> without a scheme, as etcd's
+    /// clients send them.
+    /// </summary>
     public static string? BearerTokenOf(IHeaderDictionary headers, Port port) => BearerTokenOf(headers)
         ?? (port.HasEtcdRules && ((string?)headers["token"] ?? headers.Authorization) is { Length: > 0 } token ? token : null);
 
     public static GrpcCall Of(ServerCallContext context) => (GrpcCall)CallMemory.Of(HttpCall.Of(context)).Call!;
 
     /// <summary>
-    /// Sends the session's token with the trailers, if the server has used it. Call this once, also if the call has failed.
+    /// Adds the session token to the trailers if the call used a session. Call this exactly once, even if the call failed.
     /// </summary>
     public void AddSessionTrailer()
     {

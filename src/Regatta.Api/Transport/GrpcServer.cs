@@ -20,24 +20,24 @@ namespace Regatta.Api.Transport;
 /// </summary>
 internal static class GrpcServer
 {
-    // For the frame and headers of the largest request.
+    // Extra room above the request size limit, for framing and headers.
     private const long BodyOverhead = 64 << 10;
 
     // Flow control windows: enough for several large requests at a time without waiting for window updates.
     private const int ConnectionWindowBytes = 4 << 20;
     private const int StreamWindowBytes = 1 << 20;
 
-    // Bytes that the socket's reader may read before the parser consumes them.
+    // The maximum number of bytes buffered from the socket ahead of the HTTP parser.
     private const int SocketBufferBytes = 128 << 10;
 
-    // Detects clients that disappeared without closing the connection, so that their calls and views are closed.
+    // Pings detect clients that disappeared without closing the connection, so that their calls and open table views are released.
     private static readonly TimeSpan PingAfterSilence = TimeSpan.FromMinutes(1);
     private static readonly TimeSpan PingTimeout = TimeSpan.FromSeconds(20);
 
-    /// <param name="option">The option that contains the address.</param>
-    /// <param name="tls">Null: none.</param>
-    /// <param name="addServices">Adds the services.</param>
-    /// <param name="http">Serves all other requests, including unknown gRPC methods and HTTP/1.1; null: there are none.</param>
+    /// <param name="option">The name of the option that sets the address, for error messages.</param>
+    /// <param name="tls">Null if the port does not use TLS.</param>
+    /// <param name="addServices">Registers the port's gRPC services.</param>
+    /// <param name="http">The fallback handler for HTTP/1.1 requests and unknown gRPC methods. Null if the port serves only gRPC.</param>
     public static WebServer Build(
         string option,
         ListenAddress address,
@@ -83,7 +83,7 @@ internal static class GrpcServer
         return new WebServer(option, address, application);
     }
 
-    /// <summary>Ends a gRPC call that has sent nothing yet.</summary>
+    /// <summary>Fails a gRPC call with the given status. The response must not have started.</summary>
     public static Task RefuseAsync(HttpContext context, RpcException why)
     {
         context.Response.ContentType = "application/grpc";

@@ -24,7 +24,7 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
             : TraceAsync(prepared, handler, request, context);
     }
 
-    /// <summary>Serves a call with a stream.</summary>
+    /// <summary>Serves a streaming call.</summary>
     public async Task RunAsync(Func<Task> handler, ServerCallContext context)
     {
         long started = statistics.Started();
@@ -45,12 +45,12 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
         }
     }
 
-    /// <summary>A read can be repeated.</summary>
+    /// <summary>Whether the request only reads, so that its handler can safely run again.</summary>
     private static bool IsRead(object request) =>
         request is RangeRequest or Protocol.Etcd.RangeRequest or IPlainRequest { IsRead: true }
         || (request is TxnRequest txn && V1Requests.IsReadOnly(txn));
 
-    // A method of its own, so that other calls do not allocate the closure.
+    // This is a separate method so that calls that do not need the closure do not allocate it.
     private static Func<Task<TResponse>> Bind<TRequest, TResponse>(
         UnaryServerMethod<TRequest, TResponse> handler, TRequest request, ServerCallContext context)
         where TRequest : class
@@ -107,7 +107,9 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
         return reply;
     }
 
-    /// <param name="pending">Null: the handler has to wait for its turn first.</param>
+    /// <param name="pending">
+    /// The task of the running handler, or null if the call is a read that must be scheduled before its handler starts.
+    /// </param>
     private async Task<TResponse> FinishAsync<TRequest, TResponse>(
         Task<TResponse>? pending, UnaryServerMethod<TRequest, TResponse> handler, TRequest request, GrpcCall call,
         ServerCallContext context,
@@ -128,7 +130,7 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
             }
             else if (bytes > 0 && !call.Memory.TryTakeReply(bytes))
             {
-                // The reply is dropped and read again when there is memory for it, so that waiting calls hold none.
+                // Drop the reply and repeat the read once memory is available, so that a waiting call holds no reply in memory.
                 (pending, reply) = (null, null);
                 await call.Memory.TakeReplyAsync(bytes, context.CancellationToken);
                 context.ResponseTrailers.Clear();
@@ -166,8 +168,8 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
         call.AddSessionTrailer();
         Status status = port.StatusOf(failure.Error);
         statistics.Handled(status.StatusCode, started);
-        // Here UNAVAILABLE means that the call had no effect, also for a write. A proxy's UNAVAILABLE does not; the
-        // trailer tells them apart.
+        // UNAVAILABLE from Regatta means that the call had no effect, even for a write. A proxy's UNAVAILABLE promises no such thing, so
+        // add a trailer that lets clients tell the two apart.
         Metadata trailers = WriteOutcomes.Trailers(status.StatusCode == StatusCode.Unavailable ? WriteOutcome.NotApplied : failure.Outcome);
         if (!port.HasEtcdRules)
             trailers.Add(V1Errors.DetailsOf(failure.Error));

@@ -55,7 +55,7 @@ internal sealed class GuardedReader<T>(IAsyncStreamReader<T> inner, ServerCallCo
         }
         catch (IOException)
         {
-            // The stream was reset; the call's token may be cancelled only later.
+            // The client reset the stream. Report the cancellation here, because the call's token might not be cancelled yet.
             throw new ServerException(ErrorKind.Cancelled, "the client has closed the stream");
         }
         catch (InvalidOperationException e) when (CallEnd.HasEnded(context))

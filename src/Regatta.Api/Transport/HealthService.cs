@@ -10,7 +10,7 @@ namespace Regatta.Api.Transport;
 /// </summary>
 internal sealed class HealthService(Readiness readiness, TimeProvider time) : Health.HealthBase
 {
-    // Interval of Watch. Groups do not announce changes of their health, and checking costs only a few loads.
+    // How often Watch polls. Raft groups do not signal changes in their health, and a check costs only a few memory reads.
     private static readonly TimeSpan Period = TimeSpan.FromMilliseconds(250);
 
     private static readonly HashSet<string> NodeNames =

@@ -3,8 +3,10 @@ using Microsoft.AspNetCore.Http;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>The context of a call that the gRPC library does not serve. Services read its metadata from the HTTP headers.</summary>
-/// <param name="deadline"><see cref="DateTime.MaxValue"/>: the node's default applies.</param>
+/// <summary>
+/// A gRPC call context for requests that bypass the gRPC library. Services read the call's metadata from the HTTP headers.
+/// </summary>
+/// <param name="deadline">The call's deadline, or <see cref="DateTime.MaxValue"/> to use the node's default timeout.</param>
 internal abstract class HttpCall(HttpContext http, string method, DateTime deadline) : ServerCallContext
 {
     protected HttpContext Http => http;
@@ -27,7 +29,7 @@ internal abstract class HttpCall(HttpContext http, string method, DateTime deadl
 
     protected override AuthContext AuthContextCore => new(null, []);
 
-    /// <summary>The HTTP request of any call.</summary>
+    /// <summary>Returns the HTTP context of a call, whether or not the gRPC library serves it.</summary>
     public static HttpContext Of(ServerCallContext context) => context is HttpCall own ? own.Http : context.GetHttpContext();
 
     protected override ContextPropagationToken CreatePropagationTokenCore(ContextPropagationOptions? options) =>

@@ -5,7 +5,7 @@ namespace Regatta.Api.Transport;
 /// <summary>The server of one listening port.</summary>
 internal interface IPortServer : IAsyncDisposable
 {
-    /// <summary>The address with the port that the system chose, and https if it has TLS. Valid after <see cref="StartAsync"/>.</summary>
+    /// <summary>The bound address, with the actual port number and with https if TLS is on. Valid after <see cref="StartAsync"/>.</summary>
     ListenAddress Address { get; }
 
     /// <exception cref="IOException">The address cannot be used.</exception>

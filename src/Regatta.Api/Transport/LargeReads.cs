@@ -3,12 +3,12 @@ using Regatta.Server.Kv.Reads;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Makes the reads of a port take turns if they may be large. Such a read takes milliseconds. Without turns, those of many connections
-/// would fill the thread pool's queue, and delay writes, Raft and new connections for seconds. Thread-safe.
+/// Limits how many potentially large reads of a port run at once. Each takes milliseconds, so reads from many connections would otherwise
+/// fill the thread pool's queue and delay writes, Raft and new connections for seconds. Thread-safe.
 /// </summary>
 /// <remarks>
-/// A reply's size is not known before the read. So while the port serves large reads, only a connection that has made many small reads
-/// since its last large one needs no turn.
+/// A reply's size is not known before the read. So while the port is serving large reads, every read is queued unless its connection has
+/// made many small reads since its last large one.
 /// </remarks>
 internal sealed class LargeReads(TimeProvider time)
 {
@@ -25,12 +25,14 @@ internal sealed class LargeReads(TimeProvider time)
 
     private void Note() => Volatile.Write(ref _latest, time.GetTimestamp());
 
-    /// <summary>Predicts the size of one connection's reads. Concurrent calls may lose a count, which does no harm.</summary>
+    /// <summary>
+    /// Predicts whether a connection's next read is large. The counter is not synchronized, because a lost update is harmless.
+    /// </summary>
     internal sealed class OfConnection(LargeReads port)
     {
         private int _sinceLarge;
 
-        /// <returns>Whether this read must wait for a turn.</returns>
+        /// <returns>True if this read might be large and must go through the read scheduler.</returns>
         public bool Begin()
         {
             if (_sinceLarge >= ManyReads)

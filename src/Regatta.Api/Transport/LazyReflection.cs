@@ -6,7 +6,9 @@ using Stable = Grpc.Reflection.V1;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>gRPC's server reflection. It builds the descriptors at its first call: they are large, and most nodes get none.</summary>
+/// <summary>
+/// Implements gRPC server reflection. Builds the descriptors on first use, because they are large and most nodes never need them.
+/// </summary>
 internal sealed class LazyReflection(Func<ServiceDescriptor[]> services) : Stable.ServerReflection.ServerReflectionBase
 {
     private readonly Lazy<ReflectionV1ServiceImpl> _service = new(() => new(services()));
@@ -17,7 +19,7 @@ internal sealed class LazyReflection(Func<ServiceDescriptor[]> services) : Stabl
         _service.Value.ServerReflectionInfo(requestStream, responseStream, context);
 }
 
-/// <summary>As <see cref="LazyReflection"/>, in the earlier version of the protocol.</summary>
+/// <summary>The equivalent of <see cref="LazyReflection"/> for the older v1alpha reflection protocol.</summary>
 internal sealed class LazyAlphaReflection(Func<ServiceDescriptor[]> services) : Alpha.ServerReflection.ServerReflectionBase
 {
     private readonly Lazy<ReflectionServiceImpl> _service = new(() => new(services()));

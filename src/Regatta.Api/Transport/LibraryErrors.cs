@@ -14,17 +14,17 @@ namespace Regatta.Api.Transport;
 /// </summary>
 internal static class LibraryErrors
 {
-    // The length is above 2^31-1. The library's other exceptions of this type concern the connection.
+    // The text of the gRPC library's IOException for a message length above 2^31-1. Its other IOExceptions are connection errors.
     private const string TooLarge = "Message too large";
 
-    /// <param name="exception">Thrown by the library while it read a request.</param>
-    /// <returns>Null: the request is not the cause, or the error has a reason already.</returns>
+    /// <param name="exception">The exception that the gRPC library threw while reading a request.</param>
+    /// <returns>Null if the request did not cause the exception, or if the exception already carries error details.</returns>
     public static ServerError? Of(Exception? exception) =>
         exception is InvalidDataException || (exception is IOException && exception.Message.StartsWith(TooLarge, StringComparison.Ordinal))
             ? ServerError.Invalid($"the request is not a valid gRPC message: {exception.Message}")
             : exception is RpcException { Trailers.Count: 0 } refusal ? Of(refusal.StatusCode, refusal.Status.Detail) : null;
 
-    /// <summary>Wraps a method so that the error is also right if the call ends before the method runs.</summary>
+    /// <summary>Wraps an endpoint to correct the errors that the gRPC library returns before the method's handler runs.</summary>
     public static RequestDelegate Explaining(RequestDelegate call, Port port) => context =>
     {
         Task done = call(context);
@@ -33,7 +33,7 @@ internal static class LibraryErrors
 
     private static ServerError? Of(StatusCode code, string message) => code switch
     {
-        // A client takes a deadline without a reason to mean that the node has not answered.
+        // Add no error details to DEADLINE_EXCEEDED: their absence tells the client that the node did not answer.
         StatusCode.OK or StatusCode.DeadlineExceeded => null,
         StatusCode.ResourceExhausted => new(ErrorKind.RequestTooLarge, message),
         StatusCode.Unimplemented => new(ErrorKind.UnknownMethod, message),
@@ -43,7 +43,7 @@ internal static class LibraryErrors
     private static async Task ExplainAsync(Task call, HttpContext context, Port port)
     {
         await call;
-        // Nothing was sent yet: the library's answer is still in the headers and can be changed.
+        // If the response has not started, the gRPC library's status is still in the unsent headers and can be changed.
         IHeaderDictionary headers = context.Response.Headers;
         if (context.Response.HasStarted || !Enum.TryParse(headers.GrpcStatus, out StatusCode code))
             return;

@@ -14,7 +14,7 @@ internal sealed class ParsedTokens
 
     private readonly Slot?[] _slots = new Slot?[Slots];
 
-    /// <exception cref="ServerException">A value is no token.</exception>
+    /// <exception cref="ServerException">A header value is not a valid session token.</exception>
     public SessionToken Parse(StringValues values)
     {
         if (values is not [{ Length: > 0 and <= SessionToken.MaxLength } text])

@@ -11,19 +11,23 @@ namespace Regatta.Api.Transport;
 /// <param name="StatusOf">Maps a server error to the gRPC status that this port's API (native or etcd) uses for it.</param>
 internal sealed record Port(CallGuard Guard, Func<ServerError, Status> StatusOf)
 {
-    /// <summary>Runs before every call, and throws if the port does not accept it now. Null: it accepts all.</summary>
+    /// <summary>Runs before every call, and throws to reject it. If null, all calls are accepted.</summary>
     public Action<Call>? Admit { get; init; }
 
-    /// <summary>The port is for the nodes of other sites, which name the clients that they call for.</summary>
+    /// <summary>
+    /// Whether this is the replication port. Its callers are nodes of other sites, which pass along their clients' identities.
+    /// </summary>
     public bool IsForSites { get; init; }
 
-    /// <summary>See <see cref="Call.HasEtcdRules"/>.</summary>
+    /// <summary>Whether calls on this port follow etcd's semantics; see <see cref="Call.HasEtcdRules"/>.</summary>
     public bool HasEtcdRules { get; init; }
 
-    /// <summary>Null: sign-in by OpenID Connect is off.</summary>
+    /// <summary>Validates OpenID Connect ID tokens. Null if OpenID Connect sign-in is disabled.</summary>
     public IdTokens? IdTokens { get; init; }
 
-    /// <summary>Completes when the call's token can be checked: nearly always at once. Never throws.</summary>
+    /// <summary>
+    /// Waits until the call's OpenID Connect token, if any, is ready to be validated. Almost always completes at once. Never throws.
+    /// </summary>
     public Task PrepareAsync(ServerCallContext context) =>
         IdTokens is not null && GrpcCall.BearerTokenOf(HttpCall.Of(context).Request.Headers, this) is { } token
             ? IdTokens.PrepareAsync(token)

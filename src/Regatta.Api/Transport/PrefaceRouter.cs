@@ -16,7 +16,9 @@ internal sealed class PrefaceRouter
 {
     private ConnectionDelegate? _http1;
 
-    /// <summary>Adds the endpoint for HTTP/1.1. Call this before the port is added: Kestrel starts them in that order.</summary>
+    /// <summary>
+    /// Adds the HTTP/1.1 endpoint. Call this before adding the real port, because Kestrel starts endpoints in the order they are added.
+    /// </summary>
     public PrefaceRouter(KestrelServerOptions kestrel) => kestrel.Listen(new NoSocket(), listen =>
     {
         listen.Protocols = HttpProtocols.Http1;
@@ -46,7 +48,7 @@ internal sealed class PrefaceRouter
         await (isHttp2 ? http2 : _http1!)(connection);
     }
 
-    /// <summary>An endpoint, and its listener, that never gets a connection.</summary>
+    /// <summary>A dummy endpoint that acts as its own listener and never accepts a connection.</summary>
     internal sealed class NoSocket : EndPoint, IConnectionListener
     {
         private readonly TaskCompletionSource<ConnectionContext?> _unbound = new(TaskCreationOptions.RunContinuationsAsynchronously);

@@ -2,8 +2,8 @@ using Regatta.Core;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>A site's request that its upstream pass a call on to the leader site.</summary>
-/// <param name="Relays">How many relays have done so before.</param>
-/// <param name="IsRepeatable">The call may be sent again although its outcome is unknown.</param>
-/// <param name="Epoch">The latest epoch that the first site knows.</param>
+/// <summary>Instructions attached to a call, asking the receiving site to relay the call to the leader site.</summary>
+/// <param name="Relays">The number of relays that have already forwarded the call.</param>
+/// <param name="IsRepeatable">True if the call is safe to retry even when its outcome is unknown.</param>
+/// <param name="Epoch">The latest site epoch (a leader site's period of leadership) known to the site where the call originated.</param>
 internal readonly record struct RelayOrder(int Relays, bool IsRepeatable, SiteEpoch Epoch);

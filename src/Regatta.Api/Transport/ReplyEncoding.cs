@@ -8,10 +8,12 @@ namespace Regatta.Api.Transport;
 /// <summary>Compresses replies with the encoding of the request, if the client accepts it.</summary>
 internal static class ReplyEncoding
 {
-    // The library's internal header that selects a reply's encoding; it is not sent to the client.
+    // The gRPC library's internal header that selects a reply's compression. It is not sent to the client.
     private const string LibraryHeader = "grpc-internal-encoding-request";
 
-    /// <summary>The encoding for the reply; null: none. Costs almost nothing for a request without encoding.</summary>
+    /// <summary>
+    /// Returns the request's compression if the client also accepts it for the reply; otherwise null. Cheap for uncompressed requests.
+    /// </summary>
     public static string? InKind(ServerCallContext context)
     {
         IHeaderDictionary headers = HttpCall.Of(context).Request.Headers;
@@ -22,7 +24,7 @@ internal static class ReplyEncoding
         return known is not null && Accepts(headers.GrpcAcceptEncoding, known) ? known : null;
     }
 
-    /// <summary>Call this before the first message is written.</summary>
+    /// <summary>Selects the compression of the reply. Call this before the first message is written.</summary>
     public static Task UseAsync(string encoding, ServerCallContext context) =>
         CallEnd.WriteHeadersAsync(context, new Metadata { { LibraryHeader, encoding } });
 

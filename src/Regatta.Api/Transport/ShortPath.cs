@@ -12,8 +12,9 @@ using Regatta.Protocol;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Serves the usual Range and Put without routing and the gRPC library, through the same <see cref="GuardedMethod"/>. A usual request is
-/// small, well-formed, not compressed, and has arrived completely. The library gets all others untouched. Thread-safe once it serves.
+/// A fast path for Range and Put that bypasses routing and the gRPC library, but uses the same <see cref="GuardedMethod"/>. It handles
+/// requests that are small, well-formed, uncompressed and fully received, and leaves all others to the gRPC library. Thread-safe once all
+/// methods are added.
 /// </summary>
 internal sealed class ShortPath(ClientConnections connections)
 {
@@ -55,7 +56,7 @@ internal sealed class ShortPath(ClientConnections connections)
                 : library(http)));
     }
 
-    /// <param name="library">Serves all other requests.</param>
+    /// <param name="library">The gRPC library's handler, which serves the requests that this fast path does not.</param>
     public Task ServeAsync(HttpContext http, RequestDelegate library)
     {
         HttpRequest request = http.Request;
@@ -87,7 +88,9 @@ internal sealed class ShortPath(ClientConnections connections)
     private bool IsPlain(HttpRequest request) => HttpMethods.IsPost(request.Method) && HttpProtocol.IsHttp2(request.Protocol)
         && request.ContentType == ContentType && request.Headers.GrpcEncoding.Count == 0 && (request.ContentLength ?? 0) <= _mostBytes;
 
-    /// <returns>Null: the header is malformed, or has a rare unit.</returns>
+    /// <returns>
+    /// The deadline from the grpc-timeout header. Null if the header is malformed or uses a rare unit (minutes or hours).
+    /// </returns>
     private DateTime? DeadlineOf(string? timeout)
     {
         if (timeout is null)
@@ -120,7 +123,8 @@ internal sealed class ShortPath(ClientConnections connections)
         }
         catch (Exception e) when (e is IOException or OperationCanceledException)
         {
-            // The message is malformed or the stream is broken. The library finds the same, and answers.
+            // The message is malformed or the stream is broken. Fall back to the gRPC library, which hits the same error and reports it to
+            // the client.
         }
 
         return request;

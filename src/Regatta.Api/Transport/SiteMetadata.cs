@@ -13,29 +13,29 @@ namespace Regatta.Api.Transport;
 /// <summary>Encodes and parses the gRPC headers of calls that a follower site forwards to the leader site.</summary>
 internal static class SiteMetadata
 {
-    /// <summary>Sent by clients: a read may be forwarded if this site is too stale for it.</summary>
+    /// <summary>A client header that allows a read to be forwarded to the leader site if this site's data is too stale.</summary>
     public const string Forward = "regatta-forward";
 
-    /// <summary>Sent by clients: the message of a write, percent-encoded.</summary>
+    /// <summary>A client header with a percent-encoded note on a write, which appears in the key's history.</summary>
     public const string Message = "regatta-message";
 
-    /// <summary>Sent by tools such as the console: this read or watch is no evidence about a release.</summary>
+    /// <summary>A header from tools such as the web console: the read or watch must not count for or against a staged release.</summary>
     public const string Observer = "regatta-observer";
 
-    /// <summary>Sent by clients that accept and reject releases: the name that they answer under, percent-encoded.</summary>
+    /// <summary>A client header with the percent-encoded name under which the application accepts or rejects staged releases.</summary>
     public const string Application = "regatta-application";
 
-    // Binary: names may have any characters. Only believed on the port for sites.
+    // The original client's identity. A binary header, because names can contain any character. Trusted only on the replication port.
     private const string CallerName = "regatta-caller-bin";
 
-    // INCARNATION.REVISION.CHAIN, the last one in hexadecimal.
+    // The state of the follower site's copy of the table, as INCARNATION.REVISION.CHAIN. CHAIN is the history hash in hexadecimal.
     private const string StateName = "regatta-followed-state";
 
-    // RELAYS.KIND.EPOCH.SITE.BY, where KIND is "repeatable" or "once".
+    // A RelayOrder, encoded as RELAYS.KIND.EPOCH.SITE.BY. KIND is "repeatable" or "once"; the last three fields are the SiteEpoch.
     private const string OrderName = "regatta-relay";
     private const string Repeatable = "repeatable";
 
-    // One line for each site, in the format of CallerName.
+    // The sites that a relayed call has passed through, one per line, in the same format as the CallerName header.
     private const string SitesName = "regatta-sites-bin";
     private const int MostSitesLength = 2048;
 
@@ -51,14 +51,14 @@ internal static class SiteMetadata
         CultureInfo.InvariantCulture,
         $"{order.Relays}.{(order.IsRepeatable ? Repeatable : "once")}.{order.Epoch.Number}.{order.Epoch.Site:N}.{order.Epoch.By:N}"));
 
-    /// <summary>Whether a relay copies this header or trailer. It writes the others itself.</summary>
+    /// <summary>Whether a relay forwards this header or trailer unchanged, rather than dropping it or setting its own.</summary>
     public static bool IsPassedOn(Metadata.Entry entry) => entry.Key == "authorization"
         || (entry.Key.StartsWith("regatta-", StringComparison.Ordinal)
             && entry.Key is not (OrderName or SitesName or FormatVersionHeader.Name or WriteOutcomes.MetadataName));
 
     public static Caller ReadCaller(IHeaderDictionary headers) => ReadText(headers, CallerName) is { } text ? Parse(text) : Caller.Unknown;
 
-    /// <summary>The sites that a call has passed before the calling one.</summary>
+    /// <summary>Returns the sites that a relayed call passed through before it reached the immediate caller.</summary>
     public static IEnumerable<Caller> ReadSites(IHeaderDictionary headers) => ReadText(headers, SitesName) switch
     {
         null => [],
@@ -66,7 +66,7 @@ internal static class SiteMetadata
         var text => text.Split('\n').SkipLast(1).Select(Parse),
     };
 
-    /// <summary>Null: the call is meant for this site.</summary>
+    /// <summary>Parses the relay header. Null if there is none, which means that the call is addressed to this site.</summary>
     public static RelayOrder? ReadOrder(IHeaderDictionary headers)
     {
         if (!headers.TryGetValue(OrderName, out StringValues values))
@@ -79,7 +79,7 @@ internal static class SiteMetadata
             : throw ServerError.Invalid($"{OrderName} cannot be read").ToException();
     }
 
-    /// <summary>Null: the call has none.</summary>
+    /// <summary>Parses the header with the state of the follower site's copy of the table. Null if the header is absent.</summary>
     public static FollowedState? ReadState(IHeaderDictionary headers)
     {
         if (!headers.TryGetValue(StateName, out StringValues values))
@@ -107,7 +107,7 @@ internal static class SiteMetadata
         string text = value.ToString();
         try
         {
-            // gRPC clients leave out the padding.
+            // Restore the base64 padding, which gRPC clients omit.
             return Encoding.UTF8.GetString(Convert.FromBase64String(text.PadRight((text.Length + 3) / 4 * 4, '=')));
         }
         catch (FormatException)

@@ -5,17 +5,19 @@ using Regatta.Server;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>Keeps sites of different <see cref="FormatVersion"/>s apart.</summary>
+/// <summary>Rejects calls between sites that have different <see cref="FormatVersion"/>s.</summary>
 internal static class SiteVersions
 {
-    /// <summary>Why this site cannot work with another one; null: it can.</summary>
+    /// <summary>Returns an error message if the other site's format version is incompatible with this site's; otherwise null.</summary>
     public static string? Objection(string site, int version) =>
         FormatVersion.Mismatch(site, version) is { } mismatch ? $"{mismatch}: run the same build at all sites" : null;
 
-    /// <summary>Checks a call on the port for sites. Go Regatta states no version, so its methods need none.</summary>
-    /// <param name="method">Such as <c>Log.Follow</c>.</param>
-    /// <param name="stated">The value of <see cref="FormatVersionHeader"/>; null: there is none.</param>
-    /// <exception cref="ServerException">The caller has another version.</exception>
+    /// <summary>
+    /// Checks the format version of a call from another site. Go Regatta sends no version, so the methods that it calls do not require one.
+    /// </summary>
+    /// <param name="method">The method's name, such as <c>Log.Follow</c>.</param>
+    /// <param name="stated">The value of <see cref="FormatVersionHeader"/>, or null if the header is absent.</param>
+    /// <exception cref="ServerException">The calling site has a different format version.</exception>
     public static void Admit(string method, string? stated)
     {
         if (stated is null && IsOfGoRegatta(method))

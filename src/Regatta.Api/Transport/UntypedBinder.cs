@@ -4,8 +4,9 @@ using Grpc.Core;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Binds every method as one between objects. <c>AddMethod</c> is generic and virtual, so the native program builds all types that it uses
-/// at run time, for each pair of messages. That took half of a node's start, and memory that is never freed.
+/// Binds every gRPC method with <c>object</c> as its request and reply type. <c>AddMethod</c> is generic and virtual, so Native AOT would
+/// otherwise build all the types that it uses at run time, for each pair of message types. That took half of a node's startup time, and
+/// memory that is never freed.
 /// </summary>
 internal sealed class UntypedBinder(ServiceBinderBase inner) : ServiceBinderBase
 {
@@ -42,7 +43,7 @@ internal sealed class UntypedBinder(ServiceBinderBase inner) : ServiceBinderBase
     [SuppressMessage("Usage", "VSTHRD002", Justification = "The task has completed.")]
     private static object ResultOf<T>(Task done) => ((Task<T>)done).GetAwaiter().GetResult()!;
 
-    // Not generic, because a state machine needs many types.
+    // Deliberately not generic: each instantiation of an async state machine would create many more types at run time.
     private static async Task<object> ReplyAsync(Task reply, Func<Task, object> resultOf)
     {
         await reply;

@@ -20,7 +20,7 @@ internal sealed class WebServer(string option, ListenAddress address, WebApplica
 {
     public ListenAddress Address { get; private set; } = address;
 
-    /// <param name="tls">Null: none.</param>
+    /// <param name="tls">Null if the port does not use TLS.</param>
     public static WebApplicationBuilder NewBuilder(
         ListenAddress address, TlsPort? tls, HttpProtocols protocols, ClientConnections connections, ILoggerFactory loggers,
         Action<KestrelServerLimits> limit)
@@ -39,7 +39,7 @@ internal sealed class WebServer(string option, ListenAddress address, WebApplica
         builder.WebHost.ConfigureKestrel(kestrel =>
         {
             kestrel.AddServerHeader = false;
-            // With TLS the handshake selects the protocol.
+            // Only a plaintext port needs the router. With TLS, the handshake (ALPN) selects the HTTP version.
             PrefaceRouter? router = protocols == HttpProtocols.Http1AndHttp2 && tls is null ? new(kestrel) : null;
             kestrel.Listen(address.EndPoint, listen =>
             {

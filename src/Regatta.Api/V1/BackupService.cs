@@ -36,7 +36,7 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
             using RemoteFiles files = new(requestStream, responseStream, time);
             long incarnation = await restores.RestoreAsync(call, table, files.ReadAsync, token);
             await call.EndAsync(error: null);
-            // A stop of the node must not cancel this reply: the client would wrongly be told that nothing was written.
+            // A node shutdown must not cancel this reply, or the client would wrongly be told that nothing was written.
             await responseStream.WriteAsync(
                 new RestoreResponse { Restored = new RestoredTable { Incarnation = (ulong)incarnation, Revision = table.Files.Revision } },
                 context.CancellationToken);

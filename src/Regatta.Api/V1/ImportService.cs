@@ -31,7 +31,7 @@ internal sealed class ImportService(TableImports imports, ImportLoads loads, Ope
     private async Task<T> NextAsync<T>(IAsyncStreamReader<T> requests, CancellationToken token) =>
         await requests.MovesOnAsync(time, token) ? requests.Current : throw Incomplete.ToException();
 
-    /// <param name="serve">Gets the first request, and a function that asks the client for the next one.</param>
+    /// <param name="serve">The handler. It receives the first request, and a function that asks the client for the next one.</param>
     private Task ServeAsync<T>(
         IAsyncStreamReader<T> requests, IServerStreamWriter<ImportStatus> replies, ServerCallContext context,
         Func<Call, T, Func<CancellationToken, Task<T>>, CancellationToken, Task<ImportStatus>> serve) =>

@@ -24,7 +24,8 @@ internal sealed class KvService(
     {
         ReadResult read = await reads.ExecuteAsync(
             GrpcCall.Of(context), request.Table, V1Requests.Query(request), V1Requests.Recency(request));
-        // An earlier revision lacks newer writes, however fresh this node is.
+        // Report staleness only for reads of the latest revision. A read at an earlier revision misses newer writes, however fresh this
+        // node is.
         if (request.Revision == 0)
             trailers.Add(context, read.Origin);
         return V1Replies.Range(read.Page!, read.Header);
@@ -42,7 +43,7 @@ internal sealed class KvService(
 
         async Task SendAsync(ReadResult page, CancellationToken cancellationToken)
         {
-            // For clients that leave the stream early, and so get no trailers.
+            // Also send the session token in the headers, because a client that leaves the stream early gets no trailers.
             if (isFirst && call.Session is { } session)
                 await CallEnd.WriteHeadersAsync(context, [session.Entry]);
             isFirst = false;
@@ -85,7 +86,9 @@ internal sealed class KvService(
         return V1Replies.Txn(read.Txn!, read.Header);
     }
 
-    /// <summary>Other sites serve the watches of their clients themselves.</summary>
+    /// <summary>
+    /// Serves a client's watch. Calls from other sites get UNIMPLEMENTED, because each site serves its clients' watches itself.
+    /// </summary>
     public override Task Watch(
         IAsyncStreamReader<WatchRequest> requestStream, IServerStreamWriter<WatchResponse> responseStream, ServerCallContext context) =>
         GrpcCall.Of(context) is { IsFromSite: false } call

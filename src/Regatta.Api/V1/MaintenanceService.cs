@@ -9,7 +9,7 @@ using Regatta.Server.Sites.Feed;
 
 namespace Regatta.Api.V1;
 
-/// <summary>Implements the gRPC service maintenance.v1.Maintenance, for the commands backup and restore of Go Regatta.</summary>
+/// <summary>Implements the gRPC service maintenance.v1.Maintenance, which Go Regatta's backup and restore commands call.</summary>
 internal sealed class MaintenanceService(TableFeeds feeds, TableRestores restores, OpenStreams streams, TimeProvider time)
     : Maintenance.MaintenanceBase
 {
@@ -37,10 +37,11 @@ internal sealed class MaintenanceService(TableFeeds feeds, TableRestores restore
             catch (ServerException e) when (e.Error.General is ErrorKind.InvalidArgument or ErrorKind.FailedPrecondition
                 or ErrorKind.Unauthenticated or ErrorKind.PermissionDenied)
             {
-                // The restore command shows an error only if it could send everything. Otherwise it prints "EOF".
+                // Drain the stream first: Go Regatta's restore command shows the error only if it could send everything, and otherwise
+                // prints "EOF".
                 while (await requestStream.MovesOnAsync(time, token))
                 {
-                    // The rest is dropped.
+                    // Discard the remaining chunks.
                 }
 
                 throw;

@@ -5,14 +5,14 @@ using Regatta.Server;
 
 namespace Regatta.Api.V1;
 
-/// <summary>What the streams that transfer whole tables have in common: backups, restores and imports.</summary>
+/// <summary>Helpers for the streaming calls that transfer whole tables: backups, restores and imports.</summary>
 internal static class Transfers
 {
     private static readonly TimeSpan LongestPause = TimeSpan.FromMinutes(10);
     private static readonly ServerError Silent = new(ErrorKind.Aborted,
         $"the transfer was aborted, because the client sent nothing for {LongestPause.TotalMinutes} minutes; start it again");
 
-    /// <summary>Serves a call until the node stops, and translates the errors of files.</summary>
+    /// <summary>Runs a transfer, cancels it if the node shuts down, and converts I/O and data errors to server errors.</summary>
     public static Task RunTransferAsync(this OpenStreams streams, ServerCallContext context, Func<CancellationToken, Task> run) =>
         streams.RunAsync(context, async token =>
         {
@@ -26,14 +26,14 @@ internal static class Transfers
             }
             catch (Exception e) when (e is IOException or TimeoutException)
             {
-                // A proposal that was cancelled fails in the same way.
+                // A cancelled Raft proposal throws the same exceptions, so check for cancellation first.
                 token.ThrowIfCancellationRequested();
                 throw ServerError.Unavailable(e.Message).ToException();
             }
         });
 
-    /// <summary>Waits for the next request, but not for ever.</summary>
-    /// <returns>False: the client has ended its stream.</returns>
+    /// <summary>Waits for the client's next request, and aborts the transfer if none arrives in time.</summary>
+    /// <returns>False if the client has ended its stream.</returns>
     public static async Task<bool> MovesOnAsync<T>(this IAsyncStreamReader<T> requests, TimeProvider time, CancellationToken token)
     {
         using TimeLimit limit = new(LongestPause, time, token);

@@ -19,7 +19,7 @@ internal sealed class V1Services(
     HistoryService history, ImportService import, MaintenanceService maintenance, TablesService tables, HealthService health,
     ReleaseService releases, QuotaService quotas, ServerOptions options)
 {
-    /// <summary>Adds them to a port. Reflection lists exactly these.</summary>
+    /// <summary>Registers the services on a port. Keep this list in sync with <c>Descriptors</c>, which gRPC reflection reports.</summary>
     public void AddTo(IServicePort port)
     {
         port.Add(binder => KV.BindService(binder, kv));

@@ -33,7 +33,7 @@ internal sealed class LoadReport
         Records.WriteOne(output, format, ("written", _written), ("failed", _failed));
 
     /// <summary>Prints which lines failed, and what is known about the others.</summary>
-    /// <param name="error">Where to.</param>
+    /// <param name="error">The writer for standard error.</param>
     /// <param name="source">The file's name.</param>
     /// <param name="skipping">Whether the load skips refused records.</param>
     public void Explain(TextWriter error, string source, bool skipping)
@@ -55,7 +55,7 @@ internal sealed class LoadReport
         return _errors[0].ExitCode == ExitCode.Failed ? $"fix the line and {goOn}, or skip bad records with --continue" : goOn;
     }
 
-    // When a connection breaks, all lines in flight fail for the same reason.
+    // Groups consecutive lines with the same error. When a connection breaks, all lines in flight fail for the same reason.
     private IEnumerable<(string Lines, string Message)> Runs()
     {
         for (int first = 0, last; first < _errors.Count; first = last + 1)

@@ -9,10 +9,10 @@ internal static class ProgressDisplay
 {
     private static readonly TimeSpan Period = TimeSpan.FromMilliseconds(100);
 
-    /// <param name="command">Where to.</param>
+    /// <param name="command">Provides the terminal on which the progress bar is drawn.</param>
     /// <param name="total">Total units of work; null if unknown.</param>
-    /// <param name="done">Returns the completed units. Called on another thread than the work's, as the next one.</param>
-    /// <param name="describe">Says what was done, for people.</param>
+    /// <param name="done">Returns the completed units. Like <c>describe</c>, it is called concurrently with the work.</param>
+    /// <param name="describe">Returns the progress text that is shown next to the bar.</param>
     /// <param name="work">The operation.</param>
     public static Task<T> RunAsync<T>(CommandContext command, long? total, Func<long> done, Func<string> describe, Func<Task<T>> work)
     {
@@ -23,7 +23,7 @@ internal static class ProgressDisplay
             .StartAsync(context => FollowAsync(context, command.Clock, total, done, describe, work));
     }
 
-    /// <summary>As above, for an operation on records.</summary>
+    /// <summary>Runs an operation, and shows a progress bar with the number of records processed.</summary>
     public static Task<T> RunAsync<T>(CommandContext command, long? total, Func<(long Done, long Records)> state, Func<Task<T>> work) =>
         RunAsync(
             command, total, () => state().Done, () => string.Create(CultureInfo.InvariantCulture, $"{state().Records:N0} records"), work);

@@ -13,7 +13,7 @@ internal static class RecordLine
 {
     private const string Form = "a record is an object with key (or key_b64) and value (or value_b64)";
 
-    /// <returns>Null, or an error message.</returns>
+    /// <returns>An error message, or null if the line is valid.</returns>
     public static string? TryParse(ReadOnlySpan<byte> line, out ByteString key, out ByteString value)
     {
         (ByteString? foundKey, ByteString? foundValue) = (null, null);
@@ -38,7 +38,7 @@ internal static class RecordLine
         string? error = null;
         while (error is null && reader.Read() && reader.TokenType == JsonTokenType.PropertyName)
             error = ReadField(ref reader, ref key, ref value);
-        // Read again to ensure that nothing follows.
+        // Read on to check that nothing follows the JSON object.
         while (error is null && reader.Read())
             error = Form;
         return error;

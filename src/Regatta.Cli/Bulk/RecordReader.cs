@@ -28,12 +28,12 @@ internal sealed class RecordReader(Stream input, long fromLine, bool skipMalform
 
     public long BytesRead => Interlocked.Read(ref _bytesRead);
 
-    /// <summary>Lines that are not records: the first, or with skipMalformed the first 100.</summary>
+    /// <summary>The first malformed line, or the first 100 if malformed lines are skipped.</summary>
     public IReadOnlyList<LineError> Errors => _errors;
 
     public long Malformed { get; private set; }
 
-    /// <summary>Ends at the end of the input, or at the first malformed line unless these are skipped.</summary>
+    /// <summary>Yields records until the input ends. Stops at the first malformed line, unless <c>skipMalformed</c> is set.</summary>
     public async IAsyncEnumerable<PutRecord> ReadAsync([EnumeratorCancellation] CancellationToken token)
     {
         PipeReader reader = PipeReader.Create(input, new StreamPipeReaderOptions(bufferSize: 128 << 10, leaveOpen: true));

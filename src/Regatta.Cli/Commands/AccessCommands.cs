@@ -113,7 +113,7 @@ internal static class AccessCommands
         common.Runs(create, async (run, token) =>
         {
             string created = await run.Client.Access.CreateTokenAsync(run.Get(who), token);
-            // The simple format is what --token-file reads.
+            // The simple format prints only the token, so the output can be saved and passed to --token-file.
             await (run.Format() == OutputFormat.Simple ? run.Context.PrintLineAsync(created) : run.PrintFieldsAsync(("token", created)));
         });
         Command delete = new("delete", "Delete all of an identity's tokens, except the one used to run this command.") { who };

@@ -6,7 +6,7 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary>The arguments that tell a backup command where the backups are, and their key.</summary>
+/// <summary>The arguments that give a backup command the location of the backups and their encryption key.</summary>
 internal sealed class BackupPlace
 {
     private readonly Positional<string> _place = new("PLACE", "Backup location: a local directory or s3://BUCKET/PREFIX.");
@@ -18,7 +18,7 @@ internal sealed class BackupPlace
     public static ValueOption<string> MakeId() => new("--backup", "BACKUP",
         "Name of the backup, as shown by `regatta backup list`. Defaults to the complete backup with the newest data.", defaultValue: "");
 
-    /// <summary>The time of a backup's data; null: unknown.</summary>
+    /// <summary>Formats the time up to which a backup contains all writes. Null if that time is unknown.</summary>
     public static string? DataTime(StoredBackup backup) => backup.Manifest.AsOf == DateTimeOffset.UnixEpoch
         ? null
         : backup.Manifest.AsOf.UtcDateTime.ToString("yyyy-MM-dd'T'HH:mm:ss'Z'", CultureInfo.InvariantCulture);
@@ -33,7 +33,7 @@ internal sealed class BackupPlace
     {
         if (BackupStorage.Problem(run.Get(_place)) is { } problem)
             throw CommandException.Usage("PLACE " + problem, "");
-        // A script whose variable is not set must not make or accept plain backups.
+        // Reject an empty file name, so that an unset variable in a script cannot silently turn encryption off.
         return run.Get(_key) is ""
             ? throw CommandException.Usage($"{_key.Name} is empty")
             : BackupStorage.Open(run.Get(_place), run.Get(_key) ?? "", run.Context.Clock);

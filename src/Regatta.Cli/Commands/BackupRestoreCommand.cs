@@ -54,7 +54,7 @@ internal static class BackupRestoreCommand
                 throw new CommandException(ExitCode.Failed, $"table {taken.Name} exists, and nothing was changed",
                     "restore under another name with --as, or replace it with --replace");
             await CheckAsync(run, backups, steps.Where(step => step.Replaces && HasDraftOrRing(present, step.Name)), token);
-            // Not the rules of an older backup: they may have rights and tokens that were revoked since.
+            // Always use the newest access rules. An older backup may contain rights and tokens that have since been revoked.
             StoredBackup? rules =
                 !run.Get(withoutAccess) && await RestoreAccessAsync(run, all.NewestRules, isDryRun: true, token) ? all.NewestRules : null;
             string[] caveats = [.. Caveats(all, backup, chosen, isWhole: names.Length == 0)];
@@ -102,8 +102,8 @@ internal static class BackupRestoreCommand
         }
     }
 
-    /// <summary>What the restored tables may lack.</summary>
-    /// <param name="isWhole">No tables were named, so the operator expects all of the site's.</param>
+    /// <summary>Returns warnings about data or access rules that the chosen backup may be missing.</summary>
+    /// <param name="isWhole">True if the operator named no tables, and so expects to restore all of them.</param>
     private static IEnumerable<string> Caveats(BackupList all, StoredBackup backup, ImmutableArray<BackedUpTable> chosen, bool isWhole)
     {
         ILookup<string, (StoredBackup Backup, BackedUpTable Table)> copies = all.Copies();
@@ -119,7 +119,7 @@ internal static class BackupRestoreCommand
             yield return "no backup here records access rules: unless this site has rules, everybody can read the tables";
     }
 
-    /// <returns>Whether the site gets the rules of <paramref name="backup"/>: it has some, and the site has none.</returns>
+    /// <returns>True if <paramref name="backup"/> has access rules and the site has none, so that the backup's rules are used.</returns>
     private static async Task<bool> RestoreAccessAsync(Invocation run, StoredBackup? backup, bool isDryRun, CancellationToken token)
     {
         if (backup?.Manifest.Catalogue is not { Rules.Length: > 0 } catalogue)
@@ -130,7 +130,8 @@ internal static class BackupRestoreCommand
         }
         catch (RegattaException e) when (e.Status == StatusCode.PermissionDenied)
         {
-            // Only a site with rules says so. The administrator of a table may still restore that table.
+            // PermissionDenied means that the site already has rules. Continue, because a table's administrator is still allowed to restore
+            // that table.
             return false;
         }
     }
@@ -144,7 +145,7 @@ internal static class BackupRestoreCommand
         return names.Length == 0 ? backup.Manifest.Tables : [.. backup.Manifest.Tables.Where(table => names.Contains(table.Name))];
     }
 
-    /// <param name="rules">The backup whose access rules the site gets.</param>
+    /// <param name="rules">The backup from which the access rules will be restored, if any.</param>
     private static async Task<List<string>> PlanAsync(
         Invocation run, StoredBackup backup, string[] caveats, StoredBackup? rules, Step[] steps, CancellationToken token)
     {
@@ -167,7 +168,7 @@ internal static class BackupRestoreCommand
         return plan;
     }
 
-    /// <param name="hasChanged">The command has changed the site already.</param>
+    /// <param name="hasChanged">True if this command has already changed the site by installing access rules.</param>
     private static async Task RestoreAsync(
         Invocation run, BackupSet backups, StoredBackup backup, Step[] steps, ulong bump, bool hasChanged, CancellationToken token)
     {
@@ -193,7 +194,10 @@ internal static class BackupRestoreCommand
         }
     }
 
-    /// <summary>Says what a restore has done before it failed. The exit code promises "nothing was changed" only if that is true.</summary>
+    /// <summary>
+    /// Builds the error for a restore that failed partway, listing which tables were restored. Uses an exit code that means "nothing was
+    /// changed" only if that is true.
+    /// </summary>
     private static CommandException Stopped(
         (int Code, string Message, string Hint) failure, StoredBackup backup, string[] names, int done, bool hasChanged)
     {
@@ -214,6 +218,6 @@ internal static class BackupRestoreCommand
 
     /// <summary>The restore of one table.</summary>
     /// <param name="Name">The table's name at the site.</param>
-    /// <param name="Replaces">The site has such a table. One that is created after the plan is never replaced.</param>
+    /// <param name="Replaces">True if the table existed when the plan was made. A table created later is never replaced.</param>
     private sealed record Step(BackedUpTable Table, string Name, bool Replaces);
 }

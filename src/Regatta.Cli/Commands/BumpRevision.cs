@@ -2,7 +2,7 @@ using Regatta.Cli.Input;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary>The option <c>--bump-revision</c> of the commands that make a history break.</summary>
+/// <summary>The <c>--bump-revision</c> option of the recovery commands that make revisions jump ahead (a history break).</summary>
 internal static class BumpRevision
 {
     public static ValueOption<ulong> Create() => new(

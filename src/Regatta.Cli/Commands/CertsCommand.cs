@@ -75,8 +75,8 @@ internal static class CertsCommand
         return command;
     }
 
-    // So that commands on the node's machine need no other address. Nodes that share a machine must not be able to
-    // pretend to be each other.
+    // Adds localhost to a node certificate's hosts, so that commands on the node's machine can connect over loopback. Skips this for a node
+    // with a loopback address, because nodes that share a machine could then impersonate each other.
     public static string[] HostsOf(string[] names) => IPAddress.TryParse(names[0], out IPAddress? address) && IPAddress.IsLoopback(address)
         ? names
         : [.. names, "localhost", "127.0.0.1"];
@@ -85,7 +85,7 @@ internal static class CertsCommand
     {
         foreach ((string name, string[] hosts) in wanted)
         {
-            // *.NAME is for all hosts right below NAME, such as the pods of a Kubernetes service.
+            // Allow wildcards: *.NAME matches all hosts directly below NAME, such as the pods of a Kubernetes service.
             if (hosts.FirstOrDefault(static host => Uri.CheckHostName(
                 host.StartsWith("*.", StringComparison.Ordinal) ? host[2..] : host) == UriHostNameType.Unknown) is { } host)
                 throw CommandException.Usage($"\"{host}\" is not a valid host name or address", "write hosts without port");

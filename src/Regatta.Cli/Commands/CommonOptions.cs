@@ -75,16 +75,16 @@ internal sealed class CommonOptions(CommandContext context)
 
     public Option<string?> Output { get; } = MakeOutput();
 
-    /// <summary>For the commands that make one call.</summary>
+    /// <summary>The --session option, which keeps read-your-writes consistency from one command to the next.</summary>
     public ValueOption<string?> Session { get; } = new("--session", "FILE",
         "Session file, created if it does not exist. Reads at any node or site see everything that earlier commands read or wrote using "
             + "this file. Do not share the file between concurrent commands.");
 
-    /// <summary>One of the <see cref="ReadOptions"/>.</summary>
+    /// <summary>The --forward option, which <see cref="ReadOptions"/> adds to the commands that read keys.</summary>
     public Flag Forward { get; } = new(
         "--forward", "Let the leader site answer if a follower site is too far behind for --session, --min-revision or --max-staleness.");
 
-    /// <summary>For the commands that write keys.</summary>
+    /// <summary>The --message option of the commands that write keys.</summary>
     public ValueOption<string?> Message { get; } = new(
         "--message", "TEXT", "Describe the change, like a commit message. `regatta kv history` or `regatta release log` shows it.")
     { Aliases = { "-m" } };
@@ -116,7 +116,7 @@ internal sealed class CommonOptions(CommandContext context)
             {
                 return await action(run, token);
             }
-            // The probe needs a real network.
+            // WrongPort probes the endpoint over the real network, so skip it if the context supplies its own channels.
             catch (RegattaException e) when (WrongPort.IsPossible(e) && context.OpenChannel is null)
             {
                 throw await WrongPort.ExplainAsync(e, run.Connection, token);
@@ -130,7 +130,7 @@ internal sealed class CommonOptions(CommandContext context)
         return command;
     }
 
-    /// <summary>Sets what a command does that succeeds unless it throws.</summary>
+    /// <summary>Sets a command's action. The command exits with 0 unless the action throws.</summary>
     public Command Runs(Command command, Func<Invocation, CancellationToken, Task> action) => Runs(command, async (run, token) =>
     {
         await action(run, token);
@@ -175,7 +175,10 @@ internal sealed class CommonOptions(CommandContext context)
         };
     }
 
-    /// <summary>The sign-in that covers all endpoints. Null if there is none, or the command has a token or a certificate.</summary>
+    /// <summary>
+    /// Finds the sign-in that <c>regatta login</c> saved for all of the command's endpoints. Null if there is none, or if the command was
+    /// given a token or a certificate.
+    /// </summary>
     public SavedSignIn? SignInFor(ParseResult parsed)
     {
         SignInFile file = new(context);
@@ -197,7 +200,7 @@ internal sealed class CommonOptions(CommandContext context)
 
     private static string ReadToken(string file) => file.Length > 0 ? UserFile.ReadText(file).Trim() : "";
 
-    // Another option's default may not be known yet.
+    // Falls back to the environment variable itself, because the parser may not have computed the default of --context yet.
     private static SavedContext Saved(CommandContext context, SymbolResult result) => SavedContexts.Load(context.Environment).Find(
         result.GetValue<string>("--context") is { Length: > 0 } name ? name : Variable(context, SavedContexts.Variable, ""),
         context.Environment);
@@ -229,7 +232,10 @@ internal sealed class CommonOptions(CommandContext context)
         return option;
     }
 
-    /// <summary>A context that is named on the command line comes before the environment; any other comes after it.</summary>
+    /// <summary>
+    /// Computes an option's default. A context named with --context takes precedence over the environment variable, which takes precedence
+    /// over a context selected in any other way.
+    /// </summary>
     private static string Default(
         CommandContext context, SymbolResult result, string variable, Func<SavedContext, string?> setting, string otherwise)
     {

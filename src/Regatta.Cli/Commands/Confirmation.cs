@@ -7,7 +7,8 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Cli.Commands;
 
 /// <summary>
-/// The step before a command can lose data: print a plan, stop with --dry-run, ask in a terminal, and need --yes without one.
+/// Guards a command that can lose data: prints a plan, and asks the operator to confirm it. With --dry-run, the command stops after the
+/// plan. Outside a terminal, --yes is required.
 /// </summary>
 internal sealed class Confirmation
 {
@@ -23,13 +24,15 @@ internal sealed class Confirmation
 
     public bool IsDryRun(Invocation run) => run.Get(_dryRun);
 
-    /// <summary>The operator is asked, and may answer long after the plan was made.</summary>
+    /// <summary>Whether the operator will be prompted. If so, the plan may be out of date by the time they answer.</summary>
     public bool Asks(Invocation run) => !run.Get(_yes);
 
-    /// <summary>Prints the plan and asks. The plan is the output of a dry run; otherwise it goes to standard error.</summary>
+    /// <summary>
+    /// Prints the plan and asks for confirmation. The plan goes to standard output in a dry run, and to standard error otherwise.
+    /// </summary>
     /// <param name="plan">One fact per line: what happens, what is lost, and where a better copy is.</param>
     /// <param name="answer">What the operator types to confirm, such as the name of the table.</param>
-    /// <returns>False: this is a dry run, and the command must end without a change.</returns>
+    /// <returns>False if this is a dry run, in which case the command must not change anything.</returns>
     /// <exception cref="CommandException">The operator has not confirmed.</exception>
     public async Task<bool> ConfirmAsync(Invocation run, IEnumerable<string> plan, string answer, CancellationToken token)
     {
@@ -51,8 +54,8 @@ internal sealed class Confirmation
             : throw new CommandException(ExitCode.Failed, "not confirmed; nothing was changed");
     }
 
-    /// <summary>Gets the plan from a dry run at the server, asks, and then makes the change.</summary>
-    /// <param name="change">Its argument is true for the dry run.</param>
+    /// <summary>Gets the plan from a dry run at the server, asks for confirmation, and then makes the change.</summary>
+    /// <param name="change">Sends the request. Called with true for the dry run, and with false for the real change.</param>
     public async Task ChangeSitesAsync(Invocation run, string sites, Func<bool, Task<SiteChange>> change, CancellationToken token)
     {
         if (await ConfirmAsync(run, (await change(true)).Plan, sites, token))

@@ -5,24 +5,27 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary>The connection options for a suggested command, each preceded by a space. Never includes the secret in --token.</summary>
+/// <summary>
+/// Builds the connection options for the commands that hints suggest. Each option is preceded by a space. The secret in --token is never
+/// included.
+/// </summary>
 internal sealed class ConnectionHints(ParseResult parsed, CommonOptions common, IReadOnlyDictionary<string, string> environment)
 {
-    /// <summary>The options that the user typed.</summary>
+    /// <summary>The connection options that the user typed for the current command.</summary>
     public string Here => Typed(common.Endpoints) + Typed(common.Context) + Identity;
 
     private string Identity => Typed(common.Authorities) + Typed(common.Certificate) + Typed(common.Key) + Typed(common.TokenFile);
 
-    /// <summary>Quotes a word for a shell. Other sites choose their addresses, so they must not be able to end the command.</summary>
+    /// <summary>Quotes a word for a shell. Addresses are reported by other sites, which must not be able to inject commands.</summary>
     public static string Quoted(string word) =>
         word.Length > 0 && word.All(static letter => char.IsAsciiLetterOrDigit(letter) || "-_.,:/@".Contains(letter))
             ? word
             : $"'{word.Replace("'", "'\"'\"'", StringComparison.Ordinal)}'";
 
-    /// <summary>Reaches exactly this node.</summary>
+    /// <summary>Returns the command-line options that connect to exactly the given node.</summary>
     public string ToNode(string endpoint) => To(endpoint, nodes => nodes.SequenceEqual(Addresses(endpoint)));
 
-    /// <summary>Reaches any node of this node's site.</summary>
+    /// <summary>Returns the command-line options that connect to any node in the given node's site.</summary>
     public string ToSite(string endpoint) => To(endpoint, nodes => nodes.Intersect(Addresses(endpoint)).Any());
 
     /// <returns>Null if the leader site has not reported its address.</returns>
@@ -30,7 +33,7 @@ internal sealed class ConnectionHints(ParseResult parsed, CommonOptions common, 
         : known.Sites.FirstOrDefault(static site => site.Leads) is { Endpoint.Length: > 0 } leader ? ToSite(leader.Endpoint)
         : null;
 
-    /// <summary>One --context for each context that has none of this command's endpoints.</summary>
+    /// <summary>Returns a --context option for each known context that shares no endpoint with the current command.</summary>
     public string[] OtherContexts() => [.. Contexts(nodes => !nodes.Intersect(Addresses(parsed.GetValue(common.Endpoints)!)).Any())];
 
     private static IEnumerable<string> Addresses(string endpoints) => CommaList.Split(endpoints).Select(static one => one.Split("://")[^1]);

@@ -70,7 +70,7 @@ internal static class ContextCommands
     private static string? Given(ParseResult parsed, Option<string> option) =>
         parsed.GetResult(option) is { Implicit: false } ? parsed.GetValue(option) : null;
 
-    // Other commands may run in other directories.
+    // Saves an absolute path, because later commands may run in another working directory.
     private static string? File(ParseResult parsed, Option<string> option) =>
         Given(parsed, option) is { Length: > 0 } path ? Path.GetFullPath(path) : null;
 }

@@ -66,7 +66,7 @@ internal sealed class Invocation(ParseResult parsed, CommonOptions common, Comma
         }
         catch (OperationCanceledException) when (interrupted.IsCancellationRequested)
         {
-            // Ctrl-C is the normal way to end this.
+            // Ctrl-C is the normal way to end a repeating command.
         }
     }
 

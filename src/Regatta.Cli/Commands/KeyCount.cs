@@ -8,10 +8,13 @@ namespace Regatta.Cli.Commands;
 
 /// <summary>How many keys a command is about to delete or replace, for its plan.</summary>
 /// <param name="Text">Such as "12 keys at revision 40", or why the number is unknown.</param>
-/// <param name="IsDenied">The caller may not read these keys.</param>
+/// <param name="IsDenied">True if the caller has no permission to read the keys.</param>
 internal sealed record KeyCount(string Text, bool IsDenied)
 {
-    /// <summary>Unreadable keys are no error: a damaged table can be replaced, and a client that may only write can delete.</summary>
+    /// <summary>
+    /// Counts the keys. A failed read yields "unknown" instead of an error, so that a damaged table can still be replaced and a write-only
+    /// client can still delete.
+    /// </summary>
     /// <exception cref="RegattaException">The table does not exist.</exception>
     public static async Task<KeyCount> ReadAsync(Invocation run, string table, KeySelection keys, CancellationToken token)
     {

@@ -7,7 +7,9 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta table revert</c> for one key: writes an earlier value again. Needs rights only to that key, at any site.</summary>
+/// <summary>
+/// <c>regatta table revert</c> for one key: writes an earlier value again. Works at any site, and requires rights only to that key.
+/// </summary>
 internal static class KeyRevert
 {
     public static async Task RunAsync(Invocation run, PastState past, CancellationToken token)

@@ -9,7 +9,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta limit</c>: the size of a table, the write rate of an identity, and the tables of a site.</summary>
+/// <summary><c>regatta limit</c>: limits the size of a table, the write rate of a client, or which tables a site stores.</summary>
 internal static class LimitCommands
 {
     private const string TableSize = "table-size";
@@ -71,7 +71,7 @@ internal static class LimitCommands
             : run.Client.Access.SetPlacementAsync(
                 new() { Placement = new() { Sites = sites, Tables = { CommaList.Split(tables) } }, DryRun = isDryRun }, token);
 
-    // The API reads 0 as no limit, but an operator who writes 0 wants to stop all writes.
+    // Rejects 0: the API treats it as "no limit", whereas an operator who types 0 wants to stop all writes.
     private static long ParseSize(string text) => ByteSize.TryParse(text, out long size, out _) && size > 0
         ? size
         : throw CommandException.Usage($"\"{text}\" is not a size greater than 0", $"write a size such as 500MiB, or {Unlimited}");
@@ -115,7 +115,7 @@ internal static class LimitCommands
         });
     }
 
-    /// <summary>Each value has the form that <c>limit set</c> accepts.</summary>
+    /// <summary>Lists the limits of one kind, with values in the format that <c>limit set</c> accepts.</summary>
     private static async Task<IEnumerable<object?[]>> RowsAsync(RegattaClient client, string limit, CancellationToken token) => limit switch
     {
         TableSize => (await client.Quotas.ListAsync(token)).Sizes.Select(

@@ -13,7 +13,7 @@ namespace Regatta.Cli.Commands;
 /// <summary><c>regatta lock</c>: acquires a distributed lock and runs a command while holding it.</summary>
 internal static class LockCommand
 {
-    /// <summary>Ctrl-C reaches the command, too, and it may need a moment to end.</summary>
+    /// <summary>How long the child process gets to exit after Ctrl-C, which it receives too, before it is killed.</summary>
     private static readonly TimeSpan TimeToEnd = TimeSpan.FromSeconds(10);
 
     public static Command Create(CommonOptions common)
@@ -70,7 +70,7 @@ internal static class LockCommand
         return process.ExitCode;
     }
 
-    /// <summary>After Ctrl-C the command may end by itself. If the lock is lost it must not go on.</summary>
+    /// <summary>Gives the child process time to exit after Ctrl-C, then kills it. Kills it at once if the lock is lost.</summary>
     private static async Task EndAsync(Process process, CancellationToken lost)
     {
         using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(lost);

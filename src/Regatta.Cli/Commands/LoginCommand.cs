@@ -8,7 +8,7 @@ using Regatta.Server.Access.Oidc;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta login</c>: signs in by OpenID Connect, or out.</summary>
+/// <summary><c>regatta login</c>: signs in with OpenID Connect, or signs out.</summary>
 internal static class LoginCommand
 {
     public static Command Create(CommonOptions common)
@@ -46,7 +46,10 @@ internal static class LoginCommand
         await run.PrintFieldsAsync(("name", caller.Name), ("groups", caller.Groups.ToArray()));
     }
 
-    /// <summary>One sign-in serves all sites of an issuer. A second login at the same nodes starts over, for another user.</summary>
+    /// <summary>
+    /// Returns an ID token. For new nodes, reuses a saved sign-in from the same issuer. Logging in again at the same nodes starts a fresh
+    /// sign-in, so that the user can switch accounts.
+    /// </summary>
     private static async Task<string> GetTokenAsync(
         SignInInfo site, string[] nodes, CommandContext context, CancellationToken cancellationToken)
     {
@@ -69,7 +72,7 @@ internal static class LoginCommand
             using IDisposable locked = await file.LockAsync(cancellationToken);
             List<SavedSignIn> all = file.Read();
             SavedSignIn next = replace(all.Find(IsOfSite));
-            // Commands take the first match, and a site may have changed its issuer.
+            // Save this sign-in first: commands use the first match, and an entry from the site's previous issuer may match too.
             file.Write([next with { Nodes = [.. next.Nodes.Union(nodes)] }, .. all.Where(one => !IsOfSite(one))]);
             return next.IdToken;
         }

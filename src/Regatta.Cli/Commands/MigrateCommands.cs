@@ -11,7 +11,7 @@ namespace Regatta.Cli.Commands;
 /// <summary><c>regatta migrate</c>: moves the content of a running etcd into a table.</summary>
 internal sealed class MigrateCommands(CommonOptions common)
 {
-    /// <summary>For calls that read or write many keys.</summary>
+    /// <summary>The minimum timeout, long enough for calls that read or write many keys.</summary>
     private static readonly TimeSpan LeastTimeout = TimeSpan.FromMinutes(1);
 
     private readonly Positional<string> _table = new("TABLE", "Name of the table that receives the keys.");
@@ -64,7 +64,7 @@ internal sealed class MigrateCommands(CommonOptions common)
             }
             catch (OperationCanceledException) when (token.IsCancellationRequested && import.IsFollowing)
             {
-                // Ctrl-C is the normal way to end this.
+                // Ctrl-C is the normal way to stop following etcd.
             }
         });
     }
@@ -95,7 +95,7 @@ internal sealed class MigrateCommands(CommonOptions common)
         common.Runs(command, async (run, token) =>
         {
             using EtcdConnection etcd = new(Source(run), Login(run));
-            // All reads are linearizable, and a session would not survive a new copy of the table.
+            // Use no session: all reads are linearizable anyway, and copying the table again would invalidate a session.
             ClientOptions options = run.Connection;
             using RegattaClient client = new(options with { Timeout = Patient(options), Session = Session.None });
             try

@@ -26,7 +26,7 @@ internal sealed class ReadOptions
             command.Add(option);
     }
 
-    /// <summary>A request for --table that has no keys yet.</summary>
+    /// <summary>Creates a read request with the table and the consistency options. The caller fills in the keys.</summary>
     public RangeRequest Request(Invocation run, Consistency otherwise)
     {
         Consistency consistency = run.Get(_consistency) is { } text ? Enum.Parse<Consistency>(text, ignoreCase: true) : otherwise;
@@ -34,7 +34,7 @@ internal sealed class ReadOptions
         {
             Table = run.TableBytes,
             Consistency = consistency,
-            // Go Regatta knows only this field.
+            // Go Regatta ignores Consistency and understands only Linearizable.
             Linearizable = consistency != Consistency.Local,
             MinRevision = run.Get(_minRevision),
             MaxStalenessMs = run.Get(_maxStaleness) is { } most ? (ulong)Duration.Parse(most, _maxStaleness.Name).TotalMilliseconds : 0,

@@ -4,7 +4,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary>The last step of <c>regatta backup restore</c>: gives a site without quotas those of the backup.</summary>
+/// <summary>The last step of <c>regatta backup restore</c>: restores the backup's quotas if the site has none.</summary>
 internal static class RestoredQuotas
 {
     /// <summary>A failure is only a warning, because the tables have been restored.</summary>

@@ -9,8 +9,8 @@ namespace Regatta.Cli.Commands;
 /// <summary>Keeps a session (read-your-writes, monotonic reads) across commands: saves its token to a file after each change.</summary>
 internal static class SessionFile
 {
-    /// <param name="errors">Receives an error if the file cannot be written; the call itself was done.</param>
-    /// <exception cref="CommandException">The file contains something else.</exception>
+    /// <param name="errors">Receives a warning if the file cannot be written. The request itself has completed by then.</param>
+    /// <exception cref="CommandException">The file does not contain a session token.</exception>
     public static Session Open(string path, TextWriter errors)
     {
         try

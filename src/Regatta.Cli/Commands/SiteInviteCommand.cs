@@ -43,7 +43,7 @@ internal static class SiteInviteCommand
                 TtlMs = (ulong)Duration.Parse(run.Get(ttl), ttl.Name).TotalMilliseconds,
             };
             InviteResponse reply = await run.Client.Access.InviteAsync(request, token);
-            // The simple format is what --join-file reads.
+            // The simple format prints only the tokens, in the form that --join-file reads.
             await (run.Format() == OutputFormat.Simple
                 ? run.Context.PrintLineAsync(string.Join('\n', reply.Tokens))
                 : run.PrintRowsAsync(["node", "token"], hosts.Zip(reply.Tokens, static (node, text) => (object?[])[node, text])));

@@ -94,7 +94,7 @@ internal static class SiteNodeCommands
 
     private static async Task ReplaceAsync(Invocation run, ulong old, NodeAddress node, CancellationToken token)
     {
-        // A second run finds the new node there.
+        // If the command is being rerun, this list already contains the new node.
         SiteNode[] before = await NodesAsync(run, token);
         if (before.FirstOrDefault(known => known.NodeId == old) is not { } replaced)
             throw new CommandException(ExitCode.Failed, $"node {old} is not a member of this site",
@@ -102,7 +102,8 @@ internal static class SiteNodeCommands
         if (node.Id != old)
         {
             ThrowIfTaken(node, before);
-            // Otherwise a mistyped id would remove a node without a plan, and add none.
+            // Refuse a "new" node that is already a member. Otherwise a mistyped ID would remove the old node without confirmation and add
+            // no replacement.
             if (replaced.State != SiteNode.Types.State.Leaving
                 && before.Any(known => known.NodeId == node.Id && known.State == SiteNode.Types.State.Member))
                 throw new CommandException(ExitCode.Failed, $"node {node.Id} has already joined",
@@ -170,7 +171,7 @@ internal static class SiteNodeCommands
     private static object[] Row(SiteNode node) =>
         [node.NodeId, node.Address, StateWords.Of(node.State), node.Votes, node.Tables, node.IsConnected ? "yes" : "no"];
 
-    /// <summary>What the operator has to do now.</summary>
+    /// <summary>Tells the operator how to start a node that is waiting to join.</summary>
     private static void Explain(NodeAddress node, IEnumerable<SiteNode> nodes, CommandContext context)
     {
         if (nodes.FirstOrDefault(known => known.NodeId == node.Id) is not { State: SiteNode.Types.State.Joining })

@@ -11,7 +11,7 @@ internal static class SitePromoteCommand
 {
     private static readonly string[] Columns = ["table", "revision", "former_leader_revision"];
 
-    // The node waits for sites that do not answer.
+    // Planning needs a long timeout, because the node waits for sites that do not answer.
     private static readonly TimeSpan LeastPlanTimeout = TimeSpan.FromSeconds(15);
 
     public static Command Create(CommonOptions common)
@@ -86,7 +86,7 @@ internal static class SitePromoteCommand
                 run.Warn(
                     $"table {table.Name}: "
                         + $"revisions {table.Revision + 1} to {table.FormerLeaderRevision} of the former leader site are missing here");
-            // Only the plan of a forced promotion has said that writes may be lost.
+            // Missing revisions are a failure when taking over from Go Regatta. With --force, the operator has accepted the loss.
             return request.FromGoRegatta && lacking.Length > 0 ? ExitCode.Failed : ExitCode.Ok;
         });
     }
@@ -110,8 +110,8 @@ internal static class SitePromoteCommand
         }
     }
 
-    /// <summary>Shows the plan, and adds it to the request.</summary>
-    /// <returns>False: there is nothing to do.</returns>
+    /// <summary>Gets the promotion plan, adds it to the request, and asks for confirmation.</summary>
+    /// <returns>False for a dry run, or if there is nothing to do.</returns>
     private static async Task<bool> ConfirmAsync(
         Invocation run, Confirmation confirmation, PromoteRequest request, string site, CancellationToken token)
     {

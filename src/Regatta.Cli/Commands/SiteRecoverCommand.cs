@@ -5,7 +5,7 @@ using Regatta.Server.Operations.Recovery;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta site recover</c>: makes the data directory of a stopped node a site of one node.</summary>
+/// <summary><c>regatta site recover</c>: turns the data directory of a stopped node into a single-node site.</summary>
 internal static class SiteRecoverCommand
 {
     private static readonly string[] Columns = ["table", "revision", "complete"];

@@ -6,10 +6,12 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta site witnesses</c>: lists or names the sites that grant the leader site's lease.</summary>
+/// <summary>
+/// <c>regatta site witnesses</c>: lists or sets the witnesses, the sites that grant the leader site its lease to accept writes.
+/// </summary>
 internal static class SiteWitnessesCommand
 {
-    // A change lasts one lease, and the node waits for sites that do not answer.
+    // The timeout is long because changing the witnesses takes one lease period, and the node waits for sites that do not answer.
     private static readonly TimeSpan LeastTimeout = TimeSpan.FromSeconds(45);
 
     public static Command Create(CommonOptions common)

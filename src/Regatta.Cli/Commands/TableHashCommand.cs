@@ -39,7 +39,7 @@ internal static class TableHashCommand
 
     private static string Hex(ByteString hash) => Convert.ToHexStringLower(hash.Span);
 
-    // True: all nodes have answered, and no two of them differ.
+    // Warns about errors and mismatches. Returns true if all nodes answered and their hashes agree.
     private static bool Report(Invocation run, string table, TableHashResponse reply, NodeHash[] answers)
     {
         foreach (NodeHash node in reply.Nodes.Where(node => node.Error.Length > 0))

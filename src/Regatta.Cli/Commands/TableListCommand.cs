@@ -8,7 +8,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta table list</c>: one row per table, with its replication or its Raft log.</summary>
+/// <summary><c>regatta table list</c>: prints one row per table, with its replication status or its Raft log indexes.</summary>
 internal static class TableListCommand
 {
     public static readonly string[] Columns =
@@ -33,10 +33,10 @@ internal static class TableListCommand
         });
     }
 
-    /// <summary>The cells of <see cref="Columns"/>.</summary>
+    /// <summary>Returns a table's output row, in the order of <see cref="Columns"/>.</summary>
     public static object?[] Row(TableHealth table)
     {
-        // In other states the leader site's revision is only the last one known.
+        // Show the leader site's revision only while the table is replicating. In other states it may be out of date.
         Following? current = table.Following is { State: Following.Types.State.Following or Following.Types.State.CatchingUp }
             ? table.Following
             : null;
@@ -54,7 +54,7 @@ internal static class TableListCommand
         try
         {
             HealthResponse health = await run.Client.Site.HealthAsync(token);
-            // This call fails if the node has no tables because it has not received the catalogue yet.
+            // An empty list can mean that the node has not received the catalogue of tables yet. ListAsync throws in that case.
             if (health.Tables.Count == 0)
                 await run.Client.Tables.ListAsync(token);
             await run.PrintRowsAsync(Columns, health.Tables.Select(Row));

@@ -66,7 +66,7 @@ internal static class TableLogCommand
             : KeysText(entry, format == OutputFormat.Table ? KeysInTable : entry.Keys.Count),
     ];
 
-    /// <summary>Bytes, because a key need not be UTF-8.</summary>
+    /// <summary>Formats the keys that a revision changed. Returns bytes, because a key need not be UTF-8.</summary>
     private static ByteString? KeysText(TableLogEntry entry, int most)
     {
         List<byte> text = [];

@@ -66,7 +66,7 @@ internal static class TableRevertCommand
         }
 
         await confirmation.ConfirmAsync(run, [.. plan, "--dry-run lists the keys"], table, token);
-        // A time could mean another revision by now.
+        // Use the revision that the plan showed, because the same timestamp could resolve to another revision by now.
         if (state.StateCase == PastState.StateOneofCase.TimeMs)
             state.Revision = pages[0].Revision;
         state.PlannedAt = pages[0].Header.Revision;
@@ -80,7 +80,7 @@ internal static class TableRevertCommand
         }
     }
 
-    /// <summary>A follower site can make the plan, but would refuse to carry it out.</summary>
+    /// <summary>Fails early at a follower site, which can plan a revert but cannot execute it. In a dry run, only warns.</summary>
     private static async Task CheckSiteAsync(Invocation run, bool isDryRun, CancellationToken token)
     {
         SitesResponse known = await run.Client.Site.SitesAsync(token);

@@ -10,12 +10,15 @@ using Regatta.Security;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary>Explains an endpoint that is open but does not answer gRPC. Asks a node's HTTP port for the client port.</summary>
+/// <summary>
+/// Diagnoses an endpoint that accepts connections but does not answer gRPC. If it is a node's HTTP port, asks the node for the correct
+/// client port.
+/// </summary>
 internal static class WrongPort
 {
     private const int MaxReplyBytes = 1 << 16;
 
-    /// <summary>False if nothing listens at the endpoint, or if it is silent.</summary>
+    /// <summary>Whether a wrong port could explain the error. False if nothing listens at the endpoint, or if it timed out.</summary>
     public static bool IsPossible(RegattaException e) =>
         e is { Kind: FailureKind.Unreachable, InnerException: RpcException { Status.DebugException: { } cause } }
         && cause.GetBaseException()
@@ -32,7 +35,7 @@ internal static class WrongPort
         };
     }
 
-    /// <returns>The client URLs of the site; empty if the caller may not see them, and null if this is not a node's HTTP port.</returns>
+    /// <returns>The site's client URLs. Empty if access is denied, and null if the endpoint is not a node's HTTP port.</returns>
     private static async Task<string[]?> AskAsync(Endpoint endpoint, ClientOptions options, CancellationToken token)
     {
         CertificateStore store = options.Certificates is { } files

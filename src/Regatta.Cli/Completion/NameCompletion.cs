@@ -30,11 +30,11 @@ internal sealed class NameCompletion(RootCommand root, ParserConfiguration parse
         if (FindCursor(parsed.RootCommandResult) is not var (symbol, typed) || typed.StartsWith('-') || !(IsTable(symbol) || IsKey(symbol)))
             return false;
 
-        // A key press must not wait for the issuer, so the token is not renewed here.
+        // Use the saved token without renewing it, because tab completion must not wait for the identity provider.
         Func<string>? idToken = common.SignInFor(parsed) is { } signIn ? () => signIn.IdToken : null;
         using Invocation run = new(parsed, common, context) { TokenSource = idToken };
         RegattaClient client = run.Client;
-        // The `release` commands accept neither drafts nor rings.
+        // The `release` commands take only plain table names, so do not suggest TABLE@draft or TABLE@RING for them.
         bool isRelease = parsed.CommandResult.Parent is CommandResult { Command.Name: "release" };
         string named = parsed.CommandResult.Children.OfType<ArgumentResult>()
             .FirstOrDefault(static one => one.Argument.Name == "TABLE")?.Tokens is [var first] ? first.Value : run.Table;
@@ -48,7 +48,9 @@ internal sealed class NameCompletion(RootCommand root, ParserConfiguration parse
         return true;
     }
 
-    /// <summary>Other people choose the names, which must not pass for an option or control the terminal.</summary>
+    /// <summary>
+    /// Rejects names that look like options or could control the terminal. Other users choose the names, so they are untrusted.
+    /// </summary>
     private static bool IsSafe(string name) => !name.StartsWith('-') && !name.Any(static one => char.IsControl(one) || one == '\uFFFD');
 
     private static (SymbolResult Symbol, string Typed)? FindCursor(SymbolResult result) => result is CommandResult command

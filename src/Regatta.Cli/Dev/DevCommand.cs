@@ -41,7 +41,7 @@ internal static class DevCommand
         command.SetAction((parsed, token) =>
         {
             string root = Root(parsed);
-            // Any site of the last run may be the leader site by now.
+            // Default to the sites of the last run, because any of them may have been promoted to leader site.
             ThrowIfUnreadable(root);
             DevManifest? last = DevManifest.Load(root);
             DevTopology size = DevTopology.Parse(parsed.GetValue(nodes) ?? last?.Nodes ?? 3, parsed.GetValue(sites) ?? last?.Sites ?? "1");
@@ -60,7 +60,7 @@ internal static class DevCommand
     /// <summary>The options of every node, site by site.</summary>
     /// <param name="root">The directory of all sites and nodes.</param>
     /// <param name="port">The client port of the first node; 0 for free ports.</param>
-    /// <param name="level">As in the option log-level.</param>
+    /// <param name="level">The value of the nodes' log-level option.</param>
     public static NodeOptions[] Options(string root, DevTopology size, int port, string level)
     {
         DevPorts ports = DevPorts.From(port, size, root);
@@ -94,7 +94,10 @@ internal static class DevCommand
             new DevManifest(control.Port, control.RunId, sites.Contexts(), size.Nodes, string.Join(',', size.Names)).Save(root);
     }
 
-    /// <summary>Runs before anything is written: no new site may be created beside nodes of another format version.</summary>
+    /// <summary>
+    /// Throws if an existing node directory is unreadable. Call this before writing anything, so that no new site is created next to data
+    /// in another format version.
+    /// </summary>
     private static void ThrowIfUnreadable(string root)
     {
         try
@@ -109,7 +112,10 @@ internal static class DevCommand
         }
     }
 
-    /// <summary>The locks of the nodes are not enough, because a killed node releases its lock.</summary>
+    /// <summary>
+    /// Locks the directory against a second <c>regatta dev</c>. The nodes' own locks are not enough, because a node stopped with <c>regatta
+    /// dev set</c> releases its lock.
+    /// </summary>
     private static IDisposable Lock(string root)
     {
         string path = Path.Combine(root, "dev.lock");

@@ -18,11 +18,13 @@ internal sealed class DevControl : IDisposable
 
     public int Port => _listener.Port;
 
-    /// <summary>Requests with another id are ignored.</summary>
+    /// <summary>Identifies this run of <c>regatta dev</c>. Requests with another ID are ignored.</summary>
     public Guid RunId { get; } = Guid.NewGuid();
 
-    /// <summary>Sends a request to the process that runs in the directory, and returns its answer once it has taken effect.</summary>
-    /// <exception cref="CommandException">No process runs there, or it refuses the request.</exception>
+    /// <summary>
+    /// Sends a request to the <c>regatta dev</c> that uses the data directory, and returns the reply once the request has taken effect.
+    /// </summary>
+    /// <exception cref="CommandException"><c>regatta dev</c> is not running, or it refuses the request.</exception>
     public static async Task<string> SendAsync(string directory, DevRequest request, CancellationToken token)
     {
         DevReply? reply = DevManifest.Load(directory) is { } run ? await TrySendAsync(run, request, token) : null;
@@ -107,7 +109,7 @@ internal enum DevAction
 }
 
 /// <summary>A request to the running <c>regatta dev</c>.</summary>
-/// <param name="Site">Null: all sites.</param>
+/// <param name="Site">The name of the site, or null for all sites.</param>
 internal sealed record DevRequest(DevAction Action, string? Site, TimeSpan Delay = default, Guid RunId = default);
 
 /// <summary>The exit code of a request, with its output or its error message.</summary>

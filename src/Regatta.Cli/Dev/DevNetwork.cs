@@ -5,8 +5,8 @@ using Regatta.Node.Options;
 namespace Regatta.Cli.Dev;
 
 /// <summary>
-/// The network between the sites of <c>regatta dev</c>. Each node reaches each node of another site through a relay of its own, so both
-/// ends of every connection are known, whichever site leads. See docs/design/decisions/0049-faults-in-regatta-dev.md.
+/// The simulated network between the sites of <c>regatta dev</c>. Each node reaches each node of another site through a dedicated TCP
+/// proxy, so the two sites of every connection are always known. See docs/design/decisions/0049-faults-in-regatta-dev.md.
 /// </summary>
 internal sealed class DevNetwork(IEnumerable<string> sites, TimeProvider clock) : IAsyncDisposable
 {

@@ -24,10 +24,10 @@ internal sealed class DevPorts
     private const int NodeStride = 10;
     private const int SiteStride = 100;
 
-    /// <summary>Where etcd's clients look.</summary>
+    /// <summary>The port that etcd clients use by default.</summary>
     private const int EtcdDefault = 2379;
 
-    // Below the range that the system uses for outgoing connections (32768 and up on Linux).
+    // Search for free ports below the range that the system uses for outgoing connections (32768 and up on Linux).
     private const int FirstProbed = 21_000;
     private const int LastProbed = 32_000;
 
@@ -40,7 +40,7 @@ internal sealed class DevPorts
     {
         (_base, _free, _size) = (basePort, free, size);
         _etcd = basePort + Etcd;
-        // An etcd may run on this machine.
+        // Use etcd's default ports only if they are free, because a real etcd may be running on this machine.
         if (basePort == Default && size.All.All(place => IsFree(EtcdDefault + Stride(place.Site, place.Node))))
             _etcd = EtcdDefault;
     }
@@ -55,15 +55,15 @@ internal sealed class DevPorts
         return new DevPorts(basePort, basePort > 0 || known == 0 ? 0 : FreeBlock(known, directory), size);
     }
 
-    /// <param name="site">From 0.</param>
-    /// <param name="node">From 1.</param>
+    /// <param name="site">The index of the site, starting at 0.</param>
+    /// <param name="node">The ID of the node, starting at 1.</param>
     public string ClientUrl(int site, int node) => Url(Port(site, node, 0));
 
     public string ReplicationUrl(int site, int node) => Url(Port(site, node, Replication));
 
     public string RestUrl(int site, int node) => Url(Port(site, node, Rest));
 
-    /// <summary>0: the system chooses.</summary>
+    /// <summary>The node's port for the etcd API, or 0 to let the operating system choose one.</summary>
     public int EtcdPort(int site, int node) => _base == 0 ? Port(site, node, Etcd) : _etcd + Stride(site, node);
 
     public string PeerAddress(int site, int node) => $"{IPAddress.Loopback}:{Port(site, node, Peers)}";

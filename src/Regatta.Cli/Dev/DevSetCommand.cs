@@ -7,7 +7,7 @@ namespace Regatta.Cli.Dev;
 /// <summary><c>regatta dev set</c>: causes and ends faults at the sites of a running <c>dev</c>.</summary>
 internal static class DevSetCommand
 {
-    // Bytes in flight wait out their delay even after a heal, so it must be short.
+    // Delays are capped because bytes already in flight stay delayed even after the site is set to `up` again.
     private static readonly TimeSpan MaxDelay = TimeSpan.FromSeconds(5);
 
     /// <param name="directory">Finds the data directory of the process to talk to.</param>

@@ -13,7 +13,7 @@ internal sealed class DevSites(StartedNodes nodes, DevNetwork network)
 
     private IEnumerable<IGrouping<string, StartedNode>> Sites => nodes.All.GroupBy(static node => node.Options.ClusterName);
 
-    /// <summary>The prefix keeps a command that was meant for a dev site away from a real site of the same name.</summary>
+    /// <summary>The name of a dev site's context. The prefix keeps commands from reaching a real site of the same name.</summary>
     public static string ContextOf(string site) => "dev-" + site;
 
     public Dictionary<string, SavedContext> Contexts() => Sites.ToDictionary(

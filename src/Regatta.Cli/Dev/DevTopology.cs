@@ -15,7 +15,7 @@ internal sealed record DevTopology(int Nodes, IReadOnlyList<string> Names)
     /// <summary>A single-node site has no peers.</summary>
     public bool HasPeers => Nodes > 1;
 
-    /// <summary>Site (from 0) and id of every node.</summary>
+    /// <summary>The zero-based site index and the node ID of every node.</summary>
     public IEnumerable<(int Site, int Node)> All =>
         [
             .. Enumerable.Range(1, Nodes).Select(static node => (0, node)),

@@ -13,7 +13,7 @@ internal sealed class LoopbackListener : IDisposable
     public int Port => ((IPEndPoint)_listener.LocalEndpoint).Port;
 
     /// <summary>Serves connections concurrently until it is cancelled, then waits for them to end.</summary>
-    /// <param name="serve">The connection is closed when this ends. Network errors end only that connection.</param>
+    /// <param name="serve">Handles one connection, which is closed afterwards. A network error ends only that connection.</param>
     public async Task ServeAsync(Func<Stream, CancellationToken, Task> serve, CancellationToken stop)
     {
         List<Task> open = [];
@@ -43,7 +43,7 @@ internal sealed class LoopbackListener : IDisposable
         }
         catch (Exception e) when (e is IOException or SocketException or OperationCanceledException)
         {
-            // The other end sees its connection close.
+            // No handling is needed: the client sees its connection close.
         }
     }
 }

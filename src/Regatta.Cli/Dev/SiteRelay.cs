@@ -4,7 +4,9 @@ using System.Threading.Channels;
 
 namespace Regatta.Cli.Dev;
 
-/// <summary>Carries TCP connections from one dev site to a node of another, subject to the uplinks of both sites.</summary>
+/// <summary>
+/// Proxies TCP connections from one dev site to a node of another, applying the simulated delays and outages of both sites.
+/// </summary>
 /// <param name="port">The node's replication port on 127.0.0.1.</param>
 internal sealed class SiteRelay(Uplink from, Uplink to, int port, TimeProvider clock)
 {

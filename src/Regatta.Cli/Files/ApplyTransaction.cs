@@ -4,7 +4,10 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Files;
 
-/// <summary>The transaction that carries out a plan, provided that its folder is still as the plan saw it (decision 0045).</summary>
+/// <summary>
+/// Builds the transaction of <c>regatta apply</c>, which writes the planned changes only if no key in the folder has changed since it was
+/// read (decision 0045).
+/// </summary>
 internal sealed class ApplyTransaction(FolderState seen, IReadOnlyList<Change> changes)
 {
     public TxnRequest Request { get; } = new()
@@ -15,8 +18,8 @@ internal sealed class ApplyTransaction(FolderState seen, IReadOnlyList<Change> c
     };
 
     /// <summary>
-    /// A read-only transaction with the same keys and values. It takes the route of <see cref="Request"/>, meets the same limits, and is
-    /// slightly smaller. So if the nodes refuse its size, they would refuse the write.
+    /// Builds a read-only transaction that tests the size limits. It has the keys and values of <see cref="Request"/>, goes through the
+    /// same nodes, and is slightly smaller. If it is too large, so is the write.
     /// </summary>
     public TxnRequest SizeProbe() => new()
     {
@@ -25,11 +28,14 @@ internal sealed class ApplyTransaction(FolderState seen, IReadOnlyList<Change> c
         Compare = { changes.Select(one => new Compare { Key = seen.Folder.FullKey(one.Key), Value = one.New ?? ByteString.Empty }) },
     };
 
-    /// <summary>The keys that invalidate the plan in a later state, in key order.</summary>
+    /// <summary>Returns the keys that were created, changed or deleted since the plan was made, in key order.</summary>
     public ByteString[] Conflicts(FolderState now) =>
         [.. seen.Pairs.Keys.Union(now.Pairs.Keys).Where(key => seen.ModRevision(key) != now.ModRevision(key)).Order(Change.KeyOrder)];
 
-    /// <summary>If no key is newer than the state, all keys were in it. If their number is the same, too, none was deleted.</summary>
+    /// <summary>
+    /// Builds the compares that prove a folder unchanged. If no key has a newer mod revision, none was created or updated. If the key count
+    /// is also the same, none was deleted.
+    /// </summary>
     private static Compare[] IsUnchanged(FolderState state)
     {
         Compare folder = new() { Key = state.Folder.Keys.Key, RangeEnd = state.Folder.Keys.RangeEnd };
@@ -40,7 +46,7 @@ internal sealed class ApplyTransaction(FolderState seen, IReadOnlyList<Change> c
             Result = Compare.Types.CompareResult.Less,
             ModRevision = (long)state.Revision + 1,
         };
-        // A compare of revisions is false for an empty range.
+        // An empty folder gets only the count check, because a revision compare is always false on an empty range.
         return state.Pairs.Count == 0 ? [sameCount] : [noneNewer, sameCount];
     }
 

@@ -13,7 +13,7 @@ internal static class DiffText
 {
     private const int ContextLines = 3;
 
-    /// <summary>Comparing lines takes quadratic time at worst.</summary>
+    /// <summary>Values with more lines are not diffed, because a diff takes quadratic time at worst.</summary>
     private const int MaxLines = 10_000;
 
     public static string Of(KeyFolder folder, IEnumerable<Change> changes, bool withValues, bool withColors)

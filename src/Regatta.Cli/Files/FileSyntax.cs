@@ -4,7 +4,7 @@ using Regatta.Cli.Settings;
 
 namespace Regatta.Cli.Files;
 
-/// <summary>Checks that a JSON or YAML file parses. The console's syntax.js gives the same verdicts.</summary>
+/// <summary>Checks that a JSON or YAML file parses. The web console's syntax.js accepts and rejects the same files.</summary>
 internal static partial class FileSyntax
 {
     /// <returns>The file, the line and what is wrong; null if the file parses or has another extension.</returns>
@@ -30,11 +30,14 @@ internal static partial class FileSyntax
 
     private static string Text(ByteString content) => content.ToStringUtf8().TrimStart('\uFEFF');
 
-    /// <summary>A tag that starts a line or a value, or has quotes in a quoted value. Other tags, as in alert rules, are YAML.</summary>
+    /// <summary>
+    /// Matches a template tag such as <c>{{</c> at the start of a line or value, or one that nests quotes in a quoted value. Tags
+    /// elsewhere, as in alert rules, are valid YAML.
+    /// </summary>
     [GeneratedRegex("""^[ \t-]*([^\s:#]+:[ \t]+)?(\{\{|\{%|<%|"[^"\n]*\{\{[^}"\\\n]*")""", RegexOptions.Multiline)]
     private static partial Regex TemplateTag();
 
-    /// <summary>Tags in a block of text are valid YAML, so they do not explain an error.</summary>
+    /// <summary>Matches a YAML block scalar. Template tags inside one are valid YAML, so they cannot cause a parse error.</summary>
     [GeneratedRegex(@"^( *)[\w.-]+: [|>][-+]?\r?\n(\1 [^\n]*\n?|\r?\n)*", RegexOptions.Multiline)]
     private static partial Regex BlockScalar();
 }

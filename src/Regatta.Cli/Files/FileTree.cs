@@ -9,10 +9,13 @@ namespace Regatta.Cli.Files;
 /// <summary>The files under a directory, read as keys and values. A link is read as a copy of its target.</summary>
 internal sealed class FileTree
 {
-    /// <summary>Stops a mistyped directory from filling the memory.</summary>
+    /// <summary>Limits the total size read, so that naming the wrong directory cannot exhaust memory.</summary>
     private const long MaxBytes = 1 << 30;
 
-    /// <summary>What an entry counts for besides its content. Links to directories can multiply entries that have none.</summary>
+    /// <summary>
+    /// Overhead charged against the size limit for each directory entry. Symbolic links to directories could otherwise produce any number
+    /// of empty entries.
+    /// </summary>
     private const int EntryBytes = 1 << 10;
 
     private const string OrIgnore = $"or list it in {IgnoreRules.FileName}";
@@ -37,7 +40,7 @@ internal sealed class FileTree
     /// <summary>The relative paths of the entries that were skipped.</summary>
     public List<string> Ignored { get; } = [];
 
-    /// <summary>A directory that does not exist is empty.</summary>
+    /// <summary>Reads all files under a directory. A missing directory is treated as empty.</summary>
     /// <exception cref="CommandException">An entry cannot be a key.</exception>
     public static FileTree Read(string root, CancellationToken token)
     {
@@ -47,10 +50,10 @@ internal sealed class FileTree
         return tree;
     }
 
-    /// <summary>File names can contain terminal escapes.</summary>
+    /// <summary>Escapes a path for printing, because file names can contain terminal escape sequences.</summary>
     public static string Printable(string path) => EscapedText.Of(Encoding.UTF8.GetBytes(path));
 
-    /// <summary>Whether a key has no file here, and the rules would ignore that file.</summary>
+    /// <summary>Whether the key has no file in this tree, and the ignore rules match the path that its file would have.</summary>
     public bool Ignores(ByteString key) =>
         !Values.ContainsKey(key) && KeyPaths.Layout([key]).TryGetValue(key, out string? path) && _rules.Ignores(path, isDirectory: false);
 
@@ -68,7 +71,7 @@ internal sealed class FileTree
         {
             if (writes.ContainsKey(key) || !(folders.Contains(path) || KeyPaths.Folders(path).Any(files.Contains)))
                 continue;
-            // A key that has become a folder moves into that folder.
+            // The key's file clashes with a directory of the same name, so rewrite the file at its new path.
             writes[key] = layout.ContainsKey(key)
                 ? Values[key]
                 : throw Refused(path, "has no key, and is in the way of another file", "delete it, or add --prune");
@@ -88,7 +91,7 @@ internal sealed class FileTree
         }
     }
 
-    /// <param name="folder">Empty, or ends with a slash.</param>
+    /// <param name="folder">The path relative to the root. It is empty or ends with a slash.</param>
     /// <param name="realFolder">The same folder with its links resolved.</param>
     private void AddDirectory(string folder, string realFolder, CancellationToken token)
     {
@@ -118,7 +121,10 @@ internal sealed class FileTree
         _open.Remove(realFolder);
     }
 
-    /// <summary>A link in a pull request must not make CI upload a file that is not part of the tree.</summary>
+    /// <summary>
+    /// Resolves a symbolic link, and rejects targets that are ignored or outside the tree. Otherwise a link in a pull request could make CI
+    /// upload any file.
+    /// </summary>
     /// <returns>The relative path of the final target.</returns>
     private string Follow(FileSystemInfo link, string path)
     {
@@ -136,7 +142,10 @@ internal sealed class FileTree
         return target;
     }
 
-    /// <summary>False for another spelling that the file system accepts, such as .ENV for .env. The rules would miss it.</summary>
+    /// <summary>
+    /// Whether the path is spelled exactly as in its directory listing. The file system may accept other spellings, such as .ENV for .env,
+    /// which would bypass the ignore rules.
+    /// </summary>
     private bool IsListed(string path)
     {
         string full = Path.GetFullPath(path, _realRoot);
@@ -163,7 +172,7 @@ internal sealed class FileTree
             throw CommandException.Usage($"{_root} contains more than {MaxBytes >> 30} GiB", "check the path, or use a subdirectory");
     }
 
-    /// <summary>A write at either end of a link would also change the file of another key.</summary>
+    /// <summary>Refuses to write to a symbolic link or a link's target, because that would also change another key's file.</summary>
     private void ThrowOnLinks(IEnumerable<string> written)
     {
         foreach (string path in written.SelectMany(static file => KeyPaths.Folders(file).Prepend(file)).Distinct())
@@ -187,11 +196,11 @@ internal sealed class FileTree
     private void WriteFile(string path, ByteString value, bool exists)
     {
         string full = Path.Join(_root, path);
-        // Fails unless it is empty.
+        // Remove a directory that is in the file's way. This throws unless the directory is empty.
         if (Directory.Exists(full))
             Directory.Delete(full);
         Directory.CreateDirectory(Path.GetDirectoryName(full)!);
-        // CreateNew fails if the file system takes two keys for the same name, such as `a` and `A`.
+        // CreateNew fails instead of overwriting if two keys map to one file, such as `a` and `A` on a case-insensitive file system.
         using FileStream file = new(full, exists ? FileMode.Create : FileMode.CreateNew, FileAccess.Write);
         file.Write(value.Span);
     }

@@ -7,7 +7,7 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Cli.Files;
 
 /// <summary>The content of a folder at one revision.</summary>
-/// <param name="Pairs">By relative key.</param>
+/// <param name="Pairs">The key-value pairs, indexed by the key without the folder's prefix.</param>
 internal sealed record FolderState(KeyFolder Folder, ulong Revision, Dictionary<ByteString, KeyValue> Pairs)
 {
     public static Task<FolderState> ReadAsync(RegattaClient client, KeyFolder folder, Consistency consistency, CancellationToken token) =>
@@ -23,14 +23,15 @@ internal sealed record FolderState(KeyFolder Folder, ulong Revision, Dictionary<
     }
 
     /// <summary>Reconstructs an earlier state from the changelog. Needs the right to read the whole table.</summary>
-    /// <returns>Also how many keys of the table keep their current state, because they have a lease or had one.</returns>
+    /// <returns>The state, and the number of the table's keys that were left as they are now because they have or had a lease.</returns>
     public static async Task<(FolderState State, ulong Skipped)> ReadPastAsync(
         RegattaClient client, KeyFolder folder, ulong revision, CancellationToken token)
     {
         FolderState state = await ReadAsync(client, folder, Consistency.Site, token);
         List<CompareResponse> pages =
             await client.History.CompareAsync(new PastState { Table = folder.Table, Revision = revision }, token).ToListAsync(token);
-        // The differences refer to the revision in their header, which is later if the table was written between the two calls.
+        // The differences are relative to the revision in their header. If the table was written between the two calls, first bring the
+        // state up to that revision.
         if (pages[0].Header.Revision > state.Revision)
             await state.ReplayAsync(client, pages[0].Header.Revision, token);
         foreach (Difference difference in pages.SelectMany(static page => page.Differences))
@@ -49,7 +50,7 @@ internal sealed record FolderState(KeyFolder Folder, ulong Revision, Dictionary<
 
     private async Task ReplayAsync(RegattaClient client, ulong last, CancellationToken token)
     {
-        // A watch of the folder alone would have to wait for a progress message to learn that nothing has changed.
+        // Watch the whole table. A watch on just the folder would have to wait for a progress message to learn that nothing changed.
         KeyFolder table = Folder with { Prefix = ByteString.Empty };
         await foreach (WatchResponse message in client.Kv.WatchAsync(table.WatchAfter(Revision), token))
         {

@@ -10,7 +10,7 @@ internal sealed class IgnoreRules(string root)
 
     private static readonly Rule[] Defaults = Parse([".env", ".env.*"], "", "the default rules");
 
-    /// <summary>By folder, which is empty or ends with a slash. Null for a folder that is ignored.</summary>
+    /// <summary>Caches the rules by folder path, which is empty or ends with a slash. The value is null for an ignored folder.</summary>
     private readonly Dictionary<string, Rule[]?> _rules = [];
 
     /// <param name="path">Relative to the root, with slashes. It need not exist.</param>
@@ -18,7 +18,7 @@ internal sealed class IgnoreRules(string root)
     public bool Ignores(string path, bool isDirectory)
     {
         int name = path.LastIndexOf('/') + 1;
-        // No rule includes .git: in CI it holds credentials, and a pull request can change the rules.
+        // .git is ignored whatever the rules say: in CI it holds credentials, and a pull request can change the rules.
         return KeyPaths.IsGit(path[name..]) || path[name..].Equals(FileName, StringComparison.OrdinalIgnoreCase)
             || RulesIn(path[..name]) is not { } rules
             || Array.FindLast(rules, rule => rule.Pattern.Matches(path[rule.Folder.Length..], isDirectory)) is { Includes: false };

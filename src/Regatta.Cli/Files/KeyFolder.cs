@@ -6,8 +6,8 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Files;
 
-/// <summary>The keys of a table that a directory stands for.</summary>
-/// <param name="Prefix">Empty, or ends with a slash.</param>
+/// <summary>The keys under one prefix of a table, which correspond to the files of a directory.</summary>
+/// <param name="Prefix">The key prefix. It is empty or ends with a slash.</param>
 internal sealed record KeyFolder(ByteString Table, ByteString Prefix)
 {
     private const int ShownKeyLength = 200;
@@ -21,7 +21,7 @@ internal sealed record KeyFolder(ByteString Table, ByteString Prefix)
     /// <summary>The full key, for an error message.</summary>
     public string Describe(ByteString relative) => EscapedText.Shortened(FullKey(relative).Span, ShownKeyLength);
 
-    /// <summary>The error for a command that would otherwise succeed with a mistyped prefix.</summary>
+    /// <summary>Creates the error for an empty folder, so that a command with a mistyped prefix does not silently succeed.</summary>
     public CommandException HasNoKeys(string verb) => new(ExitCode.NotFound, $"{this} has no keys to {verb}", "check --prefix and --table");
 
     public CreateWatch WatchAfter(ulong revision) =>

@@ -12,16 +12,21 @@ namespace Regatta.Cli.Files;
 /// </summary>
 internal static partial class KeyPaths
 {
-    /// <summary>Linux allows 4,095 bytes; the rest is for the directory. Every key of up to 1,024 bytes fits.</summary>
+    /// <summary>
+    /// The longest relative path. It leaves room for the root directory within Linux's limit of 4,095 bytes. Every key of up to 1,024 bytes
+    /// fits.
+    /// </summary>
     private const int MaxPathBytes = 3500;
 
     private const int MaxNameBytes = 255;
     private const string EmptyName = "%";
 
-    /// <summary>The file for a key that is also the folder of other keys.</summary>
+    /// <summary>The file name for a key that is also a folder: if <c>a/b</c> exists, key <c>a</c> is stored in <c>a/%value</c>.</summary>
     private const string FolderValue = "%value";
 
-    /// <summary>Ends a directory's name if the segment continues inside the directory.</summary>
+    /// <summary>
+    /// A key segment that is too long for one file name is split across nested directories, whose names end with this suffix.
+    /// </summary>
     private const string Continued = "%more";
 
     /// <summary>Assigns a path to each key. Leaves out keys whose path would exceed <see cref="MaxPathBytes"/>.</summary>
@@ -44,7 +49,9 @@ internal static partial class KeyPaths
             yield return path[..end];
     }
 
-    /// <summary>Accepts any path: a name that <see cref="Layout"/> would not write as an escape stands for itself.</summary>
+    /// <summary>
+    /// Converts any path to a key. Only names that <see cref="Layout"/> could have escaped are unescaped; others are taken literally.
+    /// </summary>
     public static ByteString KeyOf(string path)
     {
         string[] names = path.Split('/');
@@ -71,7 +78,7 @@ internal static partial class KeyPaths
     public static bool IsPathOf(ByteString key, string path) =>
         PathOf(key.Span) is var own && (path == own || path == $"{own}/{FolderValue}");
 
-    /// <summary>Some file systems ignore case, and HFS+ also ignores invisible characters.</summary>
+    /// <summary>Whether a name could refer to .git. Some file systems ignore case, and HFS+ also ignores invisible characters.</summary>
     public static bool IsGit(string name) => Invisible().Replace(name, "").Equals(".git", StringComparison.OrdinalIgnoreCase);
 
     /// <summary>False if Windows would refuse the path, or open another directory, a stream or a device.</summary>
@@ -111,12 +118,15 @@ internal static partial class KeyPaths
             || name.EndsWith(Continued, StringComparison.Ordinal) || !name.EnumerateRunes().All(IsPrintable) || IsEscaped(name);
     }
 
-    /// <summary>True for <c>%2Egit</c>, but not for <c>a%20b</c>, because a space needs no escape.</summary>
+    /// <summary>
+    /// Whether a file name is the escaped form of a key segment. True for <c>%2Egit</c>, but not for <c>a%20b</c>, because spaces are not
+    /// escaped.
+    /// </summary>
     private static bool IsEscaped(string name) =>
         Unescape(name) is var segment && segment.Length < Encoding.UTF8.GetByteCount(name)
         && Escape(segment, int.MaxValue, out _) == name && NeedsEscape(segment);
 
-    /// <summary>.NET decodes invalid UTF-8 as U+FFFD, also in file names.</summary>
+    /// <summary>U+FFFD counts as unprintable, because .NET substitutes it for invalid UTF-8, even in file names.</summary>
     private static bool IsPrintable(Rune rune) => rune != Rune.ReplacementChar && !Rune.IsControl(rune);
 
     /// <summary>Escapes as much of a segment as fits into <paramref name="room"/> bytes.</summary>
@@ -164,7 +174,9 @@ internal static partial class KeyPaths
     [GeneratedRegex(@"\p{Cf}")]
     private static partial Regex Invisible();
 
-    /// <summary>Windows drops a final dot or space, and GIT~1 is the short name of .git.</summary>
+    /// <summary>
+    /// Matches names that are invalid or special on Windows. For example, a final dot or space is dropped, and GIT~1 means .git.
+    /// </summary>
     [GeneratedRegex("""[\\:*?"<>|]|[. ]$|^(CON|CONIN\$|CONOUT\$|PRN|AUX|NUL|(COM|LPT)[0-9¹²³]|GIT~[0-9]+) *(\.|$)""",
         RegexOptions.IgnoreCase | RegexOptions.CultureInvariant)]
     private static partial Regex SpecialOnWindows();

@@ -5,13 +5,16 @@ using Regatta.Cli.Running;
 namespace Regatta.Cli.Files;
 
 /// <summary>A pattern in the syntax of gitignore(5), without the negation.</summary>
-/// <remarks>The library only translates the wildcards. Its own rules differ from git's: there, <c>/*.c</c> matches <c>a/b.c</c>.</remarks>
+/// <remarks>
+/// The <c>Matcher</c> library class is used only to translate wildcards into a regex. The library's own matching differs from git's: it
+/// lets <c>/*.c</c> match <c>a/b.c</c>.
+/// </remarks>
 internal sealed partial class PathPattern
 {
     private readonly Regex _paths;
     private readonly bool _needsDirectory;
 
-    /// <param name="place">Where the user wrote it.</param>
+    /// <param name="place">Where the pattern came from, for error messages.</param>
     /// <exception cref="CommandException">The pattern is malformed or unsupported.</exception>
     public PathPattern(string text, string place)
     {
@@ -22,7 +25,7 @@ internal sealed partial class PathPattern
 
     public bool Matches(string path, bool isDirectory) => (isDirectory || !_needsDirectory) && _paths.IsMatch(path);
 
-    /// <summary>Whether it matches a file, or a directory that contains the file.</summary>
+    /// <summary>Whether the pattern matches a file, or a directory that contains the file.</summary>
     public bool Covers(string file) =>
         Matches(file, isDirectory: false) || KeyPaths.Folders(file).Any(folder => Matches(folder, isDirectory: true));
 
@@ -41,7 +44,10 @@ internal sealed partial class PathPattern
         }
     }
 
-    /// <summary>Literals and open brackets that the library gets wrong. A rule that never matches could upload a secret.</summary>
+    /// <summary>
+    /// Finds special characters and unclosed brackets that <c>Matcher.ToRegex</c> translates wrongly. Such patterns are rejected, because
+    /// an ignore rule that never matches could let a secret be uploaded.
+    /// </summary>
     [GeneratedRegex(@"(?<!\[)[!^]|\\[.${}()|+]|(?<!\\)\[[^\]]*$")]
     private static partial Regex Mistranslated();
 

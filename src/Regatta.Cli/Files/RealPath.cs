@@ -1,9 +1,12 @@
 namespace Regatta.Cli.Files;
 
-/// <summary>realpath(3). .NET resolves only a path's last name, and removes <c>..</c> without looking for links before it.</summary>
+/// <summary>
+/// Implements realpath(3). .NET resolves links only in a path's last component, and removes <c>..</c> without resolving the links before
+/// it.
+/// </summary>
 internal static class RealPath
 {
-    /// <summary>The limit of Linux.</summary>
+    /// <summary>The maximum number of symbolic links to follow, the same as on Linux.</summary>
     private const int MostLinks = 40;
 
     /// <returns>A full path that contains no link; null if the path does not exist, or its links form a loop.</returns>

@@ -10,7 +10,7 @@ internal sealed class SyncModes(IEnumerable<string> options)
 
     private const UnixFileMode Default = UnixFileMode.UserRead | UnixFileMode.UserWrite | UnixFileMode.GroupRead | UnixFileMode.OtherRead;
 
-    /// <summary>The last match wins. A mode without a pattern comes first, so it cannot expose a file that a pattern protects.</summary>
+    /// <summary>The last matching rule wins. Rules without a pattern are sorted first, so they never override one with a pattern.</summary>
     private readonly Rule[] _rules = [.. options.Select(Parse).OrderBy(static rule => rule.Pattern is not null)];
 
     public UnixFileMode Of(string path) => Array.FindLast(_rules, rule => rule.Pattern?.Covers(path) ?? true)?.Mode ?? Default;
@@ -23,7 +23,7 @@ internal sealed class SyncModes(IEnumerable<string> options)
     {
         int separator = option.LastIndexOf('=');
         string digits = option[(separator + 1)..].TrimStart('0');
-        // sync has to read its own files.
+        // The mode must let the owner read, because `regatta sync` reads its own files.
         if (digits is not [>= '4' and <= '7', >= '0' and <= '7', >= '0' and <= '7'])
             throw CommandException.Usage($"--mode {option} has no octal mode from 400 to 777", "write it as 640, or as '*.key=600'");
         PathPattern? pattern = separator < 0 ? null : new PathPattern(option[..separator], "--mode");

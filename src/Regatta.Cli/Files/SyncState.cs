@@ -6,7 +6,10 @@ using Regatta.Storage.Files;
 
 namespace Regatta.Cli.Files;
 
-/// <summary>What <c>regatta sync</c> needs after a restart. Each snapshot has its own, so it switches with the files.</summary>
+/// <summary>
+/// The state that <c>regatta sync</c> needs after a restart. It is saved per snapshot of the files, so that state and files change
+/// atomically.
+/// </summary>
 /// <param name="Session">The session token, which keeps a lagging site from serving an older revision.</param>
 /// <param name="ExecPending">The command of --exec has not yet succeeded for these files.</param>
 internal sealed record SyncState(string Table, string Prefix, ulong Revision, string Session, bool ExecPending)

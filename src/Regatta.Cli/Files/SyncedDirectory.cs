@@ -10,7 +10,7 @@ using Regatta.Storage.Files;
 
 namespace Regatta.Cli.Files;
 
-/// <summary>A directory whose files all change in one step, which survives a crash. One process owns it. Not thread-safe.</summary>
+/// <summary>A directory whose files are all replaced in one atomic, crash-safe step. One process owns it. Not thread-safe.</summary>
 /// <remarks>
 /// Programs depend on the names and inotify events of a Kubernetes ConfigMap volume, so this follows kubelet's AtomicWriter.
 /// <c>NAME</c> links to <c>..data/NAME</c>, and <c>..data</c> links to the snapshot <c>..TIME</c>. A switch replaces <c>..data</c>, and
@@ -21,13 +21,19 @@ internal sealed class SyncedDirectory : IDisposable
 {
     public const string DataName = "..data";
 
-    /// <summary>Holds the lock, and a <see cref="SyncState"/> under each snapshot's name. Snapshots hold only keys.</summary>
+    /// <summary>
+    /// The directory for the lock file and for one <see cref="SyncState"/> file per snapshot. The snapshots themselves contain only the
+    /// keys' files.
+    /// </summary>
     private const string StateName = "..regatta";
 
     private const string LockName = "..lock";
     private const string NewLinkName = "..data_tmp";
 
-    /// <summary>For more files, one sync of the file system is faster, although it also waits for the data of other programs.</summary>
+    /// <summary>
+    /// The most files to fsync one by one. Beyond that, syncing the whole file system is faster, although it also waits for other programs'
+    /// data.
+    /// </summary>
     private const int MostSingleSyncs = 100;
 
     private readonly TimeProvider _clock;
@@ -71,8 +77,8 @@ internal sealed class SyncedDirectory : IDisposable
     public void SaveState(SyncState state) => state.Save(Path.Join(States, Current));
 
     /// <summary>Switches to these files and this state, unless the directory has the same files already.</summary>
-    /// <param name="files">By paths from <see cref="KeyPaths"/>.</param>
-    /// <returns>Whether it has switched.</returns>
+    /// <param name="files">The file contents, indexed by their paths from <see cref="KeyPaths"/>.</param>
+    /// <returns>True if the files were replaced.</returns>
     public bool Publish(Dictionary<string, ByteString> files, SyncState state, CancellationToken token)
     {
         string[] unlinked = [.. files.Keys.Select(static path => path.Split('/', 2)[0]).Distinct().Where(name => !IsOurLink(name))];
@@ -98,12 +104,12 @@ internal sealed class SyncedDirectory : IDisposable
         return differs;
     }
 
-    /// <summary>Deletes what the current snapshot does not need. A program that reads subdirectories would load it.</summary>
+    /// <summary>Deletes old snapshots and dangling links, which a program that scans subdirectories would otherwise load.</summary>
     public void RemoveUnused()
     {
         string? current = Current;
         string[] names = NamesIn(Root);
-        // The switch must be on disk before the old snapshot goes, even if a killed process made it.
+        // Make the ..data link durable before deleting the old snapshot. A killed process may have switched it without an fsync.
         if (names.Any(IsUnused))
             DurableFile.SyncDirectory(Root);
         foreach (string link in names.Where(name => name == NewLinkName || (IsOurLink(name) && !HasFile(name))))
@@ -123,7 +129,7 @@ internal sealed class SyncedDirectory : IDisposable
     private static string[] NamesIn(string directory) =>
         [.. new DirectoryInfo(directory).EnumerateFileSystemInfos().Select(static entry => entry.Name)];
 
-    /// <summary>Keeps an inherited setgid bit, which gives the files their group.</summary>
+    /// <summary>Creates a world-readable directory. Keeps an inherited setgid bit, which determines the group of new files.</summary>
     private static void CreateReadableDirectory(string path)
     {
         DirectoryInfo directory = Directory.CreateDirectory(path);
@@ -131,7 +137,7 @@ internal sealed class SyncedDirectory : IDisposable
             directory.UnixFileMode |= SyncModes.OfDirectories;
     }
 
-    /// <summary>Comparing with the disk rather than with the last revision also repairs local edits.</summary>
+    /// <summary>Whether a snapshot contains exactly the given files. Reads the disk, so that local edits are found and repaired.</summary>
     private bool Holds(string snapshot, Dictionary<string, ByteString> files)
     {
         EnumerationOptions options = new() { RecurseSubdirectories = true, AttributesToSkip = FileAttributes.ReparsePoint };
@@ -179,12 +185,13 @@ internal sealed class SyncedDirectory : IDisposable
 
     private void SwitchTo(string snapshot, string[] newNames)
     {
-        // Until the switch, these links open like missing files. So a crash never leaves a revision without its new files.
+        // Create the links for new files before switching ..data, so that a crash cannot leave the new revision without them. Until the
+        // switch they dangle, and behave like missing files.
         foreach (string name in newNames)
             File.CreateSymbolicLink(Path.Join(Root, name), TargetOf(name));
         DurableFile.SyncDirectory(Root);
         ReplaceLink(DataName, snapshot);
-        // A watcher of a new name needs an event at which it can read the file.
+        // Recreate the new links, so that file watchers get an event now that the files are readable.
         foreach (string name in newNames)
             ReplaceLink(name, TargetOf(name));
         DurableFile.SyncDirectory(Root);

@@ -7,7 +7,7 @@ internal static class Amounts
 {
     public static string Count(long count, string noun) => $"{count} {noun}{(count == 1 ? "" : "s")}";
 
-    /// <summary>Rounded up, so that an upper bound remains one.</summary>
+    /// <summary>Formats a duration. Rounds up, so that an upper bound such as staleness is never understated.</summary>
     public static string Age(ulong milliseconds) => (milliseconds / 1000.0) switch
     {
         < 1 => $"{milliseconds}ms",

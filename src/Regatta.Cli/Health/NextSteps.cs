@@ -4,13 +4,15 @@ using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
 namespace Regatta.Cli.Health;
 
-/// <summary>Suggests what to do about a finding. Each command can be pasted into a shell as it is, and none changes anything.</summary>
+/// <summary>
+/// Suggests what to do about a problem that <c>regatta status</c> found. The suggested commands are ready to paste and change nothing.
+/// </summary>
 internal sealed class NextSteps(ConnectionHints connection)
 {
     private const string CheckAgain = "status --wait 1m";
 
     /// <param name="isHere">Whether the site is the one that answered.</param>
-    /// <param name="leaderSite">Null: it is not known.</param>
+    /// <param name="leaderSite">The leader site's report, or null if the leader site is unknown.</param>
     public (string Advice, string Command) For(HealthFinding finding, SiteReport site, bool isHere, SiteReport? leaderSite)
     {
         if (finding is { Kind: Kind.Diverged, Table: "" })
@@ -27,7 +29,7 @@ internal sealed class NextSteps(ConnectionHints connection)
             Kind.NoMajority => ("Start or reconnect the other nodes. If they are lost for good", "site recover --help"),
             Kind.SiteSilent or Kind.NoReport when site.Endpoint.Length > 0 => ("Ask the site itself", "status"),
             Kind.SiteSilent => ("Start or reconnect the site, then", CheckAgain),
-            // A site whose report has arrived here is no reason to replace the leader site.
+            // Suggest a promotion only if the site that answered has lost the leader site itself, not if another site reports that.
             Kind.LeaderSiteUnreachable when isHere => ("If the leader site is lost for good", "site promote --force --dry-run"),
             Kind.NodeUnreachable => ("Start, reconnect or replace the node", "node list"),
             Kind.NotReady or Kind.Lagging or Kind.LeaderSiteUnreachable => ("See the affected tables", "table list"),

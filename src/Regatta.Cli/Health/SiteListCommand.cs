@@ -6,7 +6,9 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Health;
 
-/// <summary><c>regatta site list</c>: the sites of <c>regatta status</c>, with more lines and without a verdict.</summary>
+/// <summary>
+/// <c>regatta site list</c>: prints a longer version of the site table in <c>regatta status</c>, without the overall verdict.
+/// </summary>
 internal static class SiteListCommand
 {
     private const int MostSites = 30;

@@ -2,14 +2,14 @@ using Regatta.Cli.Output;
 
 namespace Regatta.Cli.Health;
 
-/// <summary>Prints sites for people, as a tree. Those that do not fit are counted by state.</summary>
+/// <summary>Prints sites as a tree. Sites beyond the limit are summarized as a count per state.</summary>
 internal sealed class SiteTable(SiteTree tree, DateTimeOffset now)
 {
     private const string Unknown = "?";
 
     private static readonly string[] Columns = ["site", "role", "state", "nodes", "staleness", "lag", "backup", "certificates"];
 
-    /// <param name="most">The relays of these sites are printed in addition.</param>
+    /// <param name="most">The maximum number of sites to print, not counting the relay sites that they replicate from.</param>
     public void Write(OutputSink output, IReadOnlyList<SiteView> sites, int most)
     {
         SiteLine[] lines = tree.Lines(sites, most);

@@ -4,11 +4,14 @@ using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 namespace Regatta.Cli.Health;
 
 /// <summary>A site's line in the tree.</summary>
-/// <param name="Depth">The number of relays between it and the leader site.</param>
-/// <param name="Below">The number of sites that it relays for, at any depth.</param>
+/// <param name="Depth">The number of relay sites between this site and the leader site.</param>
+/// <param name="Below">The number of sites that replicate through this site, directly or indirectly.</param>
 internal sealed record SiteLine(SiteView Site, int Depth, int Below);
 
-/// <summary>Arranges sites below their relays. Reports differ in age, so they may form a cycle; it is cut at one site.</summary>
+/// <summary>
+/// Arranges each site below the relay site that it replicates from. The sites' reports differ in age and can therefore describe a cycle,
+/// which is broken at one site.
+/// </summary>
 internal sealed class SiteTree
 {
     private readonly Dictionary<ByteString, SiteView> _byId;
@@ -30,8 +33,9 @@ internal sealed class SiteTree
     public SiteView? UpstreamOf(SiteView site) => site.Report.Leads ? null : _byId.GetValueOrDefault(site.Report.Upstream);
 
     /// <summary>
-    /// The most important of these sites, each after its relays: this site, the leader site, the worst problems, then relays. The sites
-    /// behind a silent relay add nothing, so they come last. A branch is as important as its most important site.
+    /// Picks the most important sites and returns them in tree order, each below its relays. The priority is: the local site, the leader
+    /// site, sites with the worst problems, then relays. Sites whose relay has stopped reporting come last. A branch ranks as high as its
+    /// most important site.
     /// </summary>
     public SiteLine[] Lines(IEnumerable<SiteView> sites, int most)
     {

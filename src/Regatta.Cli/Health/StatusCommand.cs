@@ -39,7 +39,7 @@ internal sealed class StatusCommand(Invocation run, NextSteps steps, bool showsA
 
     private static bool IsUnanswered(RegattaException e) => e.Kind is FailureKind.Unreachable or FailureKind.TimedOut;
 
-    /// <summary>Waiting does not give the caller more rights.</summary>
+    /// <summary>Whether any finding might clear up by waiting. A missing permission will not.</summary>
     private static bool CanImprove(HealthResponse health) =>
         health.Sites.SelectMany(static site => site.Findings).Any(static one => one.Kind != HealthFinding.Types.Kind.NotPermitted);
 
@@ -91,7 +91,7 @@ internal sealed class StatusCommand(Invocation run, NextSteps steps, bool showsA
             }
             catch (RegattaException e) when (IsUnanswered(e))
             {
-                // The last verdict no longer holds.
+                // Clear the previous status from the screen, because it may no longer be true.
                 await run.ClearScreenAsync();
                 run.Warn(e.Message);
             }

@@ -4,7 +4,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Health;
 
-/// <summary>The output of <c>regatta status</c> for programs. Unlike the screen, it is never shortened.</summary>
+/// <summary>The machine-readable output of <c>regatta status</c>. Unlike the output for people, it is never truncated.</summary>
 internal static class StatusRecords
 {
     public static readonly string[] SiteColumns =

@@ -34,7 +34,7 @@ internal sealed class StatusScreen(StatusView view, OutputSink output, bool show
         WriteTable(["table", "state", "revision", "size", "leader", "staleness"], WorstFirst(health.Tables).Select(Row), MostTables);
     }
 
-    /// <summary>Among tables that are equally well, to the second, the largest come first.</summary>
+    /// <summary>Sorts the least healthy tables first, comparing staleness in whole seconds. Ties go to the larger table.</summary>
     private static IEnumerable<TableHealth> WorstFirst(IEnumerable<TableHealth> tables) => tables.OrderByDescending(static table =>
         (table.Fault.Length > 0, table.Leader == 0, table.Following is { State: not Following.Types.State.Following },
             table.Following?.StalenessMs / 1000, table.DbBytes));

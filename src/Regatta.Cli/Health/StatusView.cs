@@ -4,7 +4,7 @@ using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
 namespace Regatta.Cli.Health;
 
-/// <summary>A finding of one site, with what to do about it.</summary>
+/// <summary>A health check finding at one site, with the suggested next step.</summary>
 internal sealed record FindingView(SiteReport Site, HealthFinding Finding, (string Advice, string Command) Next)
 {
     public bool IsProblem => Finding.Kind < Kind.Unchecked;
@@ -15,7 +15,7 @@ internal sealed record FindingView(SiteReport Site, HealthFinding Finding, (stri
 /// <summary>What is known of a site now. A figure is null if it is unknown, or if the last report is too old to vouch for it.</summary>
 internal sealed record SiteView(SiteReport Report, bool IsHere)
 {
-    /// <summary>The most urgent finding; null: there is none.</summary>
+    /// <summary>The site's most urgent health finding, or null if it has none.</summary>
     public Kind? Worst { get; } = Report.Findings.Min(static one => (Kind?)one.Kind);
 
     public bool IsCurrent => Worst is not (Kind.SiteSilent or Kind.NoReport);
@@ -37,7 +37,9 @@ internal sealed record SiteView(SiteReport Report, bool IsHere)
 
     public ulong? StalenessMs => Report is { Leads: false, HasStalenessMs: true } ? Report.StalenessMs : null;
 
-    /// <summary>A site knows what it lacks only while it hears from the leader site.</summary>
+    /// <summary>
+    /// The site's replication lag in bytes. Null if unknown: a site can measure it only while it hears from the leader site.
+    /// </summary>
     public ulong? BehindBytes =>
         IsCurrent && !Report.Leads && Report.Stalest.All(static table => table.Following is { BehindBytes: > 0, Reason: "" })
             ? Report.BehindBytes
@@ -68,12 +70,12 @@ internal sealed class StatusView
 
     public HealthResponse Health { get; }
 
-    /// <summary>The site that answered, the leader site, then the worst first.</summary>
+    /// <summary>All sites: first the one that answered, then the leader site, then the others from least to most healthy.</summary>
     public IReadOnlyList<SiteView> Sites { get; }
 
     public SiteTree Tree { get; }
 
-    /// <summary>Of all sites, the most urgent first.</summary>
+    /// <summary>The health findings of all sites, most urgent first.</summary>
     public IReadOnlyList<FindingView> Findings { get; }
 
     public string StateOf(SiteNode node) => node switch

@@ -113,7 +113,7 @@ internal static class CommandIndex
         ]),
     ];
 
-    /// <summary>Such as "kv get".</summary>
+    /// <summary>Returns the command's full name without "regatta", such as "kv get".</summary>
     public static string PathOf(Command command) => command.FullName()["regatta".Length..].TrimStart();
 
     public static Entry Of(Command command) => Groups.SelectMany(static group => group.Entries).FirstOrDefault(

@@ -83,7 +83,7 @@ internal sealed class HelpPage(IReadOnlyList<Option> connection, bool showsAll) 
     {
         object? value = symbol switch
         {
-            // The default of --token is a secret from the environment.
+            // Never print the default of --token, which is a secret from the environment.
             Option { HasDefaultValue: true, Name: not "--token" } option => option.GetDefaultValue(),
             Argument { HasDefaultValue: true } argument => argument.GetDefaultValue(),
             _ => null,

@@ -8,7 +8,7 @@ internal sealed class HelpWriter(TextWriter output)
 
     public void Paragraph(string text) => Wrap("", text);
 
-    /// <summary>Does not wrap the lines, so that they can be pasted.</summary>
+    /// <summary>Writes a section without wrapping its lines, so that they can be pasted.</summary>
     public void Lines(string heading, string[] lines)
     {
         if (lines.Length > 0)
@@ -23,7 +23,7 @@ internal sealed class HelpWriter(TextWriter output)
         Rows(rows, Math.Min(WidestName, rows.Max(static row => row.Name.Length)));
     }
 
-    /// <param name="nameWidth">A longer name gets a line of its own.</param>
+    /// <param name="nameWidth">The width of the name column. A longer name gets a line of its own.</param>
     public void Rows(IEnumerable<(string Name, string Text)> rows, int nameWidth)
     {
         foreach ((string name, string text) in rows)
@@ -35,7 +35,7 @@ internal sealed class HelpWriter(TextWriter output)
         }
     }
 
-    /// <summary>Starts the first line with <paramref name="margin"/>, and indents the others as far.</summary>
+    /// <summary>Word-wraps text. The first line starts with <paramref name="margin"/>, and the others are indented by its width.</summary>
     private void Wrap(string margin, string text)
     {
         int room = Width - margin.Length;

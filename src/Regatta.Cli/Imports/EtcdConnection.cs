@@ -13,7 +13,7 @@ namespace Regatta.Cli.Imports;
 /// <see cref="EtcdException"/>s. Thread-safe.
 /// </summary>
 /// <param name="options">The endpoints, certificates, timeout and clock.</param>
-/// <param name="login">Null: etcd needs no password.</param>
+/// <param name="login">The etcd user and password, or null if etcd needs none.</param>
 internal sealed class EtcdConnection(ClientOptions options, AuthenticateRequest? login) : IDisposable
 {
     private readonly ChannelSet _members = new(
@@ -24,7 +24,7 @@ internal sealed class EtcdConnection(ClientOptions options, AuthenticateRequest?
             ConnectTimeout = options.ConnectTimeout,
             PingDelay = TimeSpan.FromSeconds(30),
             PingTimeout = TimeSpan.FromSeconds(20),
-            // etcd sends up to 1,000 revisions in one message.
+            // No size limit, because etcd sends up to 1,000 revisions in one message.
             MaxReceiveBytes = null,
             StreamWindowBytes = 4 << 20,
             Clock = options.Clock,
@@ -72,7 +72,7 @@ internal sealed class EtcdConnection(ClientOptions options, AuthenticateRequest?
 
     private CallOptions Options(CancellationToken token)
     {
-        // A member that is cut off from its cluster must end a watch, not stay silent.
+        // The hasleader header makes a partitioned etcd member end a watch instead of leaving it silent.
         Metadata headers = new() { { "hasleader", "true" } };
         if (_token is { } known)
             headers.Add("token", known);
@@ -103,7 +103,7 @@ internal sealed class EtcdException(StatusCode status, string message) : Excepti
     /// <summary>The same call may succeed later.</summary>
     public bool IsTransient { get; init; }
 
-    /// <summary>The error for the operator.</summary>
+    /// <summary>Converts this failure to a command error with an exit code and a hint.</summary>
     public CommandException ForCommand() => IsTransient
         ? new(ExitCode.Unreachable, Message, "check --from; with TLS also --from-cacert, --from-cert and --from-key")
         : new(ExitCode.Failed, Message, status is StatusCode.PermissionDenied or StatusCode.Unauthenticated or StatusCode.InvalidArgument
@@ -111,9 +111,11 @@ internal sealed class EtcdException(StatusCode status, string message) : Excepti
             : "");
 }
 
-/// <summary>The import cannot get the revisions after the one that it has: it needs a new first state.</summary>
+/// <summary>
+/// The import cannot get the next revisions from etcd, for example after a compaction, and must start over with a full copy.
+/// </summary>
 internal sealed class HistoryLostException(string message) : Exception(message)
 {
-    /// <summary>The revision at which etcd was compacted; 0: not known.</summary>
+    /// <summary>The revision at which etcd was compacted, or 0 if unknown.</summary>
     public long Compacted { get; init; }
 }

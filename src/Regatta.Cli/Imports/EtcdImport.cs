@@ -14,33 +14,38 @@ namespace Regatta.Cli.Imports;
 /// <remarks>See docs/design/decisions/0040.</remarks>
 internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string table, CommandContext context)
 {
-    /// <summary>Keys that are compared before an import continues: different clusters can have the same id.</summary>
+    /// <summary>
+    /// The number of keys to compare with etcd before resuming an import. The cluster ID is not enough, because different clusters can have
+    /// the same one.
+    /// </summary>
     private const int SampleKeys = 1000;
 
-    /// <summary>For a lease that has ended at etcd. A later revision deletes its keys.</summary>
+    /// <summary>The placeholder TTL in seconds for a lease that has already ended in etcd. A later revision deletes its keys.</summary>
     private const long EndedLeaseTtl = 60;
 
     private const int MostCopies = 3;
 
-    /// <summary>Failures in a row after which a command ends, unless it follows.</summary>
+    /// <summary>The number of consecutive failures after which the command gives up. While following etcd, it retries forever.</summary>
     private const int MostFailures = 60;
 
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
     private readonly ImportCheck _check = new(etcd, client, table);
 
-    /// <summary>Failures that may still be retried. None until both stores have answered: then an address is probably wrong.</summary>
+    /// <summary>
+    /// The retries left. Zero until both etcd and Regatta have answered once, because an earlier failure probably means a wrong address.
+    /// </summary>
     private int _retries;
     private bool _hasAnswered;
 
-    /// <summary>The table was verified, and takes etcd's changes as they come.</summary>
+    /// <summary>True once the table has been verified and etcd's changes are being applied as they happen.</summary>
     public bool IsFollowing { get; private set; }
 
     /// <summary>Copies etcd or continues an earlier import, catches up, and verifies the table.</summary>
-    /// <param name="history">A new copy begins so many revisions before etcd's newest, if etcd still has them.</param>
-    /// <param name="restarts">Give up an unfinished import.</param>
-    /// <param name="follows">Go on until cancelled, or until another command has finished the import.</param>
-    /// <returns>The verified revision and its number of keys; null: another command has finished the import.</returns>
+    /// <param name="history">How many revisions before etcd's latest a new copy starts, if etcd still has them.</param>
+    /// <param name="restarts">Whether to discard an unfinished import and start over.</param>
+    /// <param name="follows">Whether to keep applying etcd's changes until cancelled, or until another command finishes the import.</param>
+    /// <returns>The verified revision and its number of keys. Null if another command has finished the import.</returns>
     public async Task<(long Revision, long Keys)?> RunAsync(long history, bool restarts, bool follows, CancellationToken token)
     {
         ImportStatus found = await RepeatAsync(() => StatusAsync(token), token);
@@ -51,7 +56,8 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
                 "to import again, run `regatta table delete` first");
         }
 
-        // The incarnations of the unfinished import that is to be replaced, and of the one that is known to copy this etcd; 0: none.
+        // Each copy of the table has an incarnation number (0 for none). `obsolete` is the unfinished import to replace, and `own` is the
+        // import that is known to come from this etcd.
         (long obsolete, long own) = (restarts ? found.Incarnation : 0, 0);
         for (int copies = 1; ; copies++)
         {
@@ -59,7 +65,8 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
             {
                 return await RepeatAsync(AttemptAsync, token);
             }
-            // An earlier command's import that cannot be compared any more may be of another etcd: the operator decides.
+            // Start over with a new copy, unless the table holds an unverified import from an earlier command. That import may come from
+            // another etcd, so only the operator can decide to discard it.
             catch (HistoryLostException e) when (copies < MostCopies && (own != 0 || obsolete != 0 || found.Source.Length == 0))
             {
                 Report($"{e.Message}; copying its newest revision");
@@ -96,8 +103,8 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
         },
         token);
 
-    /// <summary>Compares an unfinished import with etcd. Of a finished one it checks that etcd has accepted no write since.</summary>
-    /// <returns>The revision that was checked, and the number of keys that were compared; null: the import is finished.</returns>
+    /// <summary>Compares an unfinished import with etcd. For a finished import, checks that etcd has accepted no write since.</summary>
+    /// <returns>The revision that was checked, and the number of keys compared, which is null for a finished import.</returns>
     public Task<(long Revision, long? Keys)> VerifyAsync(CancellationToken token) => RepeatAsync<(long, long?)>(
         async () =>
         {
@@ -159,7 +166,9 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
         }
     }
 
-    /// <summary>The times are asked anew for each page and batch, because etcd's clients can use the id of a lease again.</summary>
+    /// <summary>
+    /// Adds each key's lease TTL. TTLs are fetched again for every page or batch, because etcd clients can reuse a lease ID.
+    /// </summary>
     private async Task<IEnumerable<ImportedKey>> WithLeasesAsync(IReadOnlyList<KeyValue> keys, CancellationToken token)
     {
         IReadOnlyDictionary<long, long> ttls = await etcd.TtlsAsync(keys.Select(static kv => kv.Lease), token);
@@ -188,7 +197,7 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
         return null;
     }
 
-    /// <summary>Applies etcd's revisions until the table has one, or until the import is finished.</summary>
+    /// <summary>Applies etcd's changes until the table reaches the given revision, or the import is finished.</summary>
     private async Task<ImportStatus> CatchUpAsync(ImportStatus status, long until, CancellationToken token)
     {
         while (status.Revision < until && status.FinishedRevision == 0)
@@ -207,7 +216,7 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
                 }
 
                 _retries = MostFailures;
-                // Otherwise another command imports, too.
+                // Another command is importing too, or has finished the import. Start again from the table's current status.
                 if (status.Revision != last || status.FinishedRevision > 0)
                     break;
             }
@@ -218,7 +227,8 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
 
     private async Task<ImportStatus> SwitchAsync(ImportStatus status, CancellationToken token)
     {
-        // No client has seen a later revision. Leases that expire at etcd from now on stay alive in the table.
+        // etcd's clients should be stopped by now, so this is the last revision that they saw. Leases that expire in etcd after it stay
+        // alive in the table.
         long last = await etcd.RevisionAsync(token);
         await ThrowIfOtherAsync(status, token);
         status = await CatchUpAsync(status, last, token);
@@ -256,7 +266,7 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
         }
     }
 
-    /// <summary>Before anything is applied to an existing table.</summary>
+    /// <summary>Throws unless the table is a copy of this etcd cluster. Call this before applying changes to an existing table.</summary>
     private async Task ThrowIfOtherAsync(ImportStatus status, CancellationToken token)
     {
         ThrowIfOtherSource(status);

@@ -16,10 +16,10 @@ internal sealed class EtcdReader(EtcdConnection etcd)
     private const int PageBytes = 4 << 20;
     private const int FirstPageKeys = 100;
 
-    /// <summary>Pages are large, because etcd counts all remaining keys for each.</summary>
+    /// <summary>Pages are large, because etcd counts all remaining keys in the range on every request.</summary>
     private const int MostPageKeys = 10_000;
 
-    /// <summary>Size at which a batch of changes ends with its revision.</summary>
+    /// <summary>Once a batch of changes reaches this size, it ends at the next revision boundary.</summary>
     private const int BatchBytes = 1 << 20;
 
     private const int LeasesAtOnce = 64;
@@ -50,7 +50,7 @@ internal sealed class EtcdReader(EtcdConnection etcd)
             }
             catch (HistoryLostException e) when (e.Compacted > 0)
             {
-                // Only a watch is told that revision.
+                // etcd reports its compaction revision only to a watch, not to a range request.
                 return e.Compacted;
             }
         }
@@ -71,7 +71,7 @@ internal sealed class EtcdReader(EtcdConnection etcd)
             }
             catch (EtcdException e) when (e.Status == StatusCode.ResourceExhausted && request.Limit > FirstPageKeys)
             {
-                // The values have become much larger.
+                // The page was too large because its values are much bigger than earlier ones. Retry with fewer keys.
                 request.Limit = FirstPageKeys;
                 continue;
             }
@@ -84,8 +84,10 @@ internal sealed class EtcdReader(EtcdConnection etcd)
         }
     }
 
-    /// <summary>The changes of all revisions after one and up to another, in batches of complete revisions without a gap.</summary>
-    /// <param name="withPrevious">The events have the records that they replace.</param>
+    /// <summary>
+    /// Yields the changes with <c>after &lt; revision &lt;= until</c> in batches. No revision is skipped or split across batches.
+    /// </summary>
+    /// <param name="withPrevious">Whether each event includes the previous key-value pair.</param>
     public async IAsyncEnumerable<IReadOnlyList<Event>> ChangesAsync(
         long after, long until, bool withPrevious, [EnumeratorCancellation] CancellationToken token)
     {
@@ -93,7 +95,8 @@ internal sealed class EtcdReader(EtcdConnection etcd)
             yield break;
         List<Event> batch = [];
         (long last, long bytes) = (after, 0);
-        // Not from after + 1: if etcd has compacted exactly that revision, older versions leave out its deletions in silence.
+        // Start at `after`, not `after + 1`: older etcd versions silently omit the deletions of the start revision if they were compacted
+        // at exactly that revision.
         WatchCreateRequest request = new() { Key = Zero, RangeEnd = Zero, StartRevision = after, PrevKv = withPrevious };
         await foreach ((WatchResponse response, bool hasNext) in WatchAsync(request, token))
         {
@@ -115,7 +118,8 @@ internal sealed class EtcdReader(EtcdConnection etcd)
             bool isDone = response.Events.Any(change => change.Kv.ModRevision >= until);
             if (isDone && last < until)
                 throw new HistoryLostException($"etcd skipped revision {last + 1}");
-            // A response has complete revisions. Those that have arrived meanwhile share a batch, and so a commit.
+            // A watch response never splits a revision, so the batch can end here. If the next response has already arrived, add it to the
+            // batch too, which saves a commit.
             if (batch.Count > 0 && (isDone || !hasNext))
             {
                 yield return batch;
@@ -130,14 +134,14 @@ internal sealed class EtcdReader(EtcdConnection etcd)
     /// <summary>The ids of all leases.</summary>
     public async Task<IEnumerable<long>> LeasesAsync(CancellationToken token)
     {
-        // The member answers from its own state, which a linearizable read brings up to date.
+        // An etcd member lists leases from its local state, so first bring it up to date with a linearizable read.
         await RevisionAsync(token);
         LeaseLeasesResponse all = await etcd.CallAsync(
             static (invoker, options) => new Lease.LeaseClient(invoker).LeaseLeasesAsync(new(), options), token);
         return all.Leases.Select(static lease => lease.ID);
     }
 
-    /// <summary>The full time in seconds of those leases that still exist.</summary>
+    /// <summary>Returns the granted TTL in seconds of each given lease that still exists.</summary>
     public async Task<IReadOnlyDictionary<long, long>> TtlsAsync(IEnumerable<long> leases, CancellationToken token)
     {
         ConcurrentDictionary<long, long> ttls = new();
@@ -152,11 +156,11 @@ internal sealed class EtcdReader(EtcdConnection etcd)
         return ttls;
     }
 
-    /// <summary>Endless. With each response: whether the next one has arrived already.</summary>
+    /// <summary>Yields watch responses indefinitely, each with a flag that says whether the next one has already arrived.</summary>
     private async IAsyncEnumerable<(WatchResponse Response, bool HasNext)> WatchAsync(
         WatchCreateRequest request, [EnumeratorCancellation] CancellationToken token)
     {
-        // Finds a member that works, and renews the token.
+        // This read selects a working etcd member and renews the auth token before the watch opens.
         await RevisionAsync(token);
         var (stream, failure) = etcd.Watch(token);
         Task<WatchResponse> next = NextAsync(new WatchRequest { CreateRequest = request });

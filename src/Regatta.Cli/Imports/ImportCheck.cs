@@ -16,7 +16,7 @@ internal sealed class ImportCheck(EtcdReader etcd, RegattaClient client, string 
     private const int ShownKeys = 5;
     private const int ShownLength = 80;
 
-    /// <summary>A key of etcd as a table has it.</summary>
+    /// <summary>Converts an etcd key-value pair to Regatta's type.</summary>
     public static TableKey Convert(KeyValue kv) => new()
     {
         Key = kv.Key,
@@ -28,9 +28,9 @@ internal sealed class ImportCheck(EtcdReader etcd, RegattaClient client, string 
     };
 
     /// <summary>Compares the table with etcd at the table's newest revision: keys, values, revisions, versions and leases.</summary>
-    /// <param name="most">Only so many keys are compared.</param>
+    /// <param name="most">The maximum number of keys to compare.</param>
     /// <returns>That revision, and the number of keys that were compared.</returns>
-    /// <exception cref="CommandException">They differ.</exception>
+    /// <exception cref="CommandException">The table differs from etcd.</exception>
     public async Task<(long Revision, long Keys)> CompareAsync(long most, CancellationToken token)
     {
         ByteString all = ByteString.CopyFrom(0);
@@ -56,10 +56,10 @@ internal sealed class ImportCheck(EtcdReader etcd, RegattaClient client, string 
     }
 
     /// <summary>
-    /// Looks for writes at etcd after a revision. The deletion of a key whose lease has ended is none: leases expire at etcd once their
-    /// holders have left it.
+    /// Looks for writes to etcd after a revision. Ignores deletions of keys whose lease has ended, because leases are expected to expire
+    /// once their holders have disconnected from etcd.
     /// </summary>
-    /// <returns>What was written; null: nothing.</returns>
+    /// <returns>A description of the writes, or null if there were none.</returns>
     public async Task<string?> FindWritesAsync(long after, CancellationToken token)
     {
         long newest = await etcd.RevisionAsync(token);
@@ -95,7 +95,7 @@ internal sealed class ImportCheck(EtcdReader etcd, RegattaClient client, string 
         while (await pages.MoveNextAsync());
     }
 
-    /// <param name="ours">Null: the table has no more keys.</param>
+    /// <param name="ours">The table's next key, or null if it has no more.</param>
     private static string? Difference(TableKey? ours, TableKey theirs) => ours?.Key.Span.SequenceCompareTo(theirs.Key.Span) switch
     {
         null or > 0 => $"only etcd has {Name(theirs.Key)}",

@@ -14,12 +14,12 @@ internal static class BytesArgument
     /// <param name="text">The argument.</param>
     /// <param name="what">The argument's name, for error messages.</param>
     /// <param name="escaped">Whether --escaped was given.</param>
-    /// <exception cref="CommandException">The file cannot be read.</exception>
+    /// <exception cref="CommandException">The text is not UTF-8, or has an invalid escape sequence.</exception>
     public static ByteString Parse(string text, string what, bool escaped)
     {
         if (escaped)
             return ParseEscaped(text, what);
-        // .NET replaces invalid UTF-8 in arguments with U+FFFD. Refuse it, since it would silently be another key.
+        // .NET replaces invalid UTF-8 in arguments with U+FFFD. Reject such text, or the command would silently use a different key.
         if (text.Contains('\uFFFD', StringComparison.Ordinal))
             throw CommandException.Usage($"{what} is not UTF-8", "use --escaped, and write bytes as \\xNN");
         return ByteString.CopyFrom(text, Encoding.UTF8);

@@ -2,10 +2,10 @@ using System.CommandLine;
 
 namespace Regatta.Cli.Input;
 
-/// <summary>What a command gets from its place in the tree of commands.</summary>
+/// <summary>Extension methods that walk the command tree to find a command's full name, inherited options and subcommands.</summary>
 internal static class CommandTree
 {
-    /// <summary>Such as "regatta kv get".</summary>
+    /// <summary>Returns the command as the user types it, such as "regatta kv get".</summary>
     public static string FullName(this Command command) =>
         command.Parents.FirstOrDefault() is Command parent ? $"{parent.FullName()} {command.Name}" : "regatta";
 

@@ -17,7 +17,7 @@ internal static class Duration
         ? value
         : throw CommandException.Usage($"{option}: \"{text}\" is not a duration from 1ms to 24h", "use a value such as 500ms, 5s or 1m");
 
-    /// <summary>More than 0 and at most a day.</summary>
+    /// <summary>Parses a duration from 1 ms to 24 hours.</summary>
     public static bool TryParse(string text, out TimeSpan value) =>
         TryParse(text, TimeSpan.FromMilliseconds(1), TimeSpan.FromDays(1), out value);
 

@@ -3,7 +3,7 @@ namespace Regatta.Cli.Input;
 /// <summary>Hints for words that people type because they know kubectl, Consul or etcdctl.</summary>
 internal static class Habits
 {
-    /// <param name="command">Such as "regatta kv".</param>
+    /// <param name="command">The full name of the command, such as "regatta kv".</param>
     /// <param name="word">An argument or option that the command does not know.</param>
     public static string? Hint(string command, string word) => (command, word) switch
     {

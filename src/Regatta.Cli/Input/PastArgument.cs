@@ -7,14 +7,15 @@ namespace Regatta.Cli.Input;
 /// <summary>Parses the value of <c>--to</c>: a revision, a time, or a duration before now.</summary>
 internal static class PastArgument
 {
-    /// <exception cref="CommandException">The text is none of these.</exception>
+    /// <exception cref="CommandException">The text is not a revision, a time or a duration.</exception>
     public static PastState Parse(string to, TimeProvider clock)
     {
         if (ulong.TryParse(to, NumberStyles.None, CultureInfo.InvariantCulture, out ulong revision))
             return new PastState { Revision = revision };
         if (Duration.TryParse(to, out TimeSpan ago))
             return new PastState { TimeMs = (clock.GetUtcNow() - ago).ToUnixTimeMilliseconds() };
-        // History shows whole seconds, and a time that was copied from there must include its change.
+        // Round up to the end of the second. `kv history` prints whole seconds, and a time copied from its output must include the change
+        // listed there.
         return DateTimeOffset.TryParse(to, CultureInfo.InvariantCulture, DateTimeStyles.AssumeLocal, out DateTimeOffset time)
             ? new PastState { TimeMs = time.ToUnixTimeMilliseconds() + (to.Contains('.', StringComparison.Ordinal) ? 0 : 999) }
             : throw CommandException.Usage($"--to must be a revision or a time, not {to}", "try 1234, 2026-12-24T18:00:00Z or 90m");

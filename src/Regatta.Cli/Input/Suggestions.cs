@@ -4,8 +4,8 @@ namespace Regatta.Cli.Input;
 internal static class Suggestions
 {
     /// <summary>
-    /// The candidate with the fewest edits (insert, delete, replace, swap neighbours), if they are at most a quarter of the word's letters,
-    /// or one. Otherwise the only candidate that starts with the word. Otherwise null, because a wrong suggestion is worse than none.
+    /// Returns the candidate closest to the word, if the edit distance is at most one or a quarter of the word's length. Otherwise returns
+    /// the only candidate that starts with the word, or null, because a wrong suggestion is worse than none.
     /// </summary>
     public static string? Of(string word, IEnumerable<string> candidates)
     {
@@ -19,11 +19,11 @@ internal static class Suggestions
         return all.Where(candidate => candidate.StartsWith(word, StringComparison.Ordinal)).ToArray() is [string only] ? only : null;
     }
 
-    /// <summary>"; did you mean X?", or nothing.</summary>
+    /// <summary>Returns "; did you mean X?" to append to an error message, or an empty string if no candidate is close.</summary>
     public static string Question(string word, IEnumerable<string> candidates) =>
         Of(word, candidates) is { } nearest ? $"; did you mean {nearest}?" : "";
 
-    // Ignore the common prefix of all candidates.
+    // The word's length without leading dashes or REGATTA_, which all candidates share.
     private static int Letters(string word) =>
         word.TrimStart('-').Length - (word.StartsWith("REGATTA_", StringComparison.Ordinal) ? "REGATTA_".Length : 0);
 

@@ -21,7 +21,7 @@ internal static class UserFile
         }
     }
 
-    /// <exception cref="CommandException">As <see cref="OpenRead"/>.</exception>
+    /// <exception cref="CommandException">The file cannot be read.</exception>
     public static string ReadText(string path)
     {
         using StreamReader reader = new(OpenRead(path));

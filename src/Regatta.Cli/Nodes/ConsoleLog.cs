@@ -11,21 +11,20 @@ internal static class ConsoleLog
 {
     private const string Timestamp = "yyyy-MM-ddTHH:mm:ss.fffZ";
 
-    // Standard output is for scripts. A log reader that blocks must not block the node.
+    // Log to standard error, because scripts read standard output. Drop messages if the queue is full, so that a slow log reader cannot
+    // block the node.
     private static readonly Action<ConsoleLoggerOptions> Options = console =>
     {
         console.LogToStandardErrorThreshold = LogLevel.Trace;
         console.QueueFullMode = ConsoleLoggerQueueFullMode.DropWrite;
     };
 
-    /// <param name="node">Its level is the least that is logged.</param>
+    /// <param name="node">Supplies the minimum log level and the log format.</param>
     /// <param name="context">Tells whether there is a terminal and whether colours are allowed.</param>
-    /// <param name="holdsWarnings">
-    /// Whether to drop warnings now; called for each of them. Has no effect if the level is higher than warning.
-    /// </param>
+    /// <param name="holdsWarnings">Called for each warning; returns true to drop it. Only used if the log level is exactly Warning.</param>
     public static ILoggerFactory Open(NodeOptions node, CommandContext context, Func<bool> holdsWarnings) =>
         LoggerFactory.Create(builder => Format(builder, node.LogsJson, context)
-            // The node's own message already has the web server's error.
+            // Silence the host's log, because the node's own error message already includes the web server's error.
             .AddFilter("Microsoft.Extensions.Hosting", LogLevel.None)
             .Services.Configure(Options)
             .Configure<LoggerFilterOptions>(filter => filter.Rules.Add(new LoggerFilterRule(

@@ -9,7 +9,7 @@ namespace Regatta.Cli.Nodes;
 /// <summary>Adds a command-line flag for each node option to a command, and reads the flags that the user has set.</summary>
 internal sealed class NodeFlags
 {
-    /// <summary>What it takes to run secure sites with backups. At most 20.</summary>
+    /// <summary>The options that --help lists: those needed to run secure sites with backups. Keep this to at most 20.</summary>
     private static readonly string[] Basic =
     [
         "data-dir", "site-name", "log-level", "tables.names", "backup.storage",

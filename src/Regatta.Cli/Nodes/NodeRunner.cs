@@ -12,20 +12,22 @@ namespace Regatta.Cli.Nodes;
 /// <summary>Runs nodes in the foreground: starts them, prints their addresses, waits for a signal or a failure, and stops them.</summary>
 internal static class NodeRunner
 {
-    /// <summary>The line that scripts wait for.</summary>
+    /// <summary>The line printed once all nodes are ready. Scripts wait for it.</summary>
     public const string Ready = "ready";
 
     private static readonly TimeSpan ReadyInterval = TimeSpan.FromMilliseconds(200);
 
-    /// <summary>Nodes that start together connect within this time, also on a busy machine.</summary>
+    /// <summary>
+    /// How long nodes that start together may take to connect, even on a busy machine. Warnings are hidden for at most this long.
+    /// </summary>
     private static readonly TimeSpan UsualStart = TimeSpan.FromSeconds(30);
 
-    // In a site of several nodes, tables have no leader at first. Do not report that.
+    // The number of readiness checks before "not ready" is printed. It is normal for tables to have no Raft leader at first.
     private const int UsualIntervals = 15;
 
-    /// <param name="options">One or more nodes; log and telemetry are as the first one has them.</param>
+    /// <param name="options">The options of each node. The first node's also configure logging and telemetry for the process.</param>
     /// <param name="context">Output and environment.</param>
-    /// <param name="supervisor">Null: the nodes just run.</param>
+    /// <param name="supervisor">Work to run alongside the nodes, or null for none.</param>
     /// <param name="stop">Cancelled to stop the nodes.</param>
     /// <returns>0 after a requested stop, 1 if a node could not start or failed.</returns>
     public static async Task<int> RunAsync(
@@ -36,7 +38,7 @@ internal static class NodeRunner
         TimeProvider clock = context.Clock == TimeProvider.System ? BootClock.Instance : context.Clock;
         long begun = clock.GetTimestamp();
         bool areStarted = options.Count == 1;
-        // Nodes that start together cannot connect at first. Log warnings only if that lasts.
+        // Nodes that start together cannot reach each other at first, so hide warnings unless startup takes unusually long.
         using ILoggerFactory loggers = ConsoleLog.Open(
             options[0], context, () => !Volatile.Read(ref areStarted) && clock.GetElapsedTime(begun) < UsualStart);
         using Telemetry? telemetry = Telemetry.Open(options[0]);
@@ -65,7 +67,7 @@ internal static class NodeRunner
         }
     }
 
-    /// <summary>Prints why nodes stopped that were not requested to.</summary>
+    /// <summary>Prints the reason for each node that stopped unexpectedly.</summary>
     /// <returns>The exit code of the process.</returns>
     internal static int Report(IReadOnlyList<NodeOptions> options, IReadOnlyList<NodeExit> exits, TextWriter error)
     {
@@ -94,8 +96,8 @@ internal static class NodeRunner
     }
 
     /// <summary>
-    /// Prints `ready`, and tells systemd, when every table accepts writes on every node, and until then, once, the reason why not. A
-    /// damaged table prevents `ready`; the others are served.
+    /// Prints `ready` and notifies systemd once every table accepts writes on every node. If that takes long, prints the reason once. A
+    /// damaged table prevents `ready`, although the other tables are served.
     /// </summary>
     private static async Task SayWhenReadyAsync(StartedNodes nodes, CommandContext context, CancellationToken stop)
     {
@@ -110,7 +112,7 @@ internal static class NodeRunner
                 await timer.WaitForNextTickAsync(stop);
             }
             await context.PrintLineAsync(Ready);
-            // Ends `systemctl start`. Without systemd it does nothing.
+            // Lets `systemctl start` return. Does nothing outside systemd.
             new SystemdNotifier().Notify(ServiceState.Ready);
         }
         catch (OperationCanceledException) when (stop.IsCancellationRequested)
@@ -120,8 +122,8 @@ internal static class NodeRunner
     }
 }
 
-/// <summary>What a command does alongside the nodes that it runs.</summary>
-/// <param name="Introduce">Called once they have started; returns lines to print instead of their addresses.</param>
+/// <summary>Callbacks through which <c>regatta dev</c> describes and controls the nodes that it runs.</summary>
+/// <param name="Introduce">Called once the nodes have started. Returns the lines to print instead of their addresses.</param>
 /// <param name="RunAsync">Runs until it is cancelled, which happens before the nodes are stopped.</param>
 internal sealed record NodeSupervisor(
     Func<StartedNodes, IEnumerable<string>> Introduce, Func<StartedNodes, CancellationToken, Task> RunAsync);

@@ -19,7 +19,7 @@ internal sealed class StartedNodes : IAsyncDisposable
     private StartedNodes(ImmutableArray<StartedNode> all, ILoggerFactory loggers, TimeProvider clock) =>
         (All, _loggers, _clock) = (all, loggers, clock);
 
-    /// <summary>In the order of their options.</summary>
+    /// <summary>All nodes, in the order in which their options were passed.</summary>
     public ImmutableArray<StartedNode> All { get; private set; }
 
     /// <summary>Reasons why not every table accepts writes, with the node's name if there are several.</summary>
@@ -29,13 +29,13 @@ internal sealed class StartedNodes : IAsyncDisposable
             reason => All.Length == 1 ? reason : $"{Name(started.Options, All.Length)}: {reason}")),
     ];
 
-    /// <summary>Completes when one of them has stopped, unless it was killed.</summary>
+    /// <summary>Completes when any node stops, except for nodes that were deliberately killed.</summary>
     public Task AnyStopped => WaitForStopAsync();
 
     private IEnumerable<StartedNode> Alive => All.Where(static node => !node.IsKilled);
 
     /// <summary>Completes when all nodes are started. If one fails to start, stops the others.</summary>
-    /// <exception cref="NodeStartException">One of them cannot start; the message names it if there are several.</exception>
+    /// <exception cref="NodeStartException">A node cannot start. If there are several nodes, the message names it.</exception>
     public static async Task<StartedNodes> StartAsync(
         IReadOnlyList<NodeOptions> options, ILoggerFactory loggers, TimeProvider clock, CancellationToken stop) =>
         new([.. await StartTogetherAsync(options, options.Count, loggers, clock, stop)], loggers, clock);
@@ -44,7 +44,7 @@ internal sealed class StartedNodes : IAsyncDisposable
     public static string Name(NodeOptions options, int nodes) =>
         nodes == 1 ? "the node" : options.NodeName is { Length: > 0 } name ? $"node {name}" : $"node {options.RaftNodeId}";
 
-    /// <returns>The reason why each of them stopped, in the order of their options.</returns>
+    /// <returns>The reason why each node stopped, in the order in which their options were passed.</returns>
     public async Task<NodeExit[]> StopAsync()
     {
         await Task.WhenAll(All.Select(node => node.Node.StopAsync(CancellationToken.None)));
@@ -62,7 +62,7 @@ internal sealed class StartedNodes : IAsyncDisposable
     }
 
     /// <summary>Starts those of the chosen nodes that were killed.</summary>
-    /// <exception cref="NodeStartException">One of them cannot start; all of them stay down.</exception>
+    /// <exception cref="NodeStartException">A node cannot start. The chosen nodes then all stay down.</exception>
     public async Task RestartAsync(Func<NodeOptions, bool> isChosen, CancellationToken stop)
     {
         NodeOptions[] killed = [.. All.Where(static node => node.IsKilled).Select(static node => node.Options).Where(isChosen)];
@@ -93,7 +93,7 @@ internal sealed class StartedNodes : IAsyncDisposable
             if (start.IsCompletedSuccessfully || failed is not null)
                 continue;
             failed = start;
-            // Other nodes may wait for the failed one: stop them.
+            // Cancel the other nodes' startup, because they could be waiting for the failed node.
             await starting.CancelAsync();
         }
         StartedNode[] started = [.. await Task.WhenAll(

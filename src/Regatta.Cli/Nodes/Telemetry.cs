@@ -32,8 +32,8 @@ internal sealed class Telemetry : IDisposable
             .Build();
     }
 
-    /// <summary>Begins if the node has a collector.</summary>
-    /// <returns>Null: it has none. Disposing it sends the rest, within seconds.</returns>
+    /// <summary>Starts exporting telemetry if the node has a collector configured.</summary>
+    /// <returns>Null if no collector is configured. Disposing the result flushes pending data, which can take seconds.</returns>
     public static Telemetry? Open(NodeOptions options) =>
         options.TelemetryEndpoint is { } collector ? new Telemetry(options, collector) : null;
 

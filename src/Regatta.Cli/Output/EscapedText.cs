@@ -17,7 +17,9 @@ internal static class EscapedText
         return text.ToString();
     }
 
-    /// <summary>As <see cref="Of"/>, but with unescaped line feeds, tabs and backslashes: for reading, cannot be parsed.</summary>
+    /// <summary>
+    /// Like <see cref="Of"/>, but keeps line feeds, tabs and backslashes. The result is for display and cannot be parsed back.
+    /// </summary>
     public static string ForTerminal(ReadOnlySpan<byte> bytes)
     {
         StringBuilder text = new(bytes.Length);
@@ -25,10 +27,10 @@ internal static class EscapedText
         return text.ToString();
     }
 
-    /// <summary>At most <paramref name="length"/> characters; "..." marks omitted text.</summary>
+    /// <summary>Escapes the bytes and truncates the text to <paramref name="length"/> characters, marking a cut with "...".</summary>
     public static string Shortened(ReadOnlySpan<byte> bytes, int length)
     {
-        // A character has at most 4 bytes and results in at least 1 character of text.
+        // Escape only as many bytes as can be shown. A UTF-8 character has at most 4 bytes and yields at least one character of text.
         string text = Of(bytes[..Math.Min(bytes.Length, 4 * (length + 1))]);
         return text.Length <= length && bytes.Length <= 4 * (length + 1) ? text : CutBetweenRunes(text, length - 3) + "...";
     }

@@ -37,7 +37,7 @@ internal sealed class KeyValuePrinter(OutputSink output, OutputFormat format, Ke
         _more = page.More;
     }
 
-    /// <summary>The provenance of the answer, which arrives last.</summary>
+    /// <summary>Records which site answered and how stale its data was. This information arrives at the end of the response.</summary>
     public void SetProvenance(Provenance provenance) => _provenance = provenance;
 
     public async ValueTask EndAsync(CancellationToken token)

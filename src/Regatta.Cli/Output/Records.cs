@@ -45,7 +45,7 @@ internal static class Records
         }
     }
 
-    /// <summary>One record: an object in JSON, "name value" lines in the simple format.</summary>
+    /// <summary>Prints a single record: as an object in JSON, or as "name value" lines in the simple format.</summary>
     public static void WriteOne(OutputSink output, OutputFormat format, params (string Name, object? Value)[] fields)
     {
         switch (format)
@@ -63,7 +63,7 @@ internal static class Records
         }
     }
 
-    /// <summary>A stored value for a row, shortened in a table.</summary>
+    /// <summary>Formats a key's value for an output row. Long values are truncated in the table format.</summary>
     public static string? ValueText(ByteString? value, OutputFormat format)
     {
         string? text = value?.ToStringUtf8();

@@ -4,12 +4,12 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Output;
 
-/// <summary>Names the states of the API. Each name is one word, so that awk finds the columns after it.</summary>
+/// <summary>Converts the API's states to names for output. Names contain no spaces, so that awk can split the columns.</summary>
 internal static class StateWords
 {
     public const string Ok = "ok";
 
-    /// <summary>For example, <c>catching_up</c>.</summary>
+    /// <summary>Returns the enum value in snake case, such as <c>catching_up</c>.</summary>
     public static string Of(Enum state) => JsonNamingPolicy.SnakeCaseLower.ConvertName(state.ToString());
 
     public static string Of(TableHealth table) => table switch

@@ -18,14 +18,14 @@ internal sealed record CommandContext
 
     public required bool OutputIsTerminal { get; init; }
 
-    /// <summary>For people: errors, prompts, progress.</summary>
+    /// <summary>Standard error, which carries the output meant for people: errors, prompts and progress.</summary>
     public required TextWriter Error { get; init; }
 
     public required bool ErrorIsTerminal { get; init; }
 
     public required IReadOnlyDictionary<string, string> Environment { get; init; }
 
-    /// <summary>See no-color.org.</summary>
+    /// <summary>Whether the NO_COLOR variable turns colors off (see no-color.org).</summary>
     public bool WithoutColors => Environment.TryGetValue("NO_COLOR", out string? value) && value.Length > 0;
 
     public TimeProvider Clock { get; init; } = TimeProvider.System;

@@ -75,7 +75,7 @@ internal static partial class ConfigSyntax
             catch (FormatException e) when (e.InnerException is SyntaxErrorException { Start: var start } && start.Index > indented
                 && Quoted().Match(text, (int)start.Index) is { Success: true } value)
             {
-                // This changes neither the value nor the line numbers.
+                // Indent the quoted value's continuation lines, and parse again. That changes neither the value nor the line numbers.
                 string lines = value.Value.Replace("\n", "\n" + new string(' ', (int)start.Column), StringComparison.Ordinal);
                 (text, indented) = (text.Remove(value.Index, value.Length).Insert(value.Index, lines), start.Index);
             }
@@ -103,7 +103,7 @@ internal static partial class ConfigSyntax
         }
     }
 
-    /// <param name="start">For a value in a map, the position of its key.</param>
+    /// <param name="start">The position to report in errors. For a value in a map, this is the position of its key.</param>
     private static ConfigNode OfYaml(string path, YamlNode node, Mark start)
     {
         string place = $"{path}, line {start.Line}";
@@ -126,7 +126,7 @@ internal static partial class ConfigSyntax
             ? name
             : throw new FormatException($"{path}, line {key.Start.Line}: a key must be a name");
 
-    /// <summary>A value in double quotes that ends within its document.</summary>
+    /// <summary>Matches a double-quoted YAML value that does not cross a document separator (---).</summary>
     [GeneratedRegex(@"\G""(?:(?!\n---)[^""\\]|\\.)*""", RegexOptions.Singleline)]
     private static partial Regex Quoted();
 

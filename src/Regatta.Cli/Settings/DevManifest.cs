@@ -6,12 +6,12 @@ using Regatta.Protocol;
 namespace Regatta.Cli.Settings;
 
 /// <summary>
-/// The file in the data directory of <c>regatta dev</c> that tells other commands how to reach it. It outlives the process, so that a
-/// context that is in use keeps its meaning between runs.
+/// The file in the data directory of <c>regatta dev</c> that tells other commands how to reach the dev sites. The file is kept after the
+/// process exits, so that a selected dev context still resolves between runs.
 /// </summary>
 /// <param name="ControlPort">Where the process listens for <c>regatta dev set</c>.</param>
 /// <param name="RunId">Identifies the process, since another one may get the port later.</param>
-/// <param name="Contexts">One for each site.</param>
+/// <param name="Contexts">The connection options of each site, by context name.</param>
 /// <param name="Nodes">The default of --nodes for the next run.</param>
 /// <param name="Sites">The default of --sites for the next run.</param>
 internal sealed record DevManifest(int ControlPort, Guid RunId, Dictionary<string, SavedContext> Contexts, int? Nodes, string? Sites)

@@ -11,7 +11,7 @@ internal sealed record EffectiveSettings(NodeOptions Options, IReadOnlyDictionar
     public const string Default = "default";
 
     /// <param name="start">The defaults.</param>
-    /// <param name="layers">The lowest priority first.</param>
+    /// <param name="layers">The sources of settings, from lowest to highest priority.</param>
     public static EffectiveSettings Resolve(NodeOptions start, params IReadOnlyList<SettingsLayer> layers)
     {
         List<string> errors = [.. layers.SelectMany(layer => layer.Errors)];
@@ -23,7 +23,7 @@ internal sealed record EffectiveSettings(NodeOptions Options, IReadOnlyDictionar
             else
                 errors.Add($"{setting.Source}: {error}");
         }
-        // Check the rules between options only if the options themselves are valid.
+        // Validate combinations of options only if each option is valid on its own.
         if (errors.Count == 0)
             errors.AddRange(OptionCatalog.Apply(start, []).Errors);
         return new EffectiveSettings(start, sources, errors);

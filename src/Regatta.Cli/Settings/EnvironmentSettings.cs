@@ -37,7 +37,7 @@ internal static partial class EnvironmentSettings
             .Select(name => $"environment variable {name} is not an option{Suggestions.Question(name, known)}");
     }
 
-    // Kubernetes sets these in every pod for a service that is called regatta or regatta-something.
+    // Kubernetes sets variables such as REGATTA_SERVICE_HOST in every pod if a service is named regatta or regatta-something.
     private static bool IsFromKubernetes(string name) => ServiceVariable().IsMatch(name);
 
     private static bool IsForTests(string name) => name.StartsWith("REGATTA_TEST_", StringComparison.Ordinal);

@@ -65,9 +65,9 @@ internal sealed record SavedContexts(string Current, SortedDictionary<string, Sa
     public IEnumerable<KeyValuePair<string, SavedContext>> WithDevSites(IReadOnlyDictionary<string, string> environment) =>
         All.UnionBy(DevManifest.Load(DevManifest.DefaultDirectory(environment))?.Contexts ?? [], static context => context.Key);
 
-    /// <summary>The context of that name.</summary>
-    /// <param name="name">Empty: the one in use, if there is one.</param>
-    /// <exception cref="CommandException">There is none of that name.</exception>
+    /// <summary>Looks up a context by name.</summary>
+    /// <param name="name">The context's name, or empty for the current context, if any.</param>
+    /// <exception cref="CommandException">No context has that name.</exception>
     public SavedContext Find(string name, IReadOnlyDictionary<string, string> environment)
     {
         string wanted = name.Length > 0 ? name : Current;

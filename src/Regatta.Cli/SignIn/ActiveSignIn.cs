@@ -9,7 +9,7 @@ internal sealed class ActiveSignIn : IAsyncDisposable
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(30);
 
-    // A timer for the whole wait would not count the time that a laptop sleeps.
+    // Poll the clock every second, because one long timer would not count the time that a laptop is asleep.
     private static readonly TimeSpan Tick = TimeSpan.FromSeconds(1);
 
     private readonly CommandContext _context;
@@ -25,7 +25,10 @@ internal sealed class ActiveSignIn : IAsyncDisposable
 
     private DateTimeOffset Now => _context.Clock.GetUtcNow();
 
-    /// <summary>Renews the token first if that is due. If the issuer does not answer, the token serves until it expires.</summary>
+    /// <summary>
+    /// Renews the token if that is due, then starts background renewal. If the issuer does not answer, the current token is used until it
+    /// expires.
+    /// </summary>
     public static async Task<ActiveSignIn> StartAsync(SavedSignIn saved, CommandContext context, CancellationToken cancellationToken)
     {
         ActiveSignIn active = new(saved, context);
@@ -83,14 +86,14 @@ internal sealed class ActiveSignIn : IAsyncDisposable
         int index = all.FindIndex(one => one.IsFrom(_saved.Issuer, _saved.ClientId));
         if (index < 0)
             return;
-        // Another command may have renewed it meanwhile.
+        // Check the file again, because another command may have renewed the token in the meantime.
         if (all[index] is { RefreshToken: { } refreshToken } due && IsDue(due))
         {
-            // If the issuer does not answer, the next commands need not all wait for it.
+            // Save a later renewal time first, so that the next commands do not each wait for an issuer that is down.
             all[index] = due with { RenewAt = Now + RetryDelay };
             file.Write(all);
             using IssuerClient issuer = IssuerClient.Create();
-            // Not cancelled: the reply may have the only valid refresh token.
+            // This request must not be cancelled, because its reply may contain the only valid refresh token.
             OpenIdConnectMessage reply = await issuer.PostAsync(
                 due.TokenEndpoint,
                 new() { ["grant_type"] = "refresh_token", ["client_id"] = due.ClientId, ["refresh_token"] = refreshToken },

@@ -15,7 +15,7 @@ internal sealed class DeviceFlow(IssuerClient client, CommandContext context)
     /// <exception cref="IssuerException">The issuer or the user has refused, or the code has expired.</exception>
     public async Task<SavedSignIn> RunAsync(string issuer, string clientId, CancellationToken cancellationToken)
     {
-        // Not taken from the node, which could name a real issuer and its own token endpoint.
+        // Get the endpoints from the issuer itself. A malicious node could name a real issuer but supply its own token endpoint.
         OpenIdConnectConfiguration metadata = await client.DiscoverAsync(issuer, cancellationToken);
         if (metadata.DeviceAuthorizationEndpoint is not { Length: > 0 } endpoint)
             throw new IssuerException($"{issuer} does not offer the device authorization grant; ask its administrator to enable it");

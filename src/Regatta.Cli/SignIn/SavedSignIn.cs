@@ -7,15 +7,15 @@ namespace Regatta.Cli.SignIn;
 
 /// <summary>The tokens that <c>regatta login</c> got from one issuer. Immutable.</summary>
 /// <param name="Nodes">URLs of the nodes at which the user has signed in. No other node is sent the token.</param>
-/// <param name="RevocationEndpoint">Null: the issuer has none.</param>
+/// <param name="RevocationEndpoint">The issuer's URL for revoking tokens, or null if it has none.</param>
 internal sealed record SavedSignIn(string Issuer, string ClientId, string TokenEndpoint, string? RevocationEndpoint, string[] Nodes)
 {
     public required string IdToken { get; init; }
 
-    /// <summary>Null: the ID token cannot be renewed.</summary>
+    /// <summary>Used to renew the ID token. Null if the issuer provided none.</summary>
     public string? RefreshToken { get; init; }
 
-    /// <summary>By this machine's clock, which may differ from the issuer's.</summary>
+    /// <summary>When the ID token expires, by this machine's clock, which may differ from the issuer's.</summary>
     public DateTimeOffset Expiry { get; init; }
 
     public DateTimeOffset RenewAt { get; init; }

@@ -7,7 +7,7 @@ using Regatta.Storage.Files;
 
 namespace Regatta.Cli.SignIn;
 
-/// <summary>The user's sign-ins, in a file next to the contexts that only the user can read. Safe for concurrent commands.</summary>
+/// <summary>Stores the user's sign-ins in sign-ins.json, which only the user can read. Safe for concurrent commands.</summary>
 internal sealed class SignInFile(CommandContext context)
 {
     private static readonly TimeSpan LockPause = TimeSpan.FromMilliseconds(50);
@@ -31,8 +31,8 @@ internal sealed class SignInFile(CommandContext context)
     }
 
     /// <summary>
-    /// Keeps other commands from changing the file. Hold it while renewing, too: an issuer that sees one refresh token twice takes it for
-    /// stolen, and ends the sign-in.
+    /// Locks the file against changes by other commands. Also hold the lock while renewing a token: an issuer that sees a refresh token
+    /// twice assumes that it was stolen, and ends the sign-in.
     /// </summary>
     public async Task<IDisposable> LockAsync(CancellationToken cancellationToken)
     {

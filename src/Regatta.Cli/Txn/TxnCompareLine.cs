@@ -54,7 +54,7 @@ internal static class TxnCompareLine
         return compare;
     }
 
-    // The short names are those of etcdctl.
+    // Also accepts etcdctl's abbreviations: val, ver, c and m.
     private static void SetTarget(Compare compare, string target, TxnWord value)
     {
         switch (target)

@@ -12,7 +12,9 @@ internal static class TxnLexer
     private const string CompareSigns = "(),=!<>";
 
     /// <param name="line">One line.</param>
-    /// <param name="withSigns">In compares ( ) , = == != &lt; &gt; are separate words; elsewhere only blanks separate words.</param>
+    /// <param name="withSigns">
+    /// True for a compare line, where ( ) , = == != &lt; &gt; are tokens. Otherwise only whitespace separates tokens.
+    /// </param>
     /// <exception cref="FormatException">The line is invalid; the message says why.</exception>
     public static List<TxnWord> Words(string line, bool withSigns)
     {

@@ -13,10 +13,10 @@ public static class CommandValidation
 {
     private static readonly Violation KeyMissing = new(ViolationKind.KeyMissing, "key must be set");
 
-    /// <summary>First step for reads.</summary>
+    /// <summary>Validation step 1 for reads: rejects a negative limit and conflicting options.</summary>
     public static Violation? CheckOptions(in RangeQuery query) => CheckOptions(query.Limit, query.KeysOnly, query.CountOnly);
 
-    /// <summary>Second step: an empty key, with or without a range end.</summary>
+    /// <summary>Validation step 2: rejects an empty key, whether or not the request has a range end.</summary>
     public static Violation? CheckPresence(in RangeQuery query) => CheckPresence(query.Keys.Start);
 
     /// <inheritdoc cref="CheckPresence(in RangeQuery)"/>
@@ -27,10 +27,10 @@ public static class CommandValidation
         _ => null,
     };
 
-    /// <summary>Third step for reads.</summary>
+    /// <summary>Validation step 3 for reads: checks the length of the key and the range end.</summary>
     public static Violation? CheckLimits(in RangeQuery query, Limits limits) => CheckRange(query.Keys, limits);
 
-    /// <summary>Third step for commands and for read-only transactions.</summary>
+    /// <summary>Validation step 3 for writes and transactions: checks the size limits. Transactions get all their checks here.</summary>
     public static Violation? CheckLimits(TableCommand command, Limits limits) => command switch
     {
         PutCommand put => CheckKey(put.Key, limits) ?? CheckValue(put.Value, limits),

@@ -4,8 +4,8 @@ using Regatta.Core.Queries;
 namespace Regatta.Core.Admission;
 
 /// <summary>
-/// Estimates the cost of applying a transaction, which blocks its table meanwhile: measures what its compares and ranges read on the
-/// current state, before it is proposed. Not thread-safe; the view must stay open as long as this object is used.
+/// Estimates the cost of a transaction before it is proposed, because applying it blocks the table. The estimate is the amount of data that
+/// its compares and ranges read from the current state. Not thread-safe; the view must stay open while this object is used.
 /// </summary>
 public sealed class TxnLoad : IDisposable
 {
@@ -18,7 +18,9 @@ public sealed class TxnLoad : IDisposable
     private RangeScan? _scan;
     private long _left = Most;
 
-    /// <param name="pageBytes">Maximum bytes of records in the answer, as at apply.</param>
+    /// <param name="pageBytes">
+    /// Maximum bytes of records in the response. Pass the limit that is used when the transaction is applied.
+    /// </param>
     public TxnLoad(ITableView view, TxnCommand txn, int pageBytes)
     {
         ArgumentNullException.ThrowIfNull(txn);
@@ -30,12 +32,14 @@ public sealed class TxnLoad : IDisposable
     public bool IsTooLarge => _left <= 0;
 
     /// <summary>
-    /// The budget of a transaction's ranges at apply. The table may have grown since admission; then an answer ends early with <c>more</c>
-    /// set. Changes are never cut short.
+    /// The work limit for a transaction's range reads while it is applied. If the table has grown since the estimate and the limit is
+    /// reached, the read returns a partial result with <c>more</c> set. Writes always complete.
     /// </summary>
     internal static ScanWork OfRanges => new(2 * Most);
 
-    /// <summary>False: the transaction has no ranges and so few keys that it cannot be too large.</summary>
+    /// <summary>
+    /// Whether the transaction's cost must be estimated. False if it reads no ranges and too few keys to exceed the limit.
+    /// </summary>
     public static bool IsToBeMeasured(TxnCommand txn, Limits limits)
     {
         ArgumentNullException.ThrowIfNull(txn);
@@ -49,7 +53,7 @@ public sealed class TxnLoad : IDisposable
         return read.Any(static keys => !keys.IsSingle) || read.LongCount() * limits.ValueBytes > Most;
     }
 
-    /// <summary>Reads on for about <paramref name="units"/> nanoseconds.</summary>
+    /// <summary>Continues the estimate for about <paramref name="units"/> nanoseconds.</summary>
     /// <returns>True: the estimate is complete.</returns>
     public bool Advance(long units)
     {
@@ -69,7 +73,7 @@ public sealed class TxnLoad : IDisposable
         Compare? previous = null;
         foreach (Compare compare in compares)
         {
-            // Counting the keys that the previous compare examines costs nothing.
+            // A count compare costs nothing extra if the previous compare already scans the same range.
             if (compare.Target != CompareTarget.Count || previous is not { Target: not CompareTarget.Count, Keys: var keys }
                 || !AreSame(keys, compare.Keys))
                 yield return new Part(new RangeQuery(compare.Keys, 0, KeysOnly: false, CountOnly: !compare.Keys.IsSingle), budget);
@@ -86,7 +90,7 @@ public sealed class TxnLoad : IDisposable
         return branch.OfType<TxnOp.Range>().Select(range => new Part(TableQueries.Query(range), budget));
     }
 
-    /// <summary>Their responses are not split into pages.</summary>
+    /// <summary>The transaction's etcd range reads. They get no page limit, because etcd responses are not paged.</summary>
     private static IEnumerable<Part> Selections(TxnCommand txn)
     {
         PageBudget budget = new(int.MaxValue);

@@ -5,7 +5,8 @@ namespace Regatta.Core.Admission;
 public readonly record struct Violation(ViolationKind Kind, string Reason)
 {
     /// <summary>
-    /// True: INVALID_ARGUMENT. False: FAILED_PRECONDITION, which Go Regatta only returns for keys and values that are too long.
+    /// Whether the client gets INVALID_ARGUMENT rather than FAILED_PRECONDITION. As in Go Regatta, FAILED_PRECONDITION is only used for
+    /// keys and values that are too long.
     /// </summary>
     public bool IsMalformed => Kind is not (ViolationKind.KeyTooLong or ViolationKind.RangeEndTooLong or ViolationKind.ValueTooLong);
 }
@@ -20,6 +21,6 @@ public enum ViolationKind
     ValueTooLong,
     TooManyOperations,
 
-    /// <summary>An unknown compare operator or target, which would silently count as false.</summary>
+    /// <summary>An unknown compare operator or target. If it were accepted, the compare would silently evaluate to false.</summary>
     UnknownCompare,
 }

@@ -6,12 +6,12 @@ namespace Regatta.Core.Apply;
 /// </summary>
 internal sealed class DeletedRanges
 {
-    /// <summary>Only the last one can be without an end.</summary>
+    /// <summary>The deleted ranges in key order. Only the last range can be open-ended.</summary>
     private readonly List<KeyRange> _ranges = [];
 
     public bool IsEmpty => _ranges.Count == 0;
 
-    /// <summary>Whether a stored key was deleted. Ignores later puts of the step.</summary>
+    /// <summary>Whether the key lies in a deleted range, even if a later command has put the key again.</summary>
     public bool Covers(ReadOnlySpan<byte> key) => Covers(key, out _);
 
     /// <param name="range">The range that covers the key.</param>
@@ -67,7 +67,7 @@ internal sealed class DeletedRanges
         return low;
     }
 
-    /// <summary>Ends before the key with a gap. Adjacent ranges are merged.</summary>
+    /// <summary>Whether the range's end is less than the key. False if they are equal, so that adjacent ranges get merged.</summary>
     private static bool EndsBelow(KeyRange range, ReadOnlySpan<byte> key) =>
         range.Kind == KeyRangeKind.Interval && range.End.Span.SequenceCompareTo(key) < 0;
 }

@@ -9,7 +9,7 @@ internal struct PendingRecord
     public ReadOnlyMemory<byte> Value;
     public RecordHeader Header;
 
-    /// <summary>False: the step has deleted the key.</summary>
+    /// <summary>False if the key's latest pending write is a delete.</summary>
     public bool Exists;
 }
 
@@ -20,7 +20,9 @@ internal struct PendingRecord
 /// </summary>
 internal sealed class PendingWrites
 {
-    /// <summary>Clearing takes time proportional to the capacity: after an unusually large step, allocate a new table instead.</summary>
+    /// <summary>
+    /// Above this many keys, <c>Clear</c> allocates a new dictionary, because clearing one takes time proportional to its capacity.
+    /// </summary>
     private const int KeptCapacity = 1 << 14;
 
     private Dictionary<ReadOnlyMemory<byte>, int> _slots;
@@ -29,7 +31,10 @@ internal sealed class PendingWrites
     private int _count;
 
     private readonly Comparison<int> _byKey;
-    /// <summary>Slots in key order. The newest <c>_count - _merged</c> keys and those of deleted ranges are missing.</summary>
+    /// <summary>
+    /// Indexes into <c>_records</c>, sorted by key. Excludes keys in deleted ranges, and the <c>_count - _merged</c> keys added since the
+    /// last sort.
+    /// </summary>
     private int[] _order = [];
     private int[] _fresh = [];
     private int _ordered;
@@ -44,7 +49,9 @@ internal sealed class PendingWrites
 
     public int Count => _count;
 
-    /// <summary>The key's slot; a new one (and <paramref name="known"/> false) if the step has not touched the key yet.</summary>
+    /// <summary>
+    /// Returns the index of the key's pending record. If there is none, adds one and sets <paramref name="known"/> to false.
+    /// </summary>
     public int Slot(ReadOnlyMemory<byte> key, out bool known)
     {
         ref int slot = ref CollectionsMarshal.GetValueRefOrAddDefault(_slots, key, out known);
@@ -65,12 +72,12 @@ internal sealed class PendingWrites
         return _count > 0 && _bySpan.TryGetValue(key, out slot);
     }
 
-    /// <summary>Valid until the next call of <see cref="Slot"/>.</summary>
+    /// <summary>The pending record at an index. The reference is valid until the next call to <see cref="Slot"/>.</summary>
     public ref PendingRecord this[int slot] => ref _records[slot];
 
     /// <summary>
-    /// Marks every touched key of the range as deleted and removes it from the order, so that repeated deletes of a range do not visit it
-    /// again.
+    /// Marks every pending key in the range as deleted and removes it from the sorted index, so that deleting the range again does not
+    /// revisit it.
     /// </summary>
     public void Delete(KeyRange range)
     {
@@ -89,8 +96,8 @@ internal sealed class PendingWrites
     }
 
     /// <summary>
-    /// Position of the first key >= <paramref name="key"/> in the order. The order is valid until the next call of
-    /// <see cref="LowerBound"/>.
+    /// Updates the sorted index and returns the position of the first key >= <paramref name="key"/>. Positions are valid until the next
+    /// call to <see cref="LowerBound"/>.
     /// </summary>
     public int LowerBound(ReadOnlySpan<byte> key)
     {
@@ -98,7 +105,7 @@ internal sealed class PendingWrites
         return Search(key, _ordered);
     }
 
-    /// <summary>The slot at a position of the order; -1 past its end. Keys touched since the order was built are missing.</summary>
+    /// <summary>The slot at a position in the sorted index, or -1 past the end. The index lacks keys added since the last sort.</summary>
     public int SlotAt(int position) => position < _ordered ? _order[position] : -1;
 
     public void Clear()
@@ -122,7 +129,7 @@ internal sealed class PendingWrites
         _merged = 0;
     }
 
-    /// <summary>Merges new slots into the order, from the back, moving blocks.</summary>
+    /// <summary>Sorts the newly added keys and merges them into the sorted index in place, from back to front.</summary>
     private void Order()
     {
         int added = _count - _merged;

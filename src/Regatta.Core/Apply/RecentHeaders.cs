@@ -13,7 +13,7 @@ internal sealed class RecentHeaders
     private const int Stripes = 256;
     private const int MostKeyBytes = 63;
 
-    // At most about a fortieth of the memory.
+    // Limits the whole cache to about a fortieth of the available memory.
     private static readonly long MostSlotsOfStripe = Math.Min(512, GC.GetGCMemoryInfo().TotalAvailableMemoryBytes >> 20);
 
     private static readonly Slot[][] Slots = [.. Enumerable.Range(0, Stripes).Select(static _ => new Slot[Ways])];
@@ -79,7 +79,7 @@ internal sealed class RecentHeaders
     }
 
     /// <summary>An empty slot of the set, or else one to evict.</summary>
-    /// <param name="draw">Any number that changes from put to put.</param>
+    /// <param name="draw">Selects the slot to evict. Any number that varies between puts will do.</param>
     private static ref Slot Free(int set, long draw)
     {
         Span<Slot> slots = SlotsOf(set);
@@ -89,7 +89,7 @@ internal sealed class RecentHeaders
                 return ref slots[way];
         }
 
-        // A stripe forgets its keys when it grows.
+        // Double this stripe of the cache if the limit allows. Its cached keys are dropped, not rehashed.
         ref Slot[] stripe = ref Slots[set % Stripes];
         if (2 * stripe.Length <= MostSlotsOfStripe)
             stripe = new Slot[2 * stripe.Length];
@@ -98,7 +98,7 @@ internal sealed class RecentHeaders
 
     private int Set(ReadOnlySpan<byte> key) => (KeyComparer.Instance.GetHashCode(key) + (int)_owner) & int.MaxValue;
 
-    /// <returns>A null reference: not found.</returns>
+    /// <returns>The key's slot, or a null reference if the key is not cached.</returns>
     private ref Slot Find(int set, ReadOnlySpan<byte> key)
     {
         Span<Slot> slots = SlotsOf(set);
@@ -115,7 +115,7 @@ internal sealed class RecentHeaders
     /// <summary>One cache entry. It holds no references, so the garbage collector does not scan the slots.</summary>
     private struct Slot
     {
-        /// <summary>0: empty.</summary>
+        /// <summary>The tag of the table that owns this cache entry, or 0 if the entry is unused.</summary>
         public long Owner;
         public RecordHeader Header;
         public byte Length;

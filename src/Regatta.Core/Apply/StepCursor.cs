@@ -14,10 +14,10 @@ internal sealed class StepCursor : ITableCursor
     private bool _hasStored;
     private int _position;
 
-    /// <summary>The next touched key of the range; -1: none left.</summary>
+    /// <summary>The slot of the next pending write in the range, or -1 if none is left.</summary>
     private int _slot;
 
-    /// <summary>Whether the current record is the step's own; else it is the stored cursor's.</summary>
+    /// <summary>True if the current record is a pending write, false if it comes from the store.</summary>
     private bool _onPending;
     private bool _started;
 
@@ -68,7 +68,7 @@ internal sealed class StepCursor : ITableCursor
 
     public void Dispose() => _stored.Dispose();
 
-    /// <summary>Skips a deleted range with one seek.</summary>
+    /// <summary>Advances to the next stored record, skipping each deleted range with a single seek.</summary>
     private void MoveStored()
     {
         while (true)

@@ -18,7 +18,7 @@ internal sealed class StepView : ITableView
 
     public void Begin(ITableView stored) => _stored = stored;
 
-    /// <summary>The step's batch was written.</summary>
+    /// <summary>Updates the header cache. Call this after the pending writes have been written to the store.</summary>
     public void Written()
     {
         if (!_deleted.IsEmpty)
@@ -33,7 +33,7 @@ internal sealed class StepView : ITableView
         }
     }
 
-    /// <summary>Clears the step, whether it was written or not.</summary>
+    /// <summary>Discards the pending writes, whether or not they were written to the store.</summary>
     public void End()
     {
         _pending.Clear();
@@ -42,8 +42,8 @@ internal sealed class StepView : ITableView
     }
 
     /// <summary>Records a put of the current revision and returns the key's new header.</summary>
-    /// <param name="lease">The key's lease from now on; 0: none.</param>
-    /// <param name="replaced">The replaced record's; default: none.</param>
+    /// <param name="lease">The key's new lease, or 0 for none.</param>
+    /// <param name="replaced">The header of the overwritten record, or default if the key is new.</param>
     public RecordHeader Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long lease, out RecordHeader replaced)
     {
         int slot = _pending.Slot(key, out bool known);
@@ -59,7 +59,7 @@ internal sealed class StepView : ITableView
     }
 
     /// <summary>Records the deletion of one key; false if it did not exist.</summary>
-    /// <param name="replaced">The deleted record's.</param>
+    /// <param name="replaced">The header of the deleted record.</param>
     public bool Delete(ReadOnlyMemory<byte> key, out RecordHeader replaced)
     {
         if (!TryGetHeader(key.Span, out replaced))
@@ -91,7 +91,7 @@ internal sealed class StepView : ITableView
         {
             ref PendingRecord record = ref _pending[slot];
             header = record.Header;
-            // Copied, since the caller may keep it longer than the entry.
+            // Copy the value: it is a slice of the Raft entry, and the caller might keep it longer than the entry lives.
             value = record.Exists ? record.Value.ToArray() : default;
             return record.Exists;
         }
@@ -106,18 +106,18 @@ internal sealed class StepView : ITableView
         return Stored.TryGet(key, out header, out value);
     }
 
-    /// <summary>Finds a record of an earlier step, also if this one has replaced it.</summary>
+    /// <summary>Reads a key from the store, ignoring any pending write that overwrites or deletes it.</summary>
     public bool TryGetReplaced(ReadOnlySpan<byte> key, out RecordHeader header, out ReadOnlyMemory<byte> value) =>
         Stored.TryGet(key, out header, out value);
 
-    /// <summary>Writes while the cursor is open must wait until it is disposed.</summary>
+    /// <summary>Opens a cursor that includes the pending writes. Do not write to this view until the cursor is disposed.</summary>
     public ITableCursor Scan(KeyRange range) => _pending.Count == 0 && _deleted.IsEmpty
         ? Stored.Scan(range)
         : new StepCursor(Stored, _pending, _deleted, range);
 
     public void Dispose()
     {
-        // The stored view belongs to the store.
+        // Nothing to dispose: the store owns the underlying view.
     }
 
     private bool TryGetStored(ReadOnlySpan<byte> key, out RecordHeader header)

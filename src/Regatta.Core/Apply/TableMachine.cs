@@ -15,7 +15,7 @@ public sealed class TableMachine(ITableStore store, int pageBytes, Guid site)
 {
     private readonly TableStep _step = new(new StepView(), pageBytes, site);
 
-    /// <summary>The state after the last step; null: there was none yet.</summary>
+    /// <summary>The applied state after this machine's last write to the store. Null before its first write.</summary>
     private AppliedState? _last;
 
     public TableMachine(ITableStore store, Guid site)
@@ -23,16 +23,19 @@ public sealed class TableMachine(ITableStore store, int pageBytes, Guid site)
     {
     }
 
-    /// <summary>Called for each revision whose client traces it, before readers can see it.</summary>
+    /// <summary>Called for each write that carries a client's trace context, before the write becomes visible to readers.</summary>
     public Action<Incarnation, long, ActivityContext>? Traced { init => _step.Traced = value; }
 
-    /// <summary>Called with the index of its entry for each batch that does not follow the table's state, before that is written.</summary>
+    /// <summary>
+    /// Called with the Raft index of each replicated batch that is skipped because it expects another table revision or incarnation. The
+    /// call comes before the new applied index is stored.
+    /// </summary>
     public Action<long, ReplicatedBatch>? Skipped { init => _step.Skipped = value; }
 
     /// <summary>
-    /// Applies entries in one atomic write of the store, or in several if they replace many old values. Skips entries at or below the
-    /// applied index, which were applied before a restart. After an exception its results are void, and the node must stop, else its state
-    /// would differ from its peers'.
+    /// Applies entries in one atomic write to the store, or in several if they replace many old values. Skips entries at or below the
+    /// applied index, which were applied before a restart. If this throws, the command results are invalid and the node must stop, or it
+    /// would diverge from its peers.
     /// </summary>
     /// <exception cref="InvalidDataException">A payload is damaged or of an unknown format, or an entry is missing.</exception>
     public void Apply(ReadOnlySpan<CommittedEntry> entries)
@@ -48,7 +51,7 @@ public sealed class TableMachine(ITableStore store, int pageBytes, Guid site)
     private int ApplyStep(ReadOnlySpan<CommittedEntry> entries)
     {
         AppliedState applied = store.Applied;
-        // The first step, or the store's state was replaced.
+        // Load the leases on the first call, and again whenever a snapshot has replaced the store's state.
         if (applied != _last)
             _step.Leases.Load(store.ReadLeases(withKeys: true));
         using ITableBatch batch = store.NewBatch();

@@ -1,6 +1,6 @@
 namespace Regatta.Core.Apply;
 
-// The commands of staged tables and their rings.
+// Applies the commands of staged releases, which roll a table's changes out to one ring (group of sites) at a time.
 internal sealed partial class TableStep
 {
     public Staging Staging { get; private set; }
@@ -30,7 +30,8 @@ internal sealed partial class TableStep
         return null;
     }
 
-    // Epochs and breaks must use the revisions of the table's slot, too.
+    // A staged table and its rings (the copies that groups of sites read) use disjoint revision numbers, because clients see them under one
+    // name. These overloads give an epoch change or a history break a revision number that belongs to this table.
     private TableCommand InSlot(EpochCommand command) => Staging.IsStaged
         ? new ReleaseCommand(_incarnation, Revision, Staging.After(Revision), Staging) { Epoch = command.Epoch }
         : command;

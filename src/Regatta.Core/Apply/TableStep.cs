@@ -25,7 +25,7 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
     private long _savesBefore;
     private bool _keepsHistory;
 
-    /// <summary>The command comes from another site.</summary>
+    /// <summary>True while applying commands that were replicated from another site.</summary>
     private bool _isReplicated;
 
     public LeaseIndex Leases { get; } = new();
@@ -38,22 +38,24 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
 
     public long Revision => view.Revision;
 
-    /// <summary>So many old values were saved that the step should be written before the next entry.</summary>
+    /// <summary>
+    /// Whether the batch holds so many copies of overwritten values that it should be written before the next entry is applied.
+    /// </summary>
     public bool IsFull => _changes.SavedBytes > ChangeWriter.MaxSavedBytes / 4;
 
-    /// <summary>The chain hash at <see cref="Revision"/>.</summary>
+    /// <summary>The running hash of the table's history at <see cref="Revision"/>.</summary>
     public ChainHash Chain { get; private set; }
 
-    /// <summary>The site epoch at <see cref="Revision"/>.</summary>
+    /// <summary>The site epoch (which site accepts writes) at <see cref="Revision"/>.</summary>
     public SiteEpoch Epoch { get; private set; }
 
-    /// <summary>See <see cref="CompactCommand"/>.</summary>
+    /// <summary>Reads before this revision are refused. See <see cref="CompactCommand"/>.</summary>
     public long Compacted { get; private set; }
 
-    /// <summary>The last history break up to <see cref="Revision"/>.</summary>
+    /// <summary>The latest history break (revision jump after a recovery) at or before <see cref="Revision"/>.</summary>
     public HistoryBreak Break { get; private set; }
 
-    /// <summary>See <see cref="RetireCommand"/>.</summary>
+    /// <summary>Whether a <see cref="RetireCommand"/> has announced that the table is about to be deleted or replaced.</summary>
     public bool IsRetiring { get; private set; }
 
     /// <summary>Index and Raft term of the entry that is being applied.</summary>
@@ -65,8 +67,8 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
 
     private ITableBatch Batch => _batch ?? throw new InvalidOperationException("No step is being applied.");
 
-    /// <param name="savesBefore">See <see cref="ITableStore.SavesBefore"/>.</param>
-    /// <param name="keepsHistory">See <see cref="ITableStore.KeepsHistory"/>.</param>
+    /// <param name="savesBefore">Records older than this revision are copied to the changelog when they are overwritten or deleted.</param>
+    /// <param name="keepsHistory">Whether the store supports reads at past revisions.</param>
     public void Begin(ITableView stored, ITableBatch batch, in AppliedState applied, long savesBefore, bool keepsHistory)
     {
         _savesBefore = savesBefore;
@@ -84,10 +86,10 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
         Chain = applied.Revision == 0 ? ChainHash.Seed(applied.Incarnation) : applied.Chain;
     }
 
-    /// <summary>The batch was written.</summary>
+    /// <summary>Updates the header cache. Call this after the batch has been written to the store.</summary>
     public void Written() => view.Written();
 
-    /// <summary>Clears the step, whether it was written or not.</summary>
+    /// <summary>Releases the batch and the pending writes, whether or not they were written to the store.</summary>
     public void End()
     {
         view.End();
@@ -136,7 +138,7 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
             RevokeLeaseCommand revoke => Revoke(revoke, wantResult),
             DummyCommand => wantResult ? new DummyResult(Revision) : null,
             EpochCommand epoch => Write(epoch),
-            // Not executed here: an installation is handled before, since its effect is no write.
+            // A snapshot installation replaces the whole store, so a valid one is handled before it reaches the state machine.
             InstallCommand => throw new InvalidDataException("a snapshot installation must be the only command in its entry"),
             _ => throw new InvalidOperationException($"{command.GetType().Name} is not executed here."),
         };
@@ -191,7 +193,7 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
 
     private ReplicatedResult? Begin(EpochCommand command, bool wantResult)
     {
-        // Only the site that leads can hand over, and only once.
+        // Only the leader site can hand over to another site, unless the change is forced. A repeated command is skipped.
         bool begins = command.Epoch > Epoch && command.Incarnation == _incarnation && (command.Epoch.IsForced || Leads);
         if (begins)
             Apply(InSlot(command), wantResult: false);
@@ -302,7 +304,7 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
     private TxnOpResult.Txn Inner(TxnBranch branch, PageBudget? budget, ref ScanWork work) =>
         new(branch.Succeeded, Perform(branch, budget, ref work));
 
-    /// <param name="budget">Null: no caller waits for the answer, so none is created.</param>
+    /// <param name="budget">The space left in the response. Null if no caller is waiting, in which case no result is created.</param>
     /// <param name="work">Budget for operations that do not change the table.</param>
     private TxnOpResult? Perform(TxnOp operation, PageBudget? budget, ref ScanWork work)
     {
@@ -325,7 +327,7 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
         }
     }
 
-    /// <summary>When the budget is used up, the answer ends early with <c>more</c> set.</summary>
+    /// <summary>Reads a range. If either budget runs out, returns a partial result with <c>more</c> set.</summary>
     private TxnOpResult.Range Range(TxnOp.Range range, PageBudget budget, ref ScanWork work)
     {
         using RangeScan scan = new(view, TableQueries.Query(range));
@@ -353,7 +355,8 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
         long lease = put.Lease;
         if (put.KeepsLease && view.TryGetHeader(put.Key.Span, out RecordHeader present))
             lease = present.Lease;
-        // Another site has granted it. This one may still know an earlier lease with that id, which has ended without a revision.
+        // A put from another site carries its lease's TTL, so create the lease here. Also replace a stale lease with the same id and
+        // another TTL: revoking a lease that has no keys creates no revision, so it is not replicated.
         if (put.LeaseTtl > 0 && Leases.TtlOf(lease) != put.LeaseTtl)
             Leases.Grant(lease, put.LeaseTtl, Entry.Index, Batch);
         // The transaction itself may have deleted the key whose value is to be kept.
@@ -412,7 +415,7 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
 
         if (count > FewKeys)
             Batch.DeleteRange(range.Start.Span, _lastDeleted.Written);
-        // Also if it was empty, so that later scans need not pass the old tombstones.
+        // Record the range even if it had no keys, so that later scans can skip its old tombstones.
         view.DeleteRange(range);
         if (count > 0)
             _changes.DeleteRange(range, count, Batch, Revision);
@@ -428,10 +431,10 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
             Batch.Replace(key, Revision, replaced);
     }
 
-    /// <param name="replaced">Mod revision of the record; 0: there was none.</param>
+    /// <param name="replaced">Mod revision of the overwritten or deleted record, or 0 if the key did not exist.</param>
     private void SaveReplaced(ReadOnlySpan<byte> key, long replaced)
     {
-        // A record this old is in the store, not among the pending writes.
+        // A record older than _savesBefore is in the store, so there is no need to search the pending writes.
         if (replaced != 0 && replaced < _savesBefore && view.TryGetReplaced(key, out RecordHeader header, out ReadOnlyMemory<byte> value))
             _changes.Save(key, header, value.Span, Batch, Revision);
     }
@@ -447,7 +450,7 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
     /// <param name="Previous">Empty unless requested.</param>
     private readonly record struct DeletedRecords(long Count, ImmutableArray<KeyRecord> Previous)
     {
-        /// <summary>As in Go Regatta: 0 unless the request set Count or PrevKv.</summary>
+        /// <summary>The deleted count for the response. As in Go Regatta, it is 0 unless the request set Count or PrevKv.</summary>
         public long Reported(bool wantPrevious, bool wantCount) => wantPrevious || wantCount ? Count : 0;
     }
 }

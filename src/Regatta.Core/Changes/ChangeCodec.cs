@@ -45,7 +45,7 @@ public static class ChangeCodec
     internal const byte Break = 6;
     internal const byte Release = 7;
 
-    /// <summary>Reads part 0 of a revision.</summary>
+    /// <summary>Decodes a revision's main changelog record (part 0), which holds its changes.</summary>
     public static ChangeRecord Read(ReadOnlyMemory<byte> record)
     {
         ChainHash chain = ReadChain(record);
@@ -56,7 +56,10 @@ public static class ChangeCodec
         return new ChangeRecord(chain, changes.DrainToImmutable());
     }
 
-    /// <summary>The revision before a history break or a release, from its part 0. Null for all others, which skip no revision.</summary>
+    /// <summary>
+    /// Returns the preceding revision if the record is a history break or a release, both of which skip revision numbers. Null for all
+    /// other records.
+    /// </summary>
     public static long? ReadPrevious(ReadOnlySpan<byte> record)
     {
         const int LongestVarint = 10;
@@ -65,11 +68,11 @@ public static class ChangeCodec
             : null;
     }
 
-    /// <summary>Whether a reader wants a record.</summary>
+    /// <summary>Whether a changelog record is among the parts that the reader asked for.</summary>
     public static bool IsWanted(int part, ReadOnlySpan<byte> record, ChangeParts parts) =>
         part == 0 || parts == ChangeParts.All || (parts == ChangeParts.RemovedKeys && record is [Format, ..]);
 
-    /// <summary>The records that a revision has replaced or deleted, if the part has some; else empty.</summary>
+    /// <summary>Decodes the saved copies of overwritten or deleted records. Empty if the changelog part is of another kind.</summary>
     public static ImmutableArray<KeyRecord> ReadSaved(ReadOnlyMemory<byte> part)
     {
         if (part.Span is not [SavedFormat, ..])
@@ -86,7 +89,7 @@ public static class ChangeCodec
         return records.DrainToImmutable();
     }
 
-    /// <summary>Who has written a revision, from its part 0; null: it is not known.</summary>
+    /// <summary>Decodes the author and time from a revision's main changelog record. Null if they were not recorded.</summary>
     public static CommandOrigin? ReadOrigin(ReadOnlyMemory<byte> record)
     {
         if (record.Span is not [OriginFormat, ..])
@@ -95,7 +98,7 @@ public static class ChangeCodec
         return CommandEncoding.ReadOrigin(ref reader);
     }
 
-    /// <summary>Reads a part with removed keys.</summary>
+    /// <summary>Decodes a changelog part that lists keys removed by a range delete.</summary>
     public static RemovedKeys ReadRemovedKeys(ReadOnlyMemory<byte> part)
     {
         ByteReader reader = Open(part, "Changelog part");
@@ -108,11 +111,14 @@ public static class ChangeCodec
         return new RemovedKeys((int)position, keys.DrainToImmutable());
     }
 
-    /// <summary>Reads only the chain hash of part 0: cheaper than <see cref="Read"/>.</summary>
+    /// <summary>Decodes only the history hash of a revision's main changelog record, which is cheaper than <see cref="Read"/>.</summary>
     public static ChainHash ReadChain(ReadOnlyMemory<byte> record) =>
         ChainHash.ReadFrom(Open(record, "Changelog record").Fixed(ChainHash.Bytes));
 
-    /// <summary>Whether part 0 of <paramref name="revision"/> continues the history that ends in <paramref name="previous"/>.</summary>
+    /// <summary>
+    /// Whether the record's stored hash equals the hash computed from <paramref name="previous"/>, <paramref name="revision"/> and the
+    /// record's changes.
+    /// </summary>
     public static bool Continues(ChainHash previous, long revision, ReadOnlyMemory<byte> record) =>
         ReadChain(record) == ChainHash.Next(previous, revision, record.Span[HeaderBytes..EndOfChanges(record.Span)]);
 

@@ -7,7 +7,7 @@ namespace Regatta.Core.Changes;
 /// <param name="Changes">In order; empty for a command that changed nothing.</param>
 public sealed record ChangeRecord(ChainHash Chain, ImmutableArray<Change> Changes)
 {
-    /// <summary>The command that has the same effects on the same state. It is sent to follower sites.</summary>
+    /// <summary>Builds a command that reproduces these changes, for replication to follower sites.</summary>
     public TableCommand ToCommand() => Changes switch
     {
         [] => new DummyCommand(),
@@ -45,7 +45,7 @@ public abstract record Change
         /// <summary>The key's lease; 0: none.</summary>
         public long Lease { get; init; }
 
-        /// <summary>See <see cref="GrantLeaseCommand"/>.</summary>
+        /// <summary>The time to live of the key's lease, in seconds.</summary>
         public long LeaseTtl { get; init; }
 
         /// <summary>The key's metadata after this put.</summary>
@@ -67,11 +67,11 @@ public abstract record Change
     /// <param name="Incarnation">Identifies the table that the epoch applies to; a copy of that table ignores it.</param>
     public sealed record Epoch(SiteEpoch Begun, Incarnation Incarnation) : Change;
 
-    /// <summary>A history break, see <see cref="BreakCommand"/>. The only change of its revision.</summary>
+    /// <summary>A revision jump after a recovery (see <see cref="BreakCommand"/>). Its revision has no other change.</summary>
     /// <param name="Previous">The revision of the record before this one.</param>
     public sealed record Break(long Previous, long Revision, SiteEpoch Begun, Incarnation Incarnation) : Change;
 
-    /// <summary>The first change of a <see cref="ReleaseCommand"/>. The changes to its keys follow.</summary>
+    /// <summary>Marks a revision as written by a <see cref="ReleaseCommand"/>. It precedes the revision's key changes.</summary>
     /// <param name="Command">The command without its operations.</param>
     public sealed record Release(ReleaseCommand Command) : Change;
 }

@@ -14,7 +14,8 @@ internal sealed class ChangeWriter
     public const int PartBytes = 64 << 10;
 
     /// <summary>
-    /// Limits what one step saves, all in memory. Only a single entry can reach it: see <see cref="Apply.TableStep.IsFull"/>.
+    /// Limits the bytes of old values that one write batch copies to the changelog, because the batch is held in memory. Only a very large
+    /// Raft entry can reach the limit, since batches end well below it (see <see cref="Apply.TableStep.IsFull"/>).
     /// </summary>
     public const int MaxSavedBytes = 64 << 20;
 
@@ -29,7 +30,7 @@ internal sealed class ChangeWriter
     private int _changes;
     private int _parts;
 
-    /// <summary>Bytes that were saved in the step.</summary>
+    /// <summary>Bytes of overwritten or deleted records copied to the changelog in the current write batch.</summary>
     public long SavedBytes { get; private set; }
 
     /// <summary>Nothing has changed in this revision yet.</summary>
@@ -37,7 +38,7 @@ internal sealed class ChangeWriter
 
     public void BeginStep() => SavedBytes = 0;
 
-    /// <summary>Frees the buffer of a large record, after a step.</summary>
+    /// <summary>Frees the record buffer if it has grown large. Called after each write batch.</summary>
     public void Trim() => _record.Reset();
 
     public void Begin(ChainHash previous, long revision)
@@ -51,7 +52,7 @@ internal sealed class ChangeWriter
     }
 
     /// <param name="replaced">Mod revision of the replaced record; 0: none.</param>
-    /// <param name="leaseTtl">Of the key's lease, if it has one.</param>
+    /// <param name="leaseTtl">The TTL of the key's lease, in seconds. Ignored if the key has no lease.</param>
     public void Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, in RecordHeader header, long replaced, long leaseTtl)
     {
         _record.Byte(header.Lease == 0 ? ChangeCodec.Put : ChangeCodec.LeasedPut);
@@ -79,7 +80,7 @@ internal sealed class ChangeWriter
         _changes++;
     }
 
-    /// <summary>Saves a record that is replaced or deleted.</summary>
+    /// <summary>Copies an overwritten or deleted record to the changelog, so that its old value stays readable.</summary>
     public void Save(ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value, ITableBatch batch, long revision)
     {
         if (SavedBytes > MaxSavedBytes)
@@ -96,7 +97,7 @@ internal sealed class ChangeWriter
             AppendPart(_saved, batch, revision);
     }
 
-    /// <summary>A key that the next range delete removes; a full part is added to the batch.</summary>
+    /// <summary>Records a key that the current range delete removes. The keys are added to the batch in chunks.</summary>
     /// <param name="replaced">Mod revision of the deleted record.</param>
     public void Removed(ReadOnlySpan<byte> key, long replaced, ITableBatch batch, long revision)
     {
@@ -112,7 +113,7 @@ internal sealed class ChangeWriter
             AppendPart(_removed, batch, revision);
     }
 
-    /// <summary>The range delete whose keys were passed to <see cref="Removed"/>.</summary>
+    /// <summary>Records a range delete. Pass each of its keys to <see cref="Removed"/> first.</summary>
     public void DeleteRange(KeyRange range, long removed, ITableBatch batch, long revision)
     {
         if (_removed.Length > 0)
@@ -130,7 +131,7 @@ internal sealed class ChangeWriter
         _changes++;
     }
 
-    /// <param name="previous">The revision before the break.</param>
+    /// <param name="previous">The table's revision before the jump.</param>
     public void Break(BreakCommand command, long previous)
     {
         _record.Byte(ChangeCodec.Break);
@@ -147,7 +148,7 @@ internal sealed class ChangeWriter
     }
 
     /// <summary>Adds the record to the batch and returns the new chain hash.</summary>
-    /// <param name="origin">Null: not known.</param>
+    /// <param name="origin">The author and time of the write, or null if unknown.</param>
     public ChainHash End(CommandOrigin? origin, ITableBatch batch, long revision)
     {
         if (_saved.Length > 0)

@@ -5,7 +5,9 @@ namespace Regatta.Core.Codecs;
 /// <summary>A growing, reusable buffer into which the encoders write bytes, varints and byte strings. Not thread-safe.</summary>
 internal sealed class ByteWriter(int initialCapacity)
 {
-    /// <summary>Larger buffers, left by a large value, are not kept for reuse: every table has its own.</summary>
+    /// <summary>
+    /// <c>Reset</c> drops a buffer that has grown beyond this size. Every table has its own buffers, so large ones would add up.
+    /// </summary>
     private const int KeptCapacity = 256 << 10;
 
     private byte[] _buffer = new byte[initialCapacity];
@@ -21,7 +23,7 @@ internal sealed class ByteWriter(int initialCapacity)
             _buffer = new byte[initialCapacity];
     }
 
-    /// <summary>The written bytes, without a copy if they fill the buffer. The writer must not be used afterwards.</summary>
+    /// <summary>Returns the written bytes without copying them. The writer must not be used afterwards.</summary>
     public ReadOnlyMemory<byte> Detach() => _buffer.AsMemory(0, Length);
 
     /// <summary>Reserves <paramref name="count"/> bytes. The caller fills them before it calls any other member.</summary>

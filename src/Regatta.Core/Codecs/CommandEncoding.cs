@@ -15,7 +15,7 @@ internal enum CommandKind : byte
     Replicated = 5,
     Install = 6,
 
-    /// <summary>Not a command: it precedes the one that it is about.</summary>
+    /// <summary>A prefix that holds the author and time of the command that follows it.</summary>
     Origin = 7,
 
     Epoch = 8,
@@ -27,7 +27,7 @@ internal enum CommandKind : byte
     GrantLease = 12,
     RevokeLease = 13,
 
-    /// <summary>An <see cref="Origin"/> with a trace.</summary>
+    /// <summary>Like <see cref="Origin"/>, but also holds the client's trace context.</summary>
     TracedOrigin = 14,
 
     Break = 16,
@@ -42,7 +42,7 @@ internal enum OperationKind : byte
     DeleteRange = 2,
     Range = 3,
 
-    /// <summary>A put with a condition of etcd's API.</summary>
+    /// <summary>An etcd put that attaches a lease, or keeps the key's current value or lease.</summary>
     ConditionalPut = 4,
     Select = 5,
     Txn = 6,
@@ -87,7 +87,7 @@ internal static class CommandEncoding
     private const int IdBytes = 16;
     private const int FilesBytes = 16;
 
-    /// <summary>Minimum size: a range of an empty key, operator, target, an empty value and a number of one byte.</summary>
+    /// <summary>Bytes in the smallest encoded compare: an empty key, operator, target, an empty value and a one-byte number.</summary>
     private const int SmallestCompare = 6;
 
     /// <summary>Minimum size: a put of an empty key and value.</summary>
@@ -171,7 +171,7 @@ internal static class CommandEncoding
 
     public static CommandKind ReadKind(ref ByteReader reader) => Known(reader.Byte(), reader);
 
-    /// <summary>Reads all that precedes the fields of a command.</summary>
+    /// <summary>Reads a command's optional origin (author and time) and its type tag.</summary>
     public static CommandKind ReadKind(ref ByteReader reader, out CommandOrigin? origin)
     {
         byte kind = reader.Byte();
@@ -194,7 +194,7 @@ internal static class CommandEncoding
         return origin is null ? command : command with { Origin = origin };
     }
 
-    /// <summary>Also in the changelog.</summary>
+    /// <summary>Writes a command's author, message and time. Raft entries and the changelog share this encoding.</summary>
     public static void Write(ByteWriter writer, CommandOrigin origin)
     {
         writer.Bytes(Encoding.UTF8.GetBytes(TextOf(origin)));
@@ -215,14 +215,14 @@ internal static class CommandEncoding
             + (origin.Trace is null ? 0 : TraceBytes.Length);
     }
 
-    /// <summary>The fields of the command, also in the changelog.</summary>
+    /// <summary>Writes the command's fields without a type tag. Raft entries and the changelog share this encoding.</summary>
     public static void Write(ByteWriter writer, EpochCommand command)
     {
         WriteEpoch(writer, command.Epoch);
         WriteIncarnation(writer, command.Incarnation);
     }
 
-    /// <summary>The fields of the command that the changelog has, too.</summary>
+    /// <summary>Writes those fields of the command that both Raft entries and the changelog store.</summary>
     public static void Write(ByteWriter writer, BreakCommand command)
     {
         writer.Varint(checked((ulong)command.Revision));
@@ -302,10 +302,10 @@ internal static class CommandEncoding
         KeyRangeEncoding.Write(writer, range);
     }
 
-    /// <summary>Bytes of an incarnation.</summary>
+    /// <summary>The encoded size of an incarnation, in bytes.</summary>
     public static long SizeOf(Incarnation incarnation) => IdBytes + Sizes.Varint(checked((ulong)incarnation.Number));
 
-    /// <summary>Bytes of an install's hashes.</summary>
+    /// <summary>The encoded size of the two hashes in an <c>InstallCommand</c>, in bytes.</summary>
     public const int InstallHashes = ChainHash.Bytes + FilesBytes;
 
     private static void WriteIncarnation(ByteWriter writer, Incarnation incarnation)
@@ -482,7 +482,7 @@ internal static class CommandEncoding
     private static TxnOp ReadOperation(ref ByteReader reader, bool isEtcd)
     {
         byte kind = reader.Byte();
-        // Other transactions have leases, too, if they come from another site.
+        // Accept a put with a lease in non-etcd transactions too, because that is how such puts are replicated between sites.
         if ((OperationKind)kind > OperationKind.Range && (isEtcd || (OperationKind)kind == OperationKind.ConditionalPut))
             return ReadEtcdOperation(ref reader, kind);
         switch ((OperationKind)kind)

@@ -33,10 +33,10 @@ public static class CommandResultEncoding
     /// <summary>Minimum size: an empty key and value, and three numbers of one byte.</summary>
     private const int SmallestRecord = 5;
 
-    /// <summary>A put without a previous record.</summary>
+    /// <summary>Bytes in the smallest encoded response, which is a put without a previous record.</summary>
     private const int SmallestResponse = 2;
 
-    /// <summary>Most results are a kind and a revision.</summary>
+    /// <summary>The initial buffer size. It is small because most results consist of only a type tag and a revision.</summary>
     private const int UsualBytes = 64;
 
     /// <exception cref="ArgumentException">Results of this type are not sent between nodes.</exception>

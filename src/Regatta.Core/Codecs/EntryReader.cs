@@ -40,7 +40,7 @@ public ref struct EntryReader
     }
 
     /// <summary>An upper bound of the table's revision after the remaining commands: some of them may take no revision.</summary>
-    /// <param name="incarnation">The table's.</param>
+    /// <param name="incarnation">The incarnation of the table that the entry will be applied to.</param>
     /// <param name="revision">The table's revision before the next command.</param>
     public long RevisionAfter(Incarnation incarnation, long revision)
     {
@@ -59,12 +59,12 @@ public ref struct EntryReader
             _ => before + 1,
         };
 
-        // Must be exact, or the next batch would seem not to follow.
+        // This must be the exact revision, not an upper bound: the next batch only counts if it starts at exactly this revision.
         static long AfterReplicated(long before, TableCommand next) =>
             (next as ReleaseCommand)?.Revision ?? (next as BreakCommand)?.Revision ?? before + 1;
     }
 
-    /// <summary>The entry's installation; null: it is another kind of entry, which costs only a look at one byte.</summary>
+    /// <summary>Returns the entry's snapshot installation command, or null if it has none. The null case reads only one byte.</summary>
     /// <exception cref="InvalidDataException">The payload is damaged, or contains an installation and other commands.</exception>
     public static InstallCommand? ReadInstall(ReadOnlyMemory<byte> payload)
     {
@@ -77,7 +77,7 @@ public ref struct EntryReader
             : command as InstallCommand;
     }
 
-    /// <summary>The next command's kind; the caller must then call one of the two members below.</summary>
+    /// <summary>Reads the next command's type tag. If this returns true, call <c>ReadPut</c> or <c>ReadBody</c> next.</summary>
     internal bool TryReadKind(out CommandKind kind)
     {
         kind = default;

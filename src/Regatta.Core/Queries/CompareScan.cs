@@ -8,20 +8,21 @@ namespace Regatta.Core.Queries;
 /// in key order. So the cost is proportional to records plus conditions, not to their product.
 /// </summary>
 /// <remarks>
-/// An unknown operator or target is false, never an error: it was refused at admission, and apply must have the same result on every node.
+/// An unknown operator or target evaluates to false and never throws. Validation rejects such compares before they are proposed, and
+/// applying an entry must give the same result on every node.
 /// </remarks>
 internal sealed class CompareScan : IDisposable
 {
     private readonly ITableView _view;
 
-    /// <summary>As in etcd: a range without keys compares as a missing key.</summary>
+    /// <summary>Whether a compare treats a range that has no keys like a missing key, as etcd does.</summary>
     private readonly bool _emptyIsMissing;
 
-    /// <summary>First the compares of single keys, then those of ranges; each in the order of the first key.</summary>
+    /// <summary>Once sorted, single-key compares come before range compares, and each group is ordered by start key.</summary>
     private readonly Compare[] _compares;
     private bool _isSorted;
 
-    /// <summary>Compares before this index hold or are in <see cref="_active"/>.</summary>
+    /// <summary>Index of the next compare to start. Earlier compares have succeeded or are still in <see cref="_active"/>.</summary>
     private int _next;
 
     /// <summary>The last key that was looked up; empty: none.</summary>
@@ -30,17 +31,20 @@ internal sealed class CompareScan : IDisposable
     private RecordHeader _header;
     private ReadOnlyMemory<byte> _value;
 
-    /// <summary>Reads the overlapping ranges from _next to _end.</summary>
+    /// <summary>Scans the union of the overlapping ranges in <c>_compares[_next.._end]</c>.</summary>
     private ITableCursor? _cursor;
     private int _end;
 
     /// <summary>The compares whose ranges contain the cursor's position.</summary>
     private readonly List<Compare> _active = [];
 
-    /// <summary>Records that the cursors have passed. The operand of an active count includes those before its range.</summary>
+    /// <summary>
+    /// The number of records scanned so far. When a count compare becomes active, this number is added to its operand, so that the two can
+    /// be compared directly at the end of its range.
+    /// </summary>
     private long _passed;
 
-    /// <summary>The smallest end of their ranges; null: none of them ends.</summary>
+    /// <summary>The smallest range end among the active compares. Null if all their ranges are open-ended.</summary>
     private ReadOnlyMemory<byte>? _firstEnd;
 
     public CompareScan(ITableView view, ImmutableArray<Compare> compares, bool emptyIsMissing)
@@ -60,7 +64,7 @@ internal sealed class CompareScan : IDisposable
         return scan.AllHold(ref work) == true;
     }
 
-    /// <returns>Null: the budget is used up; call again to continue.</returns>
+    /// <returns>Whether all compares hold, or null if the work budget ran out and the caller must call again.</returns>
     public bool? AllHold(ref ScanWork work)
     {
         if (!_isSorted)
@@ -81,7 +85,10 @@ internal sealed class CompareScan : IDisposable
 
     public void Dispose() => _cursor?.Dispose();
 
-    /// <summary>Sort compares of the value first, so that the key is looked up once with everything that its compares need.</summary>
+    /// <summary>
+    /// Sorts single keys before ranges, then by key. For the same key, value compares come first, so that one lookup serves all its
+    /// compares.
+    /// </summary>
     private static int Order(in Compare left, in Compare right)
     {
         int order = right.Keys.IsSingle.CompareTo(left.Keys.IsSingle);
@@ -132,7 +139,7 @@ internal sealed class CompareScan : IDisposable
                     return false;
                 _active.Clear();
                 _firstEnd = null;
-                // A range without any record is empty.
+                // The scan ended before it reached the remaining ranges, so they contain no keys.
                 while (_next < _end && HoldsForEmpty(_compares[_next]))
                     _next++;
                 return _next == _end;
@@ -156,8 +163,8 @@ internal sealed class CompareScan : IDisposable
         return union;
     }
 
-    /// <summary>Leaves the ranges that end before a record.</summary>
-    /// <returns>False: one of them has the wrong number of keys.</returns>
+    /// <summary>Finishes the active compares whose ranges end at or before the key.</summary>
+    /// <returns>False if one of them is a count compare that fails.</returns>
     private bool Leave(ReadOnlySpan<byte> key)
     {
         if (_firstEnd is not { } end || end.Span.SequenceCompareTo(key) > 0)
@@ -182,8 +189,8 @@ internal sealed class CompareScan : IDisposable
         return true;
     }
 
-    /// <summary>Enters the ranges that begin at a record or before it.</summary>
-    /// <returns>False: one of them is empty.</returns>
+    /// <summary>Activates the compares whose ranges start at or before the key.</summary>
+    /// <returns>False if one of them fails because its range has no keys.</returns>
     private bool Enter(ReadOnlySpan<byte> key)
     {
         for (; _next < _end && _compares[_next].Keys.Start.Span.SequenceCompareTo(key) <= 0; _next++)

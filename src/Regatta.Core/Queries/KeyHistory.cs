@@ -9,14 +9,14 @@ public sealed class KeyHistory(ITableReader table, ReadOnlyMemory<byte> key, lon
 {
     private IChangeReader _changes = table.OpenChanges(from, ChangeParts.All);
 
-    /// <summary>The last change of the revision that is being read.</summary>
+    /// <summary>The key's last change in the revision being read, or null if none was found yet.</summary>
     private KeyChange? _last;
 
-    /// <summary>Its position in the revision.</summary>
+    /// <summary>The index of <c>_last</c> among the changes of its revision.</summary>
     private int _position;
     private bool _hasFound;
 
-    /// <summary>Part 0 of that revision.</summary>
+    /// <summary>The main changelog record (part 0) of the revision being read.</summary>
     private ReadOnlyMemory<byte> _first;
 
     /// <summary>Reads the next changes.</summary>
@@ -75,7 +75,7 @@ public sealed class KeyHistory(ITableReader table, ReadOnlyMemory<byte> key, lon
         }
         else if (!_hasFound && ChangeCodec.ReadSaved(record.Record).FirstOrDefault(one => IsKey(one.Key)) is { } replaced)
         {
-            // The change that wrote it has left the changelog.
+            // The revision that wrote this old value is not in the searched changelog, so report the saved copy, without an author.
             found.Add(new KeyChange(replaced.Header.ModRevision, replaced, null));
         }
     }

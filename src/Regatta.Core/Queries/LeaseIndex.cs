@@ -8,7 +8,7 @@ internal sealed class LeaseIndex
 {
     private readonly Dictionary<long, Lease> _all = [];
 
-    /// <summary>Replaces everything by what the store has.</summary>
+    /// <summary>Replaces the contents of this index with the leases read from the store.</summary>
     public void Load(IReadOnlyList<TableLease> stored)
     {
         _all.Clear();
@@ -24,16 +24,16 @@ internal sealed class LeaseIndex
 
     public bool Has(long id) => _all.ContainsKey(id);
 
-    /// <summary>0: there is no such lease.</summary>
+    /// <summary>The lease's TTL in seconds, or 0 if the lease does not exist.</summary>
     public long TtlOf(long id) => _all.GetValueOrDefault(id)?.Ttl ?? 0;
 
-    /// <summary>Index of the entry that has granted it.</summary>
+    /// <summary>The index of the Raft entry that granted the lease.</summary>
     public long GrantedOf(long id) => _all[id].Granted;
 
     public IReadOnlyList<ReadOnlyMemory<byte>> KeysOf(long id) => [.. _all[id].Keys];
 
-    /// <summary>A lease that exists keeps its keys.</summary>
-    /// <param name="granted">Index of the entry.</param>
+    /// <summary>Creates a lease. If the id is already in use, replaces that lease but keeps its keys attached.</summary>
+    /// <param name="granted">The index of the Raft entry that grants the lease.</param>
     public void Grant(long id, long ttl, long granted, ITableBatch batch)
     {
         Lease lease = new(ttl, granted);
@@ -43,7 +43,7 @@ internal sealed class LeaseIndex
         batch.SetLease(id, ttl, granted);
     }
 
-    /// <summary>Marks all leases as granted before a history break.</summary>
+    /// <summary>Marks all leases as granted before a history break (recovery), so that they can no longer be renewed.</summary>
     public void Break(ITableBatch batch)
     {
         foreach ((long id, Lease lease) in _all.ToArray())
@@ -56,8 +56,11 @@ internal sealed class LeaseIndex
         batch.SetLease(id, 0, granted: 0);
     }
 
-    /// <summary>A key that had one lease has another one now; 0: none.</summary>
-    /// <param name="dropsEmpty">Forget a lease without keys: only the leader site knows whether it is still renewed.</param>
+    /// <summary>Moves a key from one lease to another. A lease id of 0 means no lease.</summary>
+    /// <param name="dropsEmpty">
+    /// Whether to remove the old lease once it has no keys. Follower sites do so, because only the leader site knows whether it is still
+    /// being renewed.
+    /// </param>
     public void Move(ReadOnlyMemory<byte> key, long from, long to, ITableBatch batch, bool dropsEmpty)
     {
         if (from == to)
@@ -69,7 +72,7 @@ internal sealed class LeaseIndex
                 Remove(from, batch);
         }
 
-        // A copy: the key is a slice of the entry.
+        // Copy the key, because it is a slice of the Raft entry's buffer.
         if (_all.TryGetValue(to, out Lease? next) && next.Keys.Add(key.ToArray()))
             batch.SetLeaseKey(to, key.Span, hasLease: true);
     }

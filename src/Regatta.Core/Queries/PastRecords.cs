@@ -17,7 +17,7 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
     /// <summary>The first change of each key that changed.</summary>
     private readonly Dictionary<ReadOnlyMemory<byte>, FirstChange> _replaced = new(KeyComparer.Instance);
 
-    /// <summary>What was found of them.</summary>
+    /// <summary>The old records found so far for the changed keys.</summary>
     private readonly Dictionary<ReadOnlyMemory<byte>, KeyRecord> _records = new(KeyComparer.Instance);
 
     /// <summary>Keys whose values are still to be looked up, by the revision that wrote them. Null until all changes are read.</summary>
@@ -26,7 +26,7 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
     /// <summary>Number of changed keys that were found so far.</summary>
     public int Count => _replaced.Count;
 
-    /// <summary>Bytes of those keys.</summary>
+    /// <summary>The total length of the changed keys found so far, in bytes.</summary>
     public long KeyBytes { get; private set; }
 
     /// <summary>Approximate bytes of the values that were found so far.</summary>
@@ -38,8 +38,8 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
     public IReadOnlyList<KeyValuePair<ReadOnlyMemory<byte>, KeyRecord?>> Records =>
         [.. _replaced.Keys.Order(KeyComparer.Instance).Select(key => KeyValuePair.Create(key, _records.GetValueOrDefault(key)))];
 
-    /// <summary>Does the next part of the work: about <paramref name="maxBytes"/> of the changelog.</summary>
-    /// <returns>False: it is done.</returns>
+    /// <summary>Continues the reconstruction by reading about <paramref name="maxBytes"/> of the changelog.</summary>
+    /// <returns>True if more work remains.</returns>
     /// <exception cref="RevisionCompactedException">The changelog does not reach back so far.</exception>
     /// <exception cref="TableClosedException">The table was closed.</exception>
     public bool Advance(int maxBytes)
@@ -100,7 +100,7 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
 
         foreach (KeyRecord saved in ChangeCodec.ReadSaved(record.Record))
         {
-            // A later change of a key has saved a later value.
+            // Ignore saved values that were written after the requested revision.
             if (saved.Header.ModRevision <= revision && _records.TryAdd(saved.Key, saved))
                 Bytes += saved.Value.Length;
         }
@@ -115,7 +115,7 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
 
     private void Note(ReadOnlyMemory<byte> key, FirstChange change)
     {
-        // A copy: the key is a slice of the record.
+        // Store a copy of the key, because it is a slice of the changelog record.
         if (!_replaced.TryGetValue(key, out FirstChange known))
         {
             _replaced.Add(key.ToArray(), change);
@@ -123,7 +123,7 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
         }
         else if (known.Revision == change.Revision && known.Position > change.Position)
         {
-            // The keys that a range delete removed come after all other changes of its revision.
+            // The keys of a range delete are read after the revision's other changes, even if the delete ran first.
             _replaced[key] = change;
         }
     }

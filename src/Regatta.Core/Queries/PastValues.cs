@@ -21,9 +21,9 @@ public sealed class PastValues(Func<long, ChangeParts, IChangeReader> open)
     /// <summary>Bytes of records that were read.</summary>
     public long BytesRead { get; private set; }
 
-    /// <param name="written">The revision that has written the record.</param>
-    /// <param name="replaced">The later one that has replaced or deleted it.</param>
-    /// <returns>Null: the changelog has lost it.</returns>
+    /// <param name="written">The revision that wrote the record.</param>
+    /// <param name="replaced">The later revision that overwrote or deleted the record.</param>
+    /// <returns>The old record, or null if the changelog no longer has it.</returns>
     /// <exception cref="TableClosedException">The table was closed.</exception>
     /// <exception cref="InvalidDataException">The changelog is damaged.</exception>
     public KeyRecord? Find(ReadOnlyMemory<byte> key, long written, long replaced)
@@ -43,7 +43,7 @@ public sealed class PastValues(Func<long, ChangeParts, IChangeReader> open)
         return _saved.GetValueOrDefault(key);
     }
 
-    /// <summary>Releases the last records.</summary>
+    /// <summary>Clears the cached changelog records.</summary>
     public void Forget()
     {
         (_written, _replaced, _changes) = (0, 0, []);

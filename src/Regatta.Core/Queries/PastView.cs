@@ -68,7 +68,7 @@ public sealed class PastView(ITableView present, long revision, Func<KeyRange, I
             replaced.Dispose();
         }
 
-        /// <summary>Moves to the next key of either; if both have it, the history counts.</summary>
+        /// <summary>Moves to the next key of the two cursors. If both have the key, the historical record wins.</summary>
         private bool Step()
         {
             if (!_isStarted || !_isReplaced)

@@ -10,7 +10,7 @@ public sealed class RangeReader(ITableView view, RangeQuery query, int pageBytes
     private readonly RangeScan _scan = new(view, query);
     private PageBudget _budget = new(pageBytes);
 
-    /// <summary>The last page is complete. There is at least one page, an empty one if nothing matches.</summary>
+    /// <summary>Whether the last page has been read. Every query has at least one page, which is empty if nothing matches.</summary>
     public bool Finished => _scan.Finished;
 
     /// <summary>

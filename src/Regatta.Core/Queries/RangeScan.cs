@@ -12,12 +12,12 @@ internal sealed class RangeScan : IDisposable
     private readonly RangeQuery _query;
     private readonly ImmutableArray<KeyRecord>.Builder _records = ImmutableArray.CreateBuilder<KeyRecord>();
 
-    /// <summary>Records that may still be returned; MaxValue: no limit.</summary>
+    /// <summary>How many more records the query's limit allows. Starts at <c>long.MaxValue</c> if there is no limit.</summary>
     private long _left;
 
     private long _count;
 
-    /// <summary>A page was started and not taken yet.</summary>
+    /// <summary>Whether a page has been started but not yet returned by <c>Take</c>.</summary>
     private bool _isOpen;
 
     /// <summary>The cursor is at a match that was not returned yet.</summary>

@@ -5,10 +5,10 @@ namespace Regatta.Core.Queries;
 
 /// <summary>Reads the changelog backwards, and summarizes each revision. Not thread-safe.</summary>
 /// <param name="prefix">Only keys with this prefix count.</param>
-/// <param name="newest">The revision to start at. The table need not have it.</param>
+/// <param name="newest">The revision to start at. If it is above the table's revision, reading starts at the table's revision.</param>
 public sealed class RevisionLog(ITableReader table, ReadOnlyMemory<byte> prefix, long newest)
 {
-    /// <summary>The most keys that a summary names.</summary>
+    /// <summary>The maximum number of keys listed in a revision's summary.</summary>
     public const int MostKeys = 100;
 
     private const int PartBytes = 1 << 16;
@@ -18,17 +18,17 @@ public sealed class RevisionLog(ITableReader table, ReadOnlyMemory<byte> prefix,
 
     private OpenRevision? _open;
 
-    /// <summary>All revisions above this one are done. 0: the log has ended.</summary>
+    /// <summary>The next revision to summarize, counting down. 0 if none is left.</summary>
     public long Next { get; private set; } = Math.Min(newest, table.Revision);
 
-    /// <summary>The log has ended because the changelog has nothing before this revision. Otherwise 0.</summary>
+    /// <summary>The changelog's oldest revision, if reading stopped because older ones were compacted. Otherwise 0.</summary>
     public long CompactedBefore { get; private set; }
 
-    /// <summary>The bytes that were read for the revisions that are done, with an allowance for each seek.</summary>
+    /// <summary>The bytes read for the revisions summarized so far, plus a fixed cost for each seek.</summary>
     public long Cost { get; private set; }
 
-    /// <summary>Reads the changelog once. Requires <c>Next &gt; 0</c>.</summary>
-    /// <returns>The next older revision; null if it takes further reads, or the log has ended.</returns>
+    /// <summary>Performs one read of the changelog. Requires <c>Next &gt; 0</c>.</summary>
+    /// <returns>The summary of the next older revision. Null if that summary needs more reads, or no revision is left.</returns>
     /// <exception cref="TableClosedException">The table was closed.</exception>
     public RevisionSummary? Advance()
     {
@@ -42,7 +42,7 @@ public sealed class RevisionLog(ITableReader table, ReadOnlyMemory<byte> prefix,
                 foreach (StoredChange part in parts.TakeWhile(one => one.Revision == Next))
                     _open.AddRemovedKeys(part.Record);
                 break;
-            // A history break or a release has skipped the revision.
+            // Revision Next does not exist, because a history break or a release jumped over it. Continue before the jump.
             case ChangelogRead.Records { Items: [var first, ..] } when _open is null && first.Revision > Next:
                 Next = Previous(first);
                 return null;
@@ -134,10 +134,10 @@ public sealed class RevisionLog(ITableReader table, ReadOnlyMemory<byte> prefix,
 /// <param name="Changes">The number of all puts and deleted keys.</param>
 public sealed record RevisionSummary(long Revision, CommandOrigin? Origin, ImmutableArray<LoggedKey> Keys, long Changes)
 {
-    /// <summary>For a history break, the revision before it.</summary>
+    /// <summary>If this revision is a history break (a jump after a recovery), the revision before the jump. Otherwise null.</summary>
     public long? BreakAfter { get; init; }
 
-    /// <summary>The site epoch that begins with this revision; number 0: none.</summary>
+    /// <summary>The site epoch (change of the leader site) that begins at this revision. Its number is 0 if none begins.</summary>
     public SiteEpoch Epoch { get; init; }
 }
 

@@ -17,7 +17,7 @@ public sealed class SelectionReader(ITableView view, Selection selection, long m
 
     /// <summary>Reads for about <paramref name="units"/> nanoseconds.</summary>
     /// <returns>True: the answer is complete, see <see cref="Take"/>.</returns>
-    /// <exception cref="AnswerTooLargeException">It would exceed the maximum.</exception>
+    /// <exception cref="AnswerTooLargeException">The response would exceed the maximum size.</exception>
     public bool Advance(long units)
     {
         ScanWork work = new(units);
@@ -49,7 +49,7 @@ public sealed class SelectionReader(ITableView view, Selection selection, long m
                 : records.Order(new ByTarget(selection.Target));
         if (selection.Limit > 0)
             records = records.Take((int)Math.Min(selection.Limit, int.MaxValue));
-        // The values were only needed for the order.
+        // Drop the values, which were read only for sorting.
         if (selection.KeysOnly && WantsValues(selection))
             records = records.Select(static record => record with { Value = default });
         return new RangePage([.. records], selection.Limit > 0 && _matches > selection.Limit, _count);
@@ -60,7 +60,9 @@ public sealed class SelectionReader(ITableView view, Selection selection, long m
     private static bool WantsValues(in Selection selection) =>
         !selection.CountOnly && (!selection.KeysOnly || selection.Target == SelectionTarget.Value);
 
-    /// <summary>In key order the first ones are known at once.</summary>
+    /// <summary>
+    /// Whether to keep a match. In key order, matches past the limit can be dropped at once; any other order must sort all matches first.
+    /// </summary>
     private bool IsWithinLimit(long matches) => selection.Limit <= 0 || matches <= selection.Limit || !selection.IsInKeyOrder;
 
     private void Add()

@@ -3,7 +3,7 @@ namespace Regatta.Core.Queries;
 /// <summary>Adds the records of a view to a <see cref="SizeCounter"/>, in time slices.</summary>
 public static class SizeScan
 {
-    /// <param name="units">About the nanoseconds to read for.</param>
+    /// <param name="units">Approximately how long to read, in nanoseconds.</param>
     /// <returns>True: the cursor is at its end, or the counter has become invalid.</returns>
     public static bool Advance(ITableCursor cursor, SizeCounter counter, long units)
     {

@@ -3,7 +3,9 @@ namespace Regatta.Core.Queries;
 /// <summary>Executes range queries and read-only transactions in one call, without pausing. Pure functions of the table view.</summary>
 public static class TableQueries
 {
-    /// <summary>The first page of an answer. <see cref="RangeReader"/> reads the others, and can pause.</summary>
+    /// <summary>
+    /// Returns the first page of a range query. Use <see cref="RangeReader"/> to read all pages or to read incrementally.
+    /// </summary>
     public static RangePage Range(ITableView view, RangeQuery query, int pageBytes)
     {
         using var reader = new RangeReader(view, query, pageBytes);
@@ -19,7 +21,7 @@ public static class TableQueries
         return Range(view, query, PageSize.Default);
     }
 
-    /// <summary>Answers a read-only transaction. <see cref="TxnReader"/> can pause.</summary>
+    /// <summary>Executes a read-only transaction in one call. Use <see cref="TxnReader"/> to execute it incrementally.</summary>
     /// <exception cref="ArgumentException">The transaction writes; it must be proposed.</exception>
     public static TxnResult Evaluate(ITableView view, TxnCommand txn, int pageBytes)
     {
@@ -30,7 +32,7 @@ public static class TableQueries
 
     /// <summary>Answers a read-only transaction of etcd's API: a <see cref="TxnResult"/> or <see cref="TxnRefusedResult"/>.</summary>
     /// <exception cref="ArgumentException">The transaction writes; it must be proposed.</exception>
-    /// <param name="compacted">See <see cref="CompactCommand"/>.</param>
+    /// <param name="compacted">Reads before this revision are refused as compacted.</param>
     public static CommandResult EvaluateEtcd(ITableView view, TxnCommand txn, long compacted)
     {
         ArgumentNullException.ThrowIfNull(view);
@@ -45,8 +47,8 @@ public static class TableQueries
     }
 
     /// <summary>
-    /// A transaction's reads are measured before it is proposed, see <see cref="Admission.TxnLoad"/>, and then answered as a whole. Those
-    /// at an earlier revision are left empty: their answer does not change any more, and the caller reads it afterwards.
+    /// Executes an etcd range read in a transaction. It needs no size limit, because <see cref="Admission.TxnLoad"/> checked its cost
+    /// beforehand. A read at a past revision returns an empty result: past data cannot change, so the caller reads it afterwards.
     /// </summary>
     internal static TxnOpResult Select(ITableView view, TxnOp.Select read)
     {

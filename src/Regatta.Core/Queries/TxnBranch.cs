@@ -15,7 +15,7 @@ internal sealed class TxnBranch
 
     public ImmutableArray<TxnOp> Operations { get; }
 
-    /// <summary>Of the inner transactions among the operations, in their order.</summary>
+    /// <summary>The chosen branch of each nested transaction, in the order of the operations.</summary>
     public TxnBranch[] Inner { get; }
 
     public static TxnBranch Choose(ITableView view, TxnCommand txn)
@@ -26,13 +26,13 @@ internal sealed class TxnBranch
             succeeded, operations, txn.IsEtcd ? [.. operations.OfType<TxnOp.Txn>().Select(inner => Choose(view, inner.Command))] : []);
     }
 
-    /// <summary>Why a transaction of etcd's API cannot be done; null: it can. The result is the same on every node.</summary>
-    /// <param name="revision">The table's, before the transaction.</param>
-    /// <param name="compacted">See <see cref="CompactCommand"/>.</param>
+    /// <summary>Returns why an etcd transaction must be refused, or null if it can run. The result is the same on every node.</summary>
+    /// <param name="revision">The table's revision before the transaction.</param>
+    /// <param name="compacted">Reads before this revision are refused as compacted.</param>
     public TxnRefusal? Refusal(ITableView view, LeaseIndex leases, long revision, long compacted) =>
         PutRefusal(view, leases) ?? ReadRefusal(revision, compacted);
 
-    /// <summary>In the order of the operations.</summary>
+    /// <summary>Returns the error for the first put that needs a missing key or lease, or null if there is no such put.</summary>
     private TxnRefusal? PutRefusal(ITableView view, LeaseIndex leases)
     {
         int inner = 0;
@@ -70,7 +70,7 @@ internal sealed class TxnBranch
         return null;
     }
 
-    // In etcd -1 is "compacted" only after a first compaction.
+    // As in etcd, a read at revision -1 fails as compacted only if the table has been compacted at least once.
     private static TxnRefusal? Refusal(long wanted, long revision, long compacted) => wanted == 0 ? null
         : wanted > revision ? TxnRefusal.FutureRevision
         : wanted < (compacted == 0 ? -1 : compacted) ? TxnRefusal.Compacted

@@ -13,7 +13,7 @@ public sealed class ViewComparison(ITableView first, ITableView second, Action<K
     /// <summary>The number of keys read from the first view so far.</summary>
     public long Keys { get; private set; }
 
-    /// <summary>The size of those keys and their values.</summary>
+    /// <summary>The bytes of keys and values read from the first view so far.</summary>
     public long Bytes { get; private set; }
 
     /// <summary>Compares about this many bytes of records.</summary>

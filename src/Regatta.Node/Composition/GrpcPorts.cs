@@ -32,7 +32,7 @@ internal sealed partial class GrpcPorts(
     RelayedCalls relayed, LeaderSiteCalls leaderSite, InvitationsService invitations, TimeProvider time, ReleaseService releases,
     TablesService tables, ILoggerFactory loggers, IdTokens? idTokens = null) : IHostedService
 {
-    // How long running calls may take to finish. Together with closing the ports, a stop stays below ten seconds.
+    // How long running calls get to finish at shutdown. Chosen so that the shutdown, including closing the ports, takes under ten seconds.
     private static readonly TimeSpan DrainTime = TimeSpan.FromSeconds(6);
 
     private readonly List<IPortServer> _servers = [];
@@ -40,10 +40,10 @@ internal sealed partial class GrpcPorts(
 
     public ClientConnections Clients { get; } = factory.ForClients();
 
-    /// <summary>How the calls of regatta.v1 are served, by gRPC and as JSON.</summary>
+    /// <summary>The call settings of the native API (regatta.v1), shared by its gRPC and JSON endpoints.</summary>
     public Port V1 { get; } = new(guard, V1Errors.StatusOf) { IdTokens = idTokens };
 
-    /// <summary>With the port that the system chose; null: it is not enabled, or has not started.</summary>
+    /// <summary>The bound address of the replication port. Null if that port is disabled or has not started.</summary>
     public ListenAddress? ReplicationAddress { get; private set; }
 
     public async Task StartAsync(CancellationToken cancellationToken)
@@ -73,7 +73,7 @@ internal sealed partial class GrpcPorts(
         {
             using TimeLimit drained = new(DrainTime, time, cancellationToken);
             await Task.WhenAll(_servers.Select(server => server.StopAsync(drained.Token)));
-            // Wait for the calls to end, even after an abort: an open view keeps its table's files open.
+            // Wait for range streams and snapshots to end, even after an abort, because their read views keep the tables' files open.
             using CancellationTokenSource ended = new(PortFactory.CloseTime, time);
             await Task.WhenAll(reads.Iterations.IdleAsync(ended.Token), feeds.Snapshots.IdleAsync(ended.Token));
         }

@@ -14,7 +14,8 @@ internal static class MetricsServices
         .AddSingleton(static parts => MetricsEndpoint.Recorded(parts.Get<IMeterFactory>()))
         .AddSingleton(static parts => new CallStatistics(parts.Get<IMeterFactory>().Create(CallStatistics.MeterName)))
         .AddSingleton(static parts => parts.Create<NodeMetrics>(parts.Get<GrpcPorts>().Clients))
-        // Resolved at each request: the metrics need the ports.
+        // Resolve MetricsEndpoint on each request to break a dependency cycle: the metrics depend on the ports, which depend on
+        // EtcdHttpApi.
         .AddSingleton(static parts => parts.Create<EtcdHttpApi>(new RequestDelegate(http => parts.Get<MetricsEndpoint>().ServeAsync(http))))
         .Add<StalenessGauge>().Add<FollowingMetrics>().Add<QuotaMetrics>().Add<MetricsEndpoint>();
 }

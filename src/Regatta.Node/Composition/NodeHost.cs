@@ -44,7 +44,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
     private Task<string>? _diskFailure;
     private volatile RestHandlers? _started;
 
-    /// <returns>The node's parts, and the address of the port for operators.</returns>
+    /// <returns>The node's service provider, and the address of its HTTP port.</returns>
     /// <exception cref="NodeStartException">The node cannot start with its options.</exception>
     public async Task<(IServiceProvider Parts, ListenAddress RestAddress)> StartAsync(CancellationToken cancellationToken)
     {
@@ -54,7 +54,8 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
         }
         catch (Exception e)
         {
-            // A failed disk also fails the groups, and callers that wait for them only get that error. Report the disk instead.
+            // A disk failure also closes the Raft groups, so the exception might only say that a table is closed. Report the disk failure
+            // instead, because it is the root cause.
             string? disk =
                 e is TableClosedException or NodeStartException && _diskFailure is { IsCompleted: true } ? await _diskFailure : null;
             await CloseAsync(new CancellationToken(canceled: true));
@@ -65,8 +66,8 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
         }
     }
 
-    /// <summary>Drains and closes all parts, even if some fail to close.</summary>
-    /// <param name="cutShort">Aborts running calls.</param>
+    /// <summary>Drains and closes all components of the node, even if some fail to close.</summary>
+    /// <param name="cutShort">When cancelled, running calls are aborted instead of drained.</param>
     public async Task CloseAsync(CancellationToken cutShort)
     {
         while (_close.TryPop(out Func<CancellationToken, Task>? close))
@@ -97,7 +98,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
         NodeCertificates certificates = new(options, time, loggers.CreateLogger<CertificateStore>());
         ListenAddress rest = environment.ServesHttp ? await StartRestAsync(certificates, cancellationToken) : options.RestAddress;
 
-        // A new node of a site with several nodes learns the site's identity from the others.
+        // A new single-node site creates its identity here. In a multi-node site, a new node learns the identity from the others.
         if (directory.Identity.State == NodeState.New && !options.HasOtherNodes)
             directory.Found(await NewHistoryAsync(cancellationToken));
         IGroupHost groups = await environment.OpenGroups(
@@ -112,7 +113,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
 
         IHost host = Build(directory, certificates, groups, catalogue, arrivals);
         _close.Push(_ => ((IAsyncDisposable)host).DisposeAsync().AsTask());
-        // Creates the parts. If one cannot be created, there is nothing to stop yet.
+        // Construct the services before registering StopAsync, so that there is nothing to stop if a constructor throws.
         host.Services.GetServices<IHostedService>();
         _close.Push(host.StopAsync);
         await host.StartAsync(cancellationToken);
@@ -137,11 +138,11 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
         NodeDirectory directory, NodeCertificates certificates, IGroupHost groups, TableCatalogue catalogue, ArrivalStore arrivals)
     {
         HostApplicationBuilder builder = Host.CreateEmptyApplicationBuilder(new HostApplicationBuilderSettings());
-        // The exporter must listen before the first call.
+        // Start the Prometheus exporter first, so that it records metrics from the first API call on.
         if (environment.ServesHttp)
             builder.Services.AddStartStep<PrometheusExport>(static (_, _) => Task.CompletedTask);
         builder.Services
-            // Each part limits its own stop, by the node's clock.
+            // Disable the host's shutdown timeout: each component enforces its own, using the node's TimeProvider.
             .Configure<HostOptions>(static host => host.ShutdownTimeout = Timeout.InfiniteTimeSpan)
             .AddSingleton<IHostLifetime, InertLifetime>()
             .AddSingleton<ILoggerFactory>(new QuietLoggers(loggers))
@@ -154,7 +155,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
             .AddNodeMetrics()
             .AddServer(options)
             .AddApi(options, catalogue.FollowsGoRegatta, environment.OpenChannel)
-            // After the ports: a promotion needs this node's address for other sites.
+            // Start this loop after the ports, because promoting this site needs the address of this node's replication port.
             .AddLoop<RecoveredSite>(static site => site.RunAsync);
         return builder.Build();
     }

@@ -17,8 +17,8 @@ internal sealed partial class PortFactory(NodeOptions options, NodeEnvironment e
 
     private readonly ILogger _logger = loggers.CreateLogger<PortFactory>();
 
-    // An eighth of the memory of the garbage collector, since a message is in memory up to three times: as received, as an object, and on
-    // its way to the log or the client.
+    // The memory budget for calls. It defaults to only an eighth of the GC heap limit, because a message is in memory up to three times: as
+    // received, as an object, and on its way to the log or the client.
     private readonly long _bytes =
         options.MaxCallBytes > 0
             ? options.MaxCallBytes
@@ -26,13 +26,15 @@ internal sealed partial class PortFactory(NodeOptions options, NodeEnvironment e
 
     public BuildGrpcServer Grpc => environment.BuildGrpcServer;
 
-    /// <summary>For api.address and etcd.listen together.</summary>
+    /// <summary>Creates the connection and memory limits that the client ports (api.address and etcd.listen) share.</summary>
     public ClientConnections ForClients() => Connections(_bytes, eighths: 5, options.ApiMaxConcurrentConnections);
 
-    /// <summary>For replication.address: reserved, so clients cannot use it up.</summary>
+    /// <summary>
+    /// Creates the limits of replication.address. That port has its own budget, so that clients cannot starve replication.
+    /// </summary>
     public ClientConnections ForSites() => Connections(_bytes / 2, eighths: 2, options.ApiMaxConcurrentConnections);
 
-    /// <summary>For rest.address.</summary>
+    /// <summary>Creates the connection and memory limits of the HTTP port (rest.address).</summary>
     public ClientConnections ForTools() => Connections(_bytes / 4, eighths: 1, connections: 0);
 
     public TlsPort? Tls(string option, PortSecurity? security) =>
@@ -53,7 +55,7 @@ internal sealed partial class PortFactory(NodeOptions options, NodeEnvironment e
         await server.DisposeAsync();
     }
 
-    /// <param name="eighths">The share of the connections that the limit of open files allows.</param>
+    /// <param name="eighths">The port's share, in eighths, of the file descriptors that are available for connections.</param>
     private ClientConnections Connections(long bytes, int eighths, long connections) => new(
         ConnectionLimits.Of(
             bytes, options.OpenFiles.Connections * eighths / 8, connections, options.ApiMaxConcurrentStreams, options.MaxRequestBytes),

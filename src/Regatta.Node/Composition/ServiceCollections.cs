@@ -7,26 +7,28 @@ namespace Regatta.Node.Composition;
 /// <summary>Dependency injection helpers that register and resolve the components of a node. Every component is a singleton.</summary>
 internal static class ServiceCollections
 {
-    // Tells the native compiler what to keep.
+    // Tells the Native AOT compiler not to trim public constructors, which dependency injection calls by reflection.
     private const DynamicallyAccessedMemberTypes Constructors = DynamicallyAccessedMemberTypes.PublicConstructors;
 
     public static T Get<T>(this IServiceProvider parts)
         where T : notnull => parts.GetRequiredService<T>();
 
-    /// <summary>Calls the constructor with these arguments, and finds the others among the parts.</summary>
+    /// <summary>
+    /// Creates an instance with the given constructor arguments, and resolves the remaining ones from the service provider.
+    /// </summary>
     public static T Create<[DynamicallyAccessedMembers(Constructors)] T>(this IServiceProvider parts, params object[] arguments) =>
         ActivatorUtilities.CreateInstance<T>(parts, arguments);
 
     public static IServiceCollection Add<[DynamicallyAccessedMembers(Constructors)] T>(this IServiceCollection services)
         where T : class => services.AddSingleton<T>();
 
-    /// <summary>Adds a step of the start. Everything that is added later starts after it has completed.</summary>
+    /// <summary>Registers a startup step. Services that are registered later start only after this step has completed.</summary>
     public static IServiceCollection AddStartStep<T>(this IServiceCollection services, Func<T, CancellationToken, Task> step)
         where T : notnull => services.AddSingleton<IHostedService>(parts => new StartStep(token => step(parts.Get<T>(), token)));
 
     /// <summary>
-    /// Adds work that runs until it is done or the node stops. The start goes on when it waits for the first time. If it fails, the node
-    /// stops.
+    /// Registers a background loop that runs until it finishes or the node stops. Startup continues once the loop first yields. If the loop
+    /// fails, the node stops.
     /// </summary>
     public static IServiceCollection AddLoop<T>(this IServiceCollection services, Func<T, Func<CancellationToken, Task>> loop)
         where T : notnull => services.AddSingleton<IHostedService>(
@@ -52,7 +54,7 @@ internal static class ServiceCollections
             return Task.CompletedTask;
         }
 
-        // It must have ended before its parts are disposed, also if the stop is cut short.
+        // Wait for the loop even if the shutdown is cancelled: the loop must end before the components that it uses are disposed.
         public async Task StopAsync(CancellationToken cancellationToken)
         {
             await _stopping.CancelAsync();

@@ -14,7 +14,7 @@ internal sealed class FollowingMetrics
 {
     public const string MeterName = "Regatta.Node.Following";
 
-    /// <summary>Each table has a series for each of them.</summary>
+    /// <summary>The replication states. <c>regatta_replication_state</c> has one time series for each table and state.</summary>
     public static readonly Following.Types.State[] States =
         [.. Enum.GetValues<Following.Types.State>().Where(static state => state != Following.Types.State.Elsewhere)];
 

@@ -17,16 +17,18 @@ namespace Regatta.Node.Metrics;
 internal sealed partial class MetricsEndpoint(
     PrometheusExport recorded, IMeterFactory meters, NodeMetrics node, FollowingMetrics following, ServedTables served)
 {
-    // For labels other than the table, and for tables that are created during a scrape.
+    // Extra time series to allocate, for labels other than the table name and for tables that are created during a scrape.
     private const int SpareSeries = 100;
 
-    // Methods times status codes.
+    // The number of time series to allocate for call metrics, which have one for each gRPC method and status code.
     private const int CallSeries = 2000;
 
     private static readonly string[] Meters =
         [NodeTelemetry.ProcessMeter, CallStatistics.MeterName, NodeMetrics.MeterName, FollowingMetrics.MeterName];
 
-    /// <summary>The exporter of the instruments that are not observable. It lives as long as the node.</summary>
+    /// <summary>
+    /// Creates the exporter for instruments that record values as they occur, such as histograms. It lives as long as the node.
+    /// </summary>
     public static PrometheusExport Recorded(IMeterFactory meters) =>
         new(Meters, instrument => instrument.IsObservable ? 0 : MostSeries(instrument, meters, tables: 0));
 
@@ -60,7 +62,8 @@ internal sealed partial class MetricsEndpoint(
         _ => tables + SpareSeries,
     };
 
-    // The exporter omits a counter that has no measurement, and Prometheus' rate() would then miss its first increase.
+    // Adds zero to each process-wide counter. The exporter omits a counter without measurements, so Prometheus' rate() would miss its first
+    // increase.
     private static void TouchCounters()
     {
         using MeterListener listener = new();

@@ -25,13 +25,13 @@ internal sealed class NodeMetrics
 {
     public const string MeterName = "Regatta.Node";
 
-    // Read once: the system computes it from the clock, and would report another one after a correction of the clock.
+    // Read the start time only once: it is derived from the wall clock, so it would change whenever the clock is adjusted.
     private static readonly long ProcessStart = ReadProcessStart();
 
     private readonly ServedTables _served;
     private readonly Reading<(ServedTable Table, GroupStatus Status)[]> _statuses;
 
-    /// <param name="backups">Null: the node makes none.</param>
+    /// <param name="backups">Null if this node has no scheduled backups.</param>
     public NodeMetrics(IMeterFactory meters, ServedTables served, SiteLeadership leadership, Readiness readiness, StalenessGauge staleness,
         LocalReads reads, ClientConnections clients, NodeCertificates certificates, NodeOptions options, TimeProvider time,
         AccessControl access, ReleaseHealth releases, SiteReports sites, QuotaMetrics quotas, BackupSchedule? backups = null)

@@ -9,16 +9,16 @@ namespace Regatta.Node.Metrics;
 /// </summary>
 public static class NodeTelemetry
 {
-    /// <summary>The meter of the Raft log and the transport. If several nodes share a process, it has their sums.</summary>
+    /// <summary>The name of the meter for the Raft log and the transport. Its values are totals over all nodes in the process.</summary>
     internal const string ProcessMeter = "Regatta";
 
-    /// <summary>Names of the sources of spans: calls, and what follower sites replicate.</summary>
+    /// <summary>The names of the activity sources: one for API calls, and one for the writes that follower sites replicate.</summary>
     public static IReadOnlyList<string> TraceSources { get; } = [CallSpans.SourceName, TracedWrites.SourceName];
 
-    /// <summary>Names of the meters. The web server's has the durations of calls.</summary>
+    /// <summary>The names of the meters to export. The ASP.NET Core meter provides the durations of calls.</summary>
     public static IReadOnlyList<string> Meters { get; } =
         [ProcessMeter, NodeMetrics.MeterName, FollowingMetrics.MeterName, "Microsoft.AspNetCore.Hosting"];
 
-    /// <summary>The version of the nodes, with the commit that they were built from.</summary>
+    /// <summary>Regatta's version, including the commit that it was built from.</summary>
     public static string Version => NodeStatus.Version;
 }

@@ -18,11 +18,11 @@ internal sealed class PrometheusExport : IDisposable
     private readonly MeterProvider _provider;
     private readonly RequestDelegate _scrape;
 
-    /// <param name="mostSeries">The series to allocate for an instrument of these meters; 0: it is not exported.</param>
+    /// <param name="mostSeries">Returns how many time series to allocate for an instrument, or 0 to leave the instrument out.</param>
     public PrometheusExport(string[] meters, Func<Instrument, int> mostSeries)
     {
         _provider = Sdk.CreateMeterProviderBuilder()
-            // By default the environment configures it, and OTEL_SDK_DISABLED would empty /metrics.
+            // Use an empty configuration. By default the SDK reads environment variables, and OTEL_SDK_DISABLED would leave /metrics empty.
             .ConfigureServices(static services => services.AddSingleton<IConfiguration>(new ConfigurationBuilder().Build()))
             .AddMeter(meters)
             .AddView(instrument => mostSeries(instrument) is > 0 and var most
@@ -36,10 +36,11 @@ internal sealed class PrometheusExport : IDisposable
     }
 
     /// <summary>Appends the current values in Prometheus' text format, version 0.0.4. Thread-safe.</summary>
-    /// <returns>False: the exporter failed.</returns>
+    /// <returns>False if the exporter failed.</returns>
     public async Task<bool> TryWriteAsync(MemoryStream text)
     {
-        // Not the client's request: it may ask for OpenMetrics, which has other series, and a slow client would block other scrapes.
+        // Scrape with a synthetic request instead of the client's. The client might ask for OpenMetrics, which has different series, and a
+        // slow client would block other scrapes.
         DefaultHttpContext scrape = new() { Response = { Body = text } };
         await _scrape(scrape);
         return scrape.Response.StatusCode == StatusCodes.Status200OK;

@@ -4,14 +4,14 @@ namespace Regatta.Node.Metrics;
 internal sealed class Reading<T>(Func<T> read, TimeProvider time)
     where T : class
 {
-    // Longer than a collection takes.
+    // Longer than one metrics scrape takes, so that the value does not change during the scrape.
     private static readonly TimeSpan Lifetime = TimeSpan.FromMilliseconds(200);
 
     private volatile Dated? _last;
 
     public T Latest => _last is { } last && time.GetElapsedTime(last.At) < Lifetime ? last.Value : Renew();
 
-    /// <summary>Reads now, so that the collection that follows has current values.</summary>
+    /// <summary>Refreshes the cached value, so that the next metrics scrape reports current data.</summary>
     public T Renew()
     {
         Dated renewed = new(read(), time.GetTimestamp());

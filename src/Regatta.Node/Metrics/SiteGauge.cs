@@ -6,7 +6,9 @@ using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
 namespace Regatta.Node.Metrics;
 
-/// <summary>Counts the sites by state. No series names a site, so their number does not grow with the fleet.</summary>
+/// <summary>
+/// A gauge that counts sites by health state. It has no site label, so the number of time series does not grow with the number of sites.
+/// </summary>
 internal static class SiteGauge
 {
     private static readonly string[] States = ["ok", "unhealthy", "silent", "unknown"];

@@ -19,7 +19,9 @@ internal sealed class StalenessGauge(ServedTables served, Freshness freshness)
 
     private const int MostLines = 10;
 
-    /// <summary>One value per table; none if the leader site runs Go Regatta, which does not report it.</summary>
+    /// <summary>
+    /// Returns the staleness of each table. Empty if the leader site runs Go Regatta, which provides no way to measure staleness.
+    /// </summary>
     public IEnumerable<Measurement<double>> Measure() => freshness.IsKnown
         ? served.Snapshot.Tables.Select(
             table => new Measurement<double>(Seconds(table), new KeyValuePair<string, object?>("table", table.Name)))

@@ -4,10 +4,14 @@ using Regatta.Storage.DataDirectory;
 
 namespace Regatta.Node.Options;
 
-/// <summary>Validates the options for join tokens, and completes a node's options with what it got for its token.</summary>
+/// <summary>
+/// Validates the join token options, and fills in a node's options with the settings that it received by redeeming its token.
+/// </summary>
 internal static class JoinSettings
 {
-    /// <summary>The node has a token or has used one, so it gets its upstream and certificates when it starts.</summary>
+    /// <summary>
+    /// Whether the node has a join token or has already redeemed one. Such a node gets its upstream address and certificates at startup.
+    /// </summary>
     public static bool Joins(NodeOptions options) => options.Join.HasToken || JoinedFiles.Exist(options.DataDirectory);
 
     public static IEnumerable<string> Problems(NodeOptions options)
@@ -25,7 +29,10 @@ internal static class JoinSettings
             yield return "tls.cert and tls.ca must be set together with tls.join-ca";
     }
 
-    /// <summary>The upstream and the files for clients are only defaults.</summary>
+    /// <summary>
+    /// Applies the site name, upstream address and certificates that the node received when it joined. An explicitly configured upstream
+    /// address or client-facing certificate takes precedence.
+    /// </summary>
     public static NodeOptions Complete(NodeOptions options, JoinedFiles joined) => options with
     {
         ClusterName = joined.Token.Site,

@@ -3,18 +3,22 @@ namespace Regatta.Node.Options;
 /// <summary>Fits the default sizes of caches and buffers into a small container or machine. See decision 0065.</summary>
 public static class MemoryBudgets
 {
-    // What .NET reports in a container of 1 GiB: it keeps a quarter for native memory.
+    // The available memory at which the full default sizes apply. .NET reports this much in a 1 GiB container, because it reserves a
+    // quarter for native memory.
     private const long FullBytes = 768L << 20;
     private const long MiB = 1 << 20;
 
-    // The program's fixed memory use. It is taken from the write buffers, because a small node needs its cache more.
+    // The process's fixed memory overhead. It is deducted from the write buffers rather than the caches, which matter more on a small node.
     private const long FixedBytes = 48 * MiB;
 
-    // Room for the largest request and page of a leader site with default limits.
+    // The floor for the replication message size limit. It fits the largest request or result page of a leader site with default limits.
     private const long LeastMessageBytes = 8 * MiB;
 
-    /// <summary>Shrinks them in proportion below 1 GiB, to no less than 1 MiB each. Apply the operator's settings afterwards.</summary>
-    /// <param name="available">See <see cref="GCMemoryInfo.TotalAvailableMemoryBytes"/>.</param>
+    /// <summary>
+    /// Scales down the default cache and buffer sizes if the node has less than 1 GiB of memory, to at least 1 MiB each. Apply the
+    /// operator's settings afterwards.
+    /// </summary>
+    /// <param name="available">The available memory in bytes; see <see cref="GCMemoryInfo.TotalAvailableMemoryBytes"/>.</param>
     public static NodeOptions Fit(NodeOptions defaults, long available)
     {
         ArgumentNullException.ThrowIfNull(defaults);

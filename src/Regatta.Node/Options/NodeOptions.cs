@@ -25,13 +25,13 @@ public sealed record NodeOptions : ServerOptions
 
     public LogLevel LogLevel { get; init; } = LogLevel.Information;
 
-    /// <summary>The log has a JSON object a line, for programs.</summary>
+    /// <summary>Whether to log one JSON object per line instead of human-readable text.</summary>
     public bool LogsJson { get; init; }
 
-    /// <summary>Percentage of calls to trace, of those for which the client has not decided.</summary>
+    /// <summary>The percentage of calls to trace when the client has made no sampling decision.</summary>
     public long TracePercent { get; init; }
 
-    /// <summary>0: derived from the process's limits of open files and memory.</summary>
+    /// <summary>The maximum number of connections. If 0, it is derived from the process's open file and memory limits.</summary>
     public long ApiMaxConcurrentConnections { get; init; }
 
     public long ApiMaxConcurrentStreams { get; init; } = 4096;
@@ -42,20 +42,20 @@ public sealed record NodeOptions : ServerOptions
 
     public TimeSpan RestReadTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
-    /// <summary>Follower sites may pull from this node.</summary>
+    /// <summary>Whether follower sites are allowed to replicate from this node.</summary>
     public bool ReplicationEnabled { get; init; } = true;
 
-    /// <summary>Null: none, which is the default of follower sites.</summary>
+    /// <summary>The address to listen on for other sites. Null if there is no such port, which is the default at follower sites.</summary>
     public ListenAddress? ReplicationAddress
     {
         get => _replicationAddress ?? (Role == NodeRole.Leader ? DefaultReplicationAddress : null);
         init => _replicationAddress = value;
     }
 
-    /// <summary>Empty: the address that other sites connect to is <see cref="ReplicationAddress"/>.</summary>
+    /// <summary>The URL that other sites should connect to. If null, it is derived from <see cref="ReplicationAddress"/>.</summary>
     public Uri? ReplicationAdvertiseAddress { get; init; }
 
-    /// <summary>The node serves other sites.</summary>
+    /// <summary>Whether the node opens a replication port for other sites.</summary>
     internal bool ServesFollowers => ReplicationEnabled && ReplicationAddress is not null;
 
     /// <summary>The nodes of the site by id, including this one, and their addresses.</summary>
@@ -63,19 +63,19 @@ public sealed record NodeOptions : ServerOptions
         ? [new SiteMember(RaftNodeId, RaftAddress)]
         : [.. RaftInitialMembers.Select(member => new SiteMember(member.Key, member.Value))];
 
-    /// <summary>With an empty disk the node joins a site that has these nodes, and never founds one.</summary>
+    /// <summary>If true, a node with an empty data directory joins an existing site and never bootstraps a new one.</summary>
     public bool RaftJoin { get; init; }
 
-    /// <summary>The site has several nodes.</summary>
+    /// <summary>Whether the site is configured with more than one node.</summary>
     internal bool HasOtherNodes => RaftInitialMembers.Count > 1;
 
     /// <summary>Address for the other nodes of the site; unused on a single-node site.</summary>
     public string RaftAddress { get; init; } = "127.0.0.1:8445";
 
-    /// <summary>Bytes per second of snapshots that this node sends to others of its site; 0: unlimited.</summary>
+    /// <summary>The maximum rate, in bytes per second, at which this node sends snapshots within its site. 0 means unlimited.</summary>
     public long RaftRateLimitBytes { get; init; }
 
-    /// <summary>Directory for traces of the groups; empty: none are written.</summary>
+    /// <summary>The directory for trace files of the Raft groups. If empty, tracing is disabled.</summary>
     public string RaftTraceDirectory { get; init; } = "";
 
     /// <summary>Tables that are created at start if they do not exist.</summary>
@@ -87,7 +87,7 @@ public sealed record NodeOptions : ServerOptions
 
     public TimeSpan ChangelogMaxAge { get; init; } = TimeSpan.FromDays(7);
 
-    /// <summary>0: derived from the memory limit of the process.</summary>
+    /// <summary>The memory budget for in-flight calls, in bytes. If 0, it is derived from the process's memory limit.</summary>
     public long MaxCallBytes { get; init; }
 
     public GroupOptions Groups { get; init; } = new() { RetainedLogBytes = 64L << 20 };
@@ -98,10 +98,10 @@ public sealed record NodeOptions : ServerOptions
 
     public long DiskLowWaterBytes { get; init; } = 256L << 20;
 
-    /// <summary>File for the audit log; empty: none.</summary>
+    /// <summary>The path of the audit log. If empty, audit logging is disabled.</summary>
     public string AuditFile { get; init; } = "";
 
-    /// <summary>The audit log has writes, too.</summary>
+    /// <summary>Whether the audit log also records puts, deletes and transactions.</summary>
     public bool AuditWrites { get; init; }
 
     public TlsOptions Tls { get; init; } = new();

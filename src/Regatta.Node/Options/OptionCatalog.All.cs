@@ -34,7 +34,7 @@ public static partial class OptionCatalog
         .. Tls(), .. Join(), .. Network(), .. Raft(), .. Tables(), .. Etcd(), .. Backups(), .. Limits(), .. Log(), .. Storage(),
     ];
 
-    // Must follow All: initializers run in textual order.
+    // Must be declared after the All property, because static initializers run in textual order.
     private static readonly FrozenDictionary<string, OptionDefinition> ByName = All
         .SelectMany(option => option.Names, (option, name) => KeyValuePair.Create(name, option)).ToFrozenDictionary(StringComparer.Ordinal);
 
@@ -341,7 +341,7 @@ public static partial class OptionCatalog
         string name, Func<NodeOptions, string> get, Func<NodeOptions, string, NodeOptions> with, string description) =>
         new(name, OptionKinds.Text, get, with, description, secret: true, check: SecretProblem);
 
-    // Clients send the token in a header.
+    // The token must be printable ASCII, because clients send it in an HTTP header.
     private static string? SecretProblem(string value) =>
         value.Any(character => character is < ' ' or > '~') ? "must be printable ASCII text, or no client could send it" : null;
 }

@@ -4,7 +4,8 @@ namespace Regatta.Node.Options;
 
 /// <summary>
 /// The definitions of all configuration options of a node. Command-line flags, environment variables, configuration file keys, the options
-/// in the Cluster.Status reply and the documentation are derived from them. Go Regatta's names work, if only as aliases.
+/// in the Cluster.Status reply and the documentation are derived from them. Where Go Regatta names an option differently, its name is an
+/// alias.
 /// </summary>
 public static partial class OptionCatalog
 {
@@ -13,7 +14,9 @@ public static partial class OptionCatalog
 
     public static OptionDefinition? Find(string name) => ByName.GetValueOrDefault(name);
 
-    /// <summary>Applies settings to <paramref name="start"/> in order (the last one of a name wins) and checks the result.</summary>
+    /// <summary>
+    /// Applies settings to <paramref name="start"/> in order and validates the result. If an option is set twice, the last value wins.
+    /// </summary>
     /// <returns>The options, or all errors: messages that name the option and say what is allowed.</returns>
     public static OptionsOutcome Apply(NodeOptions start, IEnumerable<KeyValuePair<string, string>> settings)
     {

@@ -20,7 +20,9 @@ public abstract class OptionDefinition
     /// <summary>Shown instead of secrets.</summary>
     public const string Mask = "**********";
 
-    /// <summary>Flag without dashes and key in files, such as <c>api.address</c>.</summary>
+    /// <summary>
+    /// The option's name, such as <c>api.address</c>. It is both the flag (without leading dashes) and the key in configuration files.
+    /// </summary>
     public string Name { get; }
 
     /// <summary>Go Regatta's name for the option, if it differs. It works wherever <see cref="Name"/> does.</summary>
@@ -38,7 +40,7 @@ public abstract class OptionDefinition
     /// <summary>Describes what the option does, in one sentence.</summary>
     public string Description { get; }
 
-    /// <summary>Never shown: <see cref="Mask"/> instead.</summary>
+    /// <summary>Whether the value is a secret, which is displayed as <see cref="Mask"/>.</summary>
     public bool IsSecret { get; }
 
     /// <summary>The default as text; empty for "not set".</summary>
@@ -58,7 +60,7 @@ public abstract class OptionDefinition
     public abstract string Text(NodeOptions options);
 
     /// <summary>A copy of <paramref name="options"/> with this option set.</summary>
-    /// <param name="error">Otherwise an error message that names the option and says what is allowed.</param>
+    /// <param name="error">On failure, an error message that names the option and says what is allowed.</param>
     public abstract bool TrySet(
         NodeOptions options, string text, [NotNullWhen(true)] out NodeOptions? changed, [NotNullWhen(false)] out string? error);
 }

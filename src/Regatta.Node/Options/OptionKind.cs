@@ -13,7 +13,9 @@ namespace Regatta.Node.Options;
 internal sealed record OptionKind<T>(string Label, OptionReader<T> Read, Func<T, string> Write);
 
 /// <summary>Parses the text of an option's value.</summary>
-/// <returns>False with <paramref name="problem"/> set to words that follow the option's name, such as "must be a whole number".</returns>
+/// <returns>
+/// False on failure. <paramref name="problem"/> then holds text to append to the option's name, such as "must be a whole number".
+/// </returns>
 internal delegate bool OptionReader<T>(string text, out T value, out string? problem);
 
 /// <summary>
@@ -37,7 +39,7 @@ internal static class OptionKinds
 
     public static readonly OptionKind<ListenAddress> Address = new("address", ReadAddress, value => value.ToString());
 
-    /// <summary>Empty: none.</summary>
+    /// <summary>A listen address that can be left empty, which parses to null.</summary>
     public static readonly OptionKind<ListenAddress?> OptionalAddress = new(
         "address", ReadOptionalAddress, value => value?.ToString() ?? "");
 
@@ -63,7 +65,7 @@ internal static class OptionKinds
     private static bool ReadText(string text, out string value, out string? problem)
     {
         value = text;
-        // Neither paths nor headers can contain NUL; files in UTF-16 are full of them.
+        // Reject NUL, which neither paths nor headers can contain. A configuration file saved as UTF-16 is a typical source.
         problem = text.Contains('\0', StringComparison.Ordinal) ? "must be text without NUL characters" : null;
         return problem is null;
     }

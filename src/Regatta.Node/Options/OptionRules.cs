@@ -10,7 +10,7 @@ internal static class OptionRules
     // Overhead of a put besides key and value: field tags, lengths, the table's name.
     private const long RequestOverhead = 1024;
 
-    // Space in a page besides one record.
+    // The bytes that a result page with one record needs in addition to the key and value.
     private const long PageOverhead = 256;
 
     public static IEnumerable<string> Problems(NodeOptions options)
@@ -37,7 +37,7 @@ internal static class OptionRules
                 + "start it with `regatta follower`, or remove the option";
         if (options.Role == NodeRole.Follower && !options.TablesNames.IsEmpty)
             yield return "tables.names is for leader sites; a follower site gets its tables from the leader site";
-        // A node that joins checks these when it has its certificate, before it opens a port.
+        // A node that uses a join token checks the security rules later: after it has received its certificate, but before it opens a port.
         IEnumerable<string> security = joins ? [] : SecurityRules.Problems(options);
         foreach (string problem in MemberRules.Problems(options).Concat(JoinSettings.Problems(options)).Concat(security))
             yield return problem;

@@ -35,8 +35,10 @@ internal static class SecurityRules
             yield return $"access.oidc-issuer must be an https:// URL, not '{options.Oidc.Issuer}'; http:// is only allowed for localhost";
     }
 
-    /// <summary>As <see cref="Problems"/>, when the site has these nodes, which the configuration need not list.</summary>
-    /// <param name="nodes">HOST:PORT by id.</param>
+    /// <summary>
+    /// Like <see cref="Problems"/>, but assumes that the site also has the given nodes, even if the configuration does not list them.
+    /// </summary>
+    /// <param name="nodes">The nodes' addresses (HOST:PORT), keyed by node id.</param>
     public static IEnumerable<string> ProblemsWith(NodeOptions options, IEnumerable<KeyValuePair<long, string>> nodes) =>
         Problems(options with { RaftInitialMembers = options.RaftInitialMembers.SetItems(nodes) });
 

@@ -5,24 +5,27 @@ namespace Regatta.Node.Options;
 /// <summary>The TLS settings for the node's ports and for its connections to other nodes. Immutable.</summary>
 public sealed record TlsOptions
 {
-    /// <summary>For all ports, as far as a port has no files of its own.</summary>
+    /// <summary>The default certificate files, for every port that has none of its own.</summary>
     public CertificateFiles Files { get; init; } = new();
 
-    /// <summary>Clients and follower sites need a certificate.</summary>
+    /// <summary>Whether clients and follower sites must present a certificate.</summary>
     public bool ClientAuth { get; init; } = true;
 
     public PortTls Api { get; init; } = new();
 
-    /// <summary>For a follower site: its connections to the leader site.</summary>
+    /// <summary>Overrides for the replication port and for outgoing connections to other sites.</summary>
     public PortTls Replication { get; init; } = new();
 
-    /// <summary>Monitoring tools need a certificate.</summary>
+    /// <summary>Whether clients of the HTTP port (rest.address) must present a certificate.</summary>
     public bool RestClientAuth { get; init; }
 
-    /// <summary>Ports may be reachable from other machines without TLS.</summary>
+    /// <summary>Whether ports without TLS are allowed to listen on addresses that other machines can reach.</summary>
     public bool IsInsecure { get; init; }
 
-    /// <summary>What the node got for its join token, for other nodes and sites; null: it has not joined that way.</summary>
+    /// <summary>
+    /// The certificate files that the node received for its join token, used with other nodes and sites. Null if it did not join with a
+    /// token.
+    /// </summary>
     internal CertificateFiles? Joined { get; init; }
 
     internal CertificateFiles PeerFiles => Joined ?? Files;
@@ -35,7 +38,7 @@ public sealed record TlsOptions
 
     internal bool ReplicationClientAuth => Replication.ClientAuth ?? ClientAuth;
 
-    // A certificate and its key belong together: they are replaced together.
+    // A certificate and its key must match, so take both from the same source.
     internal static CertificateFiles Merged(CertificateFiles own, CertificateFiles otherwise) => new()
     {
         Certificate = own.Certificate.Length > 0 ? own.Certificate : otherwise.Certificate,
@@ -47,9 +50,9 @@ public sealed record TlsOptions
 /// <summary>The TLS settings of one port that override the node-wide ones. Immutable.</summary>
 public sealed record PortTls
 {
-    /// <summary>Empty paths: as for all ports.</summary>
+    /// <summary>The port's own certificate files. An empty path falls back to the node-wide file.</summary>
     public CertificateFiles Files { get; init; } = new();
 
-    /// <summary>Null: as for all ports.</summary>
+    /// <summary>Whether the port requires client certificates. If null, the node-wide setting applies.</summary>
     public bool? ClientAuth { get; init; }
 }

@@ -21,7 +21,10 @@ internal static class GroupHosting
         NodeDirectory directory, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time, CancellationToken token) =>
         await GroupHost.OpenAsync(directory, options, loggers, time, token);
 
-    /// <summary>The history of a site whose nodes start for the first time.</summary>
+    /// <summary>
+    /// Returns the history id (which identifies the leader site's data) for a site's first start. A leader site generates the id, and a
+    /// follower site fetches it.
+    /// </summary>
     public static async Task<Guid> NewHistoryAsync(
         NodeOptions options, NodeCertificates certificates, StartProgress progress, ILoggerFactory loggers, TimeProvider time,
         OpenChannel? open, CancellationToken cancellationToken)
@@ -33,7 +36,7 @@ internal static class GroupHosting
         return await new LeaderSiteHistory(sites, progress, time, loggers.CreateLogger<LeaderSiteHistory>()).AskAsync(cancellationToken);
     }
 
-    /// <param name="isGo">The leader site runs Go Regatta; while that is not known, false.</param>
+    /// <param name="isGo">True if the leader site is known to run Go Regatta.</param>
     public static ChannelSet LeaderSiteChannels(
         NodeOptions options, NodeCertificates certificates, bool isGo, TimeProvider time, OpenChannel? open) =>
         LeaderSiteEndpoints.Open(

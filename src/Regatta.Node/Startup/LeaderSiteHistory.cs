@@ -12,7 +12,7 @@ namespace Regatta.Node.Startup;
 internal sealed partial class LeaderSiteHistory(
     ILeaderSite leader, StartProgress progress, TimeProvider time, ILogger<LeaderSiteHistory> logger)
 {
-    // Such a cycle cannot be traced, because none of its sites has opened its port.
+    // Cycle detection cannot find new sites that wait for each other, because none has opened its replication port yet. So give a hint.
     private const string CycleHint =
         "if the upstream site is also waiting for its first start, "
             + "check that replication.leader-address does not point the two sites at each other (a cycle)";

@@ -18,14 +18,15 @@ internal sealed class NodeCertificates
     private readonly TimeProvider _time;
     private readonly ILogger _logger;
 
-    /// <exception cref="CertificateException">A file cannot be used.</exception>
+    /// <exception cref="CertificateException">A certificate, key or CA file is unreadable or invalid.</exception>
     public NodeCertificates(NodeOptions options, TimeProvider time, ILogger logger)
     {
         (_time, _logger) = (time, logger);
         TlsOptions tls = options.Tls;
         Api = Port(tls.ApiFiles, tls.ApiClientAuth);
         CertificateFiles forSites = tls.Joined ?? tls.ReplicationFiles with { JoinAuthorities = options.Join.Authorities };
-        // A node that redeems a join token has no certificate yet. SiteAdmission demands one for every other call.
+        // If this node redeems join tokens, the handshake must not require a certificate, because a joining node has none yet.
+        // SiteAdmission requires one for all other calls.
         Replication = Port(forSites, tls.ReplicationClientAuth && options.Join.AuthorityKey.Length == 0);
         Rest = Port(tls.Files, tls.RestClientAuth);
         Peers = tls.PeerFiles.Certificate.Length > 0 ? Store(tls.PeerFiles) : null;
@@ -38,19 +39,19 @@ internal sealed class NodeCertificates
             _stores.TryGetValue(files, out CertificateStore? known) ? known : _stores[files] = new CertificateStore(files, time, logger);
     }
 
-    /// <summary>Null: the port has no TLS.</summary>
+    /// <summary>The TLS settings of the client ports, or null if they do not use TLS.</summary>
     public PortSecurity? Api { get; }
 
-    /// <summary>Null: the port has no TLS.</summary>
+    /// <summary>The TLS settings of the replication port, or null if it does not use TLS.</summary>
     public PortSecurity? Replication { get; }
 
-    /// <summary>Null: the port has no TLS.</summary>
+    /// <summary>The TLS settings of the HTTP port, or null if it does not use TLS.</summary>
     public PortSecurity? Rest { get; }
 
-    /// <summary>For the other nodes of the site; null: these connections have no TLS.</summary>
+    /// <summary>The certificates for connections to the other nodes of this site, or null if those connections do not use TLS.</summary>
     public CertificateStore? Peers { get; }
 
-    /// <summary>For connections to the leader site.</summary>
+    /// <summary>The certificates for connections to the leader site and other sites.</summary>
     public CertificateStore LeaderSite { get; }
 
     /// <summary>The certificates in use, each with its file and the time at which it expires.</summary>
@@ -58,7 +59,9 @@ internal sealed class NodeCertificates
         _stores.Where(static store => store.Key.Certificate.Length > 0).DistinctBy(static store => store.Key.Certificate)
             .Select(static store => (store.Key.Certificate, store.Value.Current.NotAfter!.Value));
 
-    /// <summary>Closes the connections that a changed CA file no longer allows, until it is cancelled.</summary>
+    /// <summary>
+    /// Periodically closes connections whose certificates are no longer trusted after a CA file has changed. Runs until cancelled.
+    /// </summary>
     public Task RunAsync(CancellationToken cancellationToken) => _stores.Keys.All(static files => files.Authorities.Length == 0)
         ? Task.CompletedTask
         : WorkLoop.RunAsync(CloseUntrustedAsync, [], _time, _logger, cancellationToken);

@@ -12,8 +12,8 @@ internal delegate IPortServer BuildGrpcServer(
     ILoggerFactory loggers, RequestDelegate? http);
 
 /// <summary>
-/// Everything through which a node reaches its Raft groups and the network. The defaults are the real ones; the simulator has its own
-/// (docs/design/decisions/0060). Immutable.
+/// The factories with which a node opens its Raft groups and network connections. The defaults are the real implementations, which the
+/// simulator replaces (docs/design/decisions/0060). Immutable.
 /// </summary>
 internal sealed record NodeEnvironment
 {
@@ -24,12 +24,14 @@ internal sealed record NodeEnvironment
 
     public BuildGrpcServer BuildGrpcServer { get; init; } = GrpcServer.Build;
 
-    /// <summary>False: there is no port at rest.address, and no exporter of metrics. Both need sockets and the real clock.</summary>
+    /// <summary>
+    /// Whether to start the HTTP port and the metrics exporter. They need real sockets and the real clock, so they cannot be simulated.
+    /// </summary>
     public bool ServesHttp { get; init; } = true;
 
     /// <summary>
-    /// For the checks and webhooks of releases. A redirect to a login page would pass a check, and a proxy's own 502 would fail it.
-    /// Connections expire so that DNS changes take effect.
+    /// Creates the HTTP handler for the health checks and webhooks of staged releases. Redirects and proxies are off: a redirect to a login
+    /// page would pass a check, and a proxy's own 502 would fail it. Connections expire so that DNS changes take effect.
     /// </summary>
     public Func<HttpMessageHandler> NewHttpHandler { get; init; } = static () => new SocketsHttpHandler
     {

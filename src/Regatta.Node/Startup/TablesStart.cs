@@ -24,14 +24,16 @@ internal sealed partial class TablesStart(
     SiteLeadership leadership, GossipRounds gossip, HiddenTables hidden, NodeOptions options, StartProgress progress,
     HistoryBreaks breaks, StartCheck check, ILogger<TablesStart> logger)
 {
-    /// <summary>Starts the catalogue's group. It may not have applied its log yet.</summary>
+    /// <summary>
+    /// Starts the Raft group of the catalogue (the list of tables). On return, the group might not have applied its log yet.
+    /// </summary>
     public static async Task<TableCatalogue> OpenCatalogueAsync(
         IGroupHost groups, Guid history, TimeProvider time, CancellationToken cancellationToken) =>
         new(await groups.StartAsync(TableCatalogue.Spec(history), cancellationToken), history, time);
 
     /// <summary>
-    /// A table that cannot be opened does not fail the start: it is one of the node's faults. Without a majority the node serves what its
-    /// own disk has, if that is safe, and <see cref="RunAsync"/> completes the start.
+    /// Opens the tables. A table that cannot be opened is recorded as a fault and does not fail the startup. Without a quorum, the node
+    /// serves its local data if that is safe, and <see cref="RunAsync"/> finishes the startup later.
     /// </summary>
     public async Task OpenTablesAsync(CancellationToken cancellationToken)
     {
@@ -50,7 +52,9 @@ internal sealed partial class TablesStart(
         await CompleteAsync(cancellationToken);
     }
 
-    /// <summary>After <see cref="OpenTablesAsync"/>: keeps the node's tables as the catalogue has them, until it is cancelled.</summary>
+    /// <summary>
+    /// Opens and closes the node's tables to match the catalogue, until cancelled. Call this after <see cref="OpenTablesAsync"/>.
+    /// </summary>
     public async Task RunAsync(CancellationToken cancellationToken)
     {
         try
@@ -73,10 +77,11 @@ internal sealed partial class TablesStart(
     /// <summary>The part of the start that needs a majority. Call it after a read barrier on the catalogue.</summary>
     private async Task CompleteAsync(CancellationToken cancellationToken)
     {
-        // Another site may lead since this one was stopped.
+        // Ask the other sites first: one of them might have been promoted to leader site while this site was down.
         await gossip.AskAtStartAsync(cancellationToken);
         progress.Say("opening the tables");
-        // Run this pass before tables are created: it quarantines unknown groups, whose numbers a new table could get.
+        // Reconcile before creating tables. This quarantines Raft groups on disk that the catalogue does not list, whose ids a new table
+        // could otherwise collide with.
         await reconciler.PassAsync(cancellationToken);
         progress.Say(WaitsForMajority);
         if (directory.MayLackWrites && (!leadership.Leads || await breaks.BreakAllAsync(cancellationToken)))
@@ -85,7 +90,8 @@ internal sealed partial class TablesStart(
             await CreateNamedAsync(cancellationToken);
         progress.Say("opening the tables");
         await reconciler.PassAsync(cancellationToken);
-        // Every table of the site is open, so this node has recovered everything that a lost disk had acknowledged.
+        // If all tables are open, a node that lost its disk has recovered everything that it once acknowledged, and can be a full member
+        // again.
         if (served.Snapshot.Faults.Count == 0)
             directory.Admit();
         if (options.TablesEnabled && leadership.Leads)
@@ -107,7 +113,7 @@ internal sealed partial class TablesStart(
         }
         catch (TableClosedException)
         {
-            // The node stops.
+            // The node is shutting down.
             return null;
         }
     }
@@ -115,26 +121,26 @@ internal sealed partial class TablesStart(
     private string WaitsForMajority()
     {
         int others = groups.Site.Nodes.Length - 1;
-        // Needed besides this node for a majority, minus the reachable ones.
+        // The number of additional nodes that must become reachable to form a quorum.
         int missing = ((others + 1) / 2) - (others - groups.Site.Unreachable.Length);
         return missing > 0 ? $"waiting for {missing} of {others} other nodes to form a majority" : "waiting for a leader of the catalogue";
     }
 
     private async Task CreateNamedAsync(CancellationToken cancellationToken)
     {
-        // A draft is created by `release init`.
+        // Skip the draft tables of staged releases (NAME@draft), because `regatta release init` creates those.
         IEnumerable<string> ofPorts = options.Etcd.Ports.Select(static port => port.Table).Where(static name => !StagedName.IsDraft(name));
         foreach (string name in options.TablesNames.Union(ofPorts))
         {
             CatalogueState state = catalogue.Read();
             if (!state.Has(name) && state.Tables.Length >= options.OpenFiles.MaxTables)
             {
-                // The node serves the other tables: a start never fails because there are too many.
+                // Skip this table and serve the others: reaching the table limit must not prevent the node from starting.
                 LogNotCreated(name, TableLimit.TooMany(options.RaftNodeId, options.OpenFiles.MaxTables));
                 continue;
             }
 
-            // Repeating is safe: if the table exists, the name is taken.
+            // Retrying is safe: if an earlier attempt created the table, the name is taken and no second table is created.
             while (leadership.Leads && !catalogue.Read().Has(name))
             {
                 ProposalOutcome outcome = await catalogue.CreateAsync(name, catalogue.Epoch.Number, cancellationToken);
@@ -154,7 +160,7 @@ internal sealed partial class TablesStart(
         }
     }
 
-    /// <returns>False: the group has had no leader for some seconds.</returns>
+    /// <returns>False if the Raft group has had no leader for several seconds.</returns>
     private static async Task<bool> TryBarrierAsync(ITableGroup group, CancellationToken cancellationToken)
     {
         BarrierOutcome outcome = await group.ReadBarrierAsync(cancellationToken);

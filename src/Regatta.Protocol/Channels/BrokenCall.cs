@@ -10,16 +10,16 @@ namespace Regatta.Protocol.Channels;
 /// </summary>
 public static class BrokenCall
 {
-    /// <summary>The request was not sent, or the node says that it did not begin it: even a write may go to another node.</summary>
+    /// <summary>Whether the request certainly never started at the node, so that even a write is safe to retry at another node.</summary>
     public static bool NeverSent(RpcException e) => Of(e) is HttpRequestException failure && HadNoConnection(failure);
 
     /// <summary>
-    /// The connection broke, before or after the request was received. (While a connection is being established, the library reports this
-    /// as INTERNAL with an inner exception.)
+    /// Whether the connection broke, either before or after the node received the request. (If it breaks while being established, the gRPC
+    /// library reports INTERNAL with an inner exception.)
     /// </summary>
     public static bool Broke(RpcException e) => Of(e) is HttpRequestException or IOException;
 
-    /// <summary>A short description of the innermost cause; null: the node answered.</summary>
+    /// <summary>Briefly describes the root cause of a connection failure. Null if the error came from the node itself.</summary>
     public static string? Cause(RpcException e) => Of(e) is not { } cause
         ? null
         : cause.InnerException is UnansweredException unanswered ? unanswered.Message

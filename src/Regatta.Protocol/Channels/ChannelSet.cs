@@ -24,7 +24,7 @@ public sealed class ChannelSet : IDisposable
     /// http://HOST:PORT or https://HOST:PORT. If empty, call <see cref="Redirect"/> before <see cref="Current"/>.
     /// </param>
     /// <param name="settings">Settings of all channels.</param>
-    /// <param name="first">Index of the first node to use, modulo their number.</param>
+    /// <param name="first">The index of the first node to use, modulo the number of addresses.</param>
     public ChannelSet(ImmutableArray<Uri> addresses, ChannelSettings settings, int first = 0)
     {
         _settings = settings;
@@ -47,9 +47,9 @@ public sealed class ChannelSet : IDisposable
 
     internal int? MaxReceiveBytes => _settings.MaxReceiveBytes;
 
-    /// <summary>Uses other nodes for new calls. Calls under way continue.</summary>
-    /// <param name="addresses">At least one.</param>
-    /// <param name="first">As for the constructor.</param>
+    /// <summary>Replaces the list of nodes for new calls. Calls in progress are not affected.</summary>
+    /// <param name="addresses">The new addresses. Must not be empty.</param>
+    /// <param name="first">The index of the first node to use, modulo the number of addresses.</param>
     public void Redirect(ImmutableArray<Uri> addresses, int first)
     {
         ArgumentOutOfRangeException.ThrowIfZero(addresses.Length, nameof(addresses));
@@ -75,7 +75,7 @@ public sealed class ChannelSet : IDisposable
 
     public void Dispose()
     {
-        // Sorted, because hashes differ between processes, and a simulated run must be repeatable.
+        // Dispose in sorted order: dictionary order differs between processes, and simulation tests must be deterministic.
         foreach ((_, Lazy<ChannelBase> channel) in _channels.ToArray().OrderBy(static pair => pair.Key.AbsoluteUri, StringComparer.Ordinal))
         {
             if (channel.IsValueCreated)
@@ -176,7 +176,7 @@ public sealed record ChannelSettings
     /// <summary>Timeout of the keepalive ping. After it the connection and all its calls are aborted.</summary>
     public required TimeSpan PingTimeout { get; init; }
 
-    /// <summary>The largest message that is accepted; null: any.</summary>
+    /// <summary>The maximum size of a received message in bytes, or null for no limit.</summary>
     public required int? MaxReceiveBytes { get; init; }
 
     /// <summary>
@@ -193,12 +193,12 @@ public sealed record ChannelSettings
     /// <summary>For https:// addresses: the certificate to send, and the CAs to trust.</summary>
     public CertificateStore Certificates { get; init; } = CertificateStore.OfSystem;
 
-    /// <summary>The format version that a node states in its calls to other sites; null for clients.</summary>
+    /// <summary>The data format version that a node sends as a header in its calls to other sites. Null for clients.</summary>
     public int? FormatVersion { get; init; }
 
-    /// <summary>Null: channels use TCP.</summary>
+    /// <summary>Opens channels over a custom transport, such as a simulated network. If null, channels use TCP.</summary>
     internal OpenChannel? OpenChannel { get; init; }
 }
 
-/// <summary>Opens a channel on a network other than the system's. The channel must be <see cref="IDisposable"/>.</summary>
+/// <summary>Opens a channel over a custom transport, such as a simulated network. The channel must be <see cref="IDisposable"/>.</summary>
 internal delegate ChannelBase OpenChannel(Uri address, ChannelSettings settings, ReadActivity activity);

@@ -21,7 +21,9 @@ public static class ErrorDetails
         return new Metadata.Entry(MetadataName, details.ToByteArray());
     }
 
-    /// <summary>The details of an error. Their reason is empty if the error is not a node's, but that of a proxy or a connection.</summary>
+    /// <summary>
+    /// Reads the details of an error. The reason is empty if the error came from a proxy or the connection instead of a node.
+    /// </summary>
     public static ErrorInfo Of(RpcException e)
     {
         ArgumentNullException.ThrowIfNull(e);

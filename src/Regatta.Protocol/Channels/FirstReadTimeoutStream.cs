@@ -15,7 +15,7 @@ internal sealed class FirstReadTimeoutStream(Socket socket, TimeSpan limit, Read
     {
         if (!_isAnswered)
             return FirstAsync(buffer, cancellationToken);
-        // A read begins only after the previous one has completed.
+        // The start of a read counts as activity, because it shows that the previous read has completed.
         activity.Count();
         return base.ReadAsync(buffer, cancellationToken);
     }

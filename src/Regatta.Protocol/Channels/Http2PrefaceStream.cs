@@ -51,7 +51,7 @@ internal sealed class Http2PrefaceStream : SequentialStream
                 e);
         }
 
-        // A frame starts with its length in three bytes, and SETTINGS frames are short. HTTP/1 answers with text.
+        // An HTTP/2 reply starts with 0, the high byte of the short SETTINGS frame's length. An HTTP/1 server would answer with text.
         return first[0] switch
         {
             0 => new Http2PrefaceStream(connection, first),

@@ -1,6 +1,6 @@
 namespace Regatta.Protocol.Channels;
 
-/// <summary>Shows whether bytes arrive from a node, even while no message is complete. Thread-safe.</summary>
+/// <summary>Tracks whether bytes are still arriving from a node, even in the middle of a long message. Thread-safe.</summary>
 internal sealed class ReadActivity
 {
     private long _reads;

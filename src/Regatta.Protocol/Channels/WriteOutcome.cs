@@ -5,13 +5,13 @@ namespace Regatta.Protocol.Channels;
 /// <summary>Whether a write was applied although its call failed, and thus whether the client may retry it.</summary>
 public enum WriteOutcome
 {
-    /// <summary>It may have been applied, or may still be. Repeating it may apply it twice.</summary>
+    /// <summary>The write may have been applied, or may be applied later. A retry could apply it twice.</summary>
     Unknown,
 
-    /// <summary>It was not applied and never will be. Repeating it is safe.</summary>
+    /// <summary>The write was not applied and never will be. It is safe to retry.</summary>
     NotApplied,
 
-    /// <summary>It was applied, but a later step failed. Do not repeat it.</summary>
+    /// <summary>The write was applied, but a later step failed. Do not retry it.</summary>
     Applied,
 }
 
@@ -38,7 +38,7 @@ public static class WriteOutcomes
         };
     }
 
-    /// <summary>The trailers of a failed call with that outcome.</summary>
+    /// <summary>Creates the trailers that report a failed write's outcome to the client.</summary>
     public static Metadata Trailers(WriteOutcome outcome) => outcome switch
     {
         WriteOutcome.NotApplied => [new Metadata.Entry(MetadataName, NotApplied)],

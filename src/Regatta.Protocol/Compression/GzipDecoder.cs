@@ -11,7 +11,7 @@ namespace Regatta.Protocol.Compression;
 /// </summary>
 internal sealed class GzipDecoder : MessageDecoder
 {
-    /// <summary>Header and trailer, and the two bytes of the shortest possible body.</summary>
+    /// <summary>The size of the smallest gzip member: a 10-byte header, a 2-byte body and the trailer.</summary>
     private const int ShortestMember = 10 + 2 + TailStream.TailLength;
 
     private readonly TailStream _input;

@@ -8,7 +8,7 @@ internal sealed class GzipMessageEncoding : ICompressionProvider
 {
     public string EncodingName => "gzip";
 
-    /// <summary>The default is the fastest level, since messages wait for their encoder.</summary>
+    /// <summary>Defaults to the fastest compression level, because compression time adds to each message's latency.</summary>
     public Stream CreateCompressionStream(Stream stream, CompressionLevel? compressionLevel)
     {
         CompressionLevel level = compressionLevel ?? CompressionLevel.Fastest;
@@ -21,7 +21,7 @@ internal sealed class GzipMessageEncoding : ICompressionProvider
     {
         if (message.IsEmpty)
         {
-            // GZipStream writes nothing for an empty message, and Go's gRPC refuses to decode nothing.
+            // GZipStream writes no bytes for an empty message, which Go's gRPC rejects, so write a valid empty gzip member.
             target.Write(EmptyMember);
             return;
         }
@@ -30,7 +30,7 @@ internal sealed class GzipMessageEncoding : ICompressionProvider
         gzip.Write(message);
     }
 
-    /// <summary>A header without time and system, one empty final block, checksum 0, length 0.</summary>
+    /// <summary>An empty message in gzip: a header without timestamp or OS, one empty final block, checksum 0 and length 0.</summary>
     private static ReadOnlySpan<byte> EmptyMember =>
         [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff, 3, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 }

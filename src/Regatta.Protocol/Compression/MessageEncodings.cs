@@ -19,13 +19,13 @@ namespace Regatta.Protocol.Compression;
 /// </remarks>
 public static class MessageEncodings
 {
-    /// <summary>gzip, for peers without the others; every gRPC library supports it.</summary>
+    /// <summary>gzip, which every gRPC library supports. It is the fallback for peers without snappy or zstd.</summary>
     public static ICompressionProvider Gzip { get; } = new GzipMessageEncoding();
 
     /// <summary>The framed snappy format, which the Go client uses unless told otherwise.</summary>
     public static ICompressionProvider Snappy { get; } = new SnappyMessageEncoding();
 
-    /// <summary>zstd.</summary>
+    /// <summary>Zstandard compression (RFC 8878).</summary>
     public static ICompressionProvider Zstd { get; } = new ZstdMessageEncoding();
 
     /// <summary>All encodings, for the <c>CompressionProviders</c> of gRPC servers and channels.</summary>

@@ -11,7 +11,7 @@ internal sealed class SnappyMessageEncoding : ICompressionProvider
 {
     public string EncodingName => "snappy";
 
-    /// <summary>snappy has no levels.</summary>
+    /// <summary>Ignores the compression level, because snappy has none.</summary>
     public Stream CreateCompressionStream(Stream stream, CompressionLevel? compressionLevel) => new EncodingStream(stream, Encode);
 
     public Stream CreateDecompressionStream(Stream stream) => new DecodingStream(EncodingName, new SnappyFrameDecoder(stream));

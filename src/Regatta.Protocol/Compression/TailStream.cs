@@ -7,7 +7,7 @@ internal sealed class TailStream(Stream source) : SequentialStream
 
     private readonly byte[] _tail = new byte[TailLength];
 
-    /// <summary>The last eight bytes read; meaningful once at least as many were.</summary>
+    /// <summary>The last eight bytes read. Valid only once at least eight bytes have been read.</summary>
     public ReadOnlySpan<byte> Tail => _tail;
 
     public long TotalLength { get; private set; }

@@ -6,7 +6,9 @@ namespace Regatta.Protocol.Compression;
 /// <summary>Decodes zstd frames whose window is at most 8 MiB, which is what RFC 8878 asks every decoder to support.</summary>
 internal sealed class ZstdDecoder : MessageDecoder
 {
-    /// <summary>2^23 bytes. The library's default allows 128 MiB, which a header of six bytes could make it allocate.</summary>
+    /// <summary>
+    /// Limits the window to 2^23 bytes (8 MiB). By default, a six-byte header could make the zstd library allocate 128 MiB.
+    /// </summary>
     private const int MaxWindowLog = 23;
 
     private const int InputBufferSize = 16 * 1024;

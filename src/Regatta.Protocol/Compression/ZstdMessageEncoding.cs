@@ -11,7 +11,7 @@ internal sealed class ZstdMessageEncoding : ICompressionProvider
 {
     public string EncodingName => "zstd";
 
-    /// <summary>The default is the fastest level, since messages wait for their encoder.</summary>
+    /// <summary>Defaults to the fastest compression level, because compression time adds to each message's latency.</summary>
     public Stream CreateCompressionStream(Stream stream, CompressionLevel? compressionLevel)
     {
         int level = compressionLevel switch
@@ -32,7 +32,7 @@ internal sealed class ZstdMessageEncoding : ICompressionProvider
         byte[] frame = ArrayPool<byte>.Shared.Rent(Compressor.GetCompressBound(message.Length));
         try
         {
-            // Compress in one call, so that tables and window fit the message's size.
+            // Compress in one call, so that zstd knows the message's size and can size its hash tables and window to fit.
             target.Write(frame.AsSpan(0, compressor.Wrap(message, frame)));
         }
         finally

@@ -11,15 +11,16 @@ namespace Regatta.Protocol.Sessions;
 /// </param>
 public readonly record struct SeenTable(Guid History, long Number, long Revision)
 {
-    /// <summary>Smaller than the number of any table.</summary>
+    /// <summary>Means that the table's creation number is unknown. Every real creation number is larger.</summary>
     public const long NoIncarnation = 0;
 
-    /// <summary>No history break has a lower revision.</summary>
+    /// <summary>The lowest revision that a table can have after a history break (the jump in revisions that a recovery causes).</summary>
     public const long LowestBreak = 100_000_000;
 
     /// <summary>
-    /// The newer one of two with the same history and name. After a history break the revision decides, because a recovery can bring back
-    /// an earlier incarnation. Before one the number does, because Go Regatta begins every incarnation at revision 0.
+    /// Returns the newer of two entries for the same table name and history ID. Once a recovery has made the revisions jump, the higher
+    /// revision wins, because a recovery can bring back a table with an older creation number. Otherwise the higher creation number wins,
+    /// because Go Regatta restarts a recreated table at revision 0.
     /// </summary>
     internal static SeenTable Later(in SeenTable one, in SeenTable other) => one.Rank().CompareTo(other.Rank()) >= 0 ? one : other;
 

@@ -13,14 +13,14 @@ namespace Regatta.Protocol.Sessions;
 /// associative and idempotent.
 /// </summary>
 /// <remarks>
-/// The text is base64url without padding. Its bytes: the version (1); then for each history id (random id of the leader site) that id (16
-/// bytes, big endian) and the number of its tables (varint); then for each of these tables, sorted, XXH3-64 of its name (8 bytes, big
-/// endian), the incarnation's number (varint) and the revision (varint). The note of <see cref="Join"/> is such an entry, with the
-/// complements of the hash and the revision.
+/// The text is base64url without padding. It encodes the version (1), then for each history ID (the leader site's random ID) that ID (16
+/// bytes, big endian) and its number of tables (varint). Each of those tables follows, sorted: the XXH3-64 hash of its name (8 bytes, big
+/// endian), its creation number (varint) and its revision (varint). <see cref="Join"/> stores a table's lowest revision as an extra entry
+/// in which the hash and the revision are complemented.
 /// </remarks>
 public sealed class SessionToken
 {
-    /// <summary>The metadata name of tokens, in requests and in trailers.</summary>
+    /// <summary>The gRPC metadata key that carries a session token in request headers and response trailers.</summary>
     public const string MetadataName = "regatta-session";
 
     /// <summary>The longest text of a token, in characters.</summary>
@@ -32,12 +32,12 @@ public sealed class SessionToken
     private const int MaxVarint = 9;
     private const int MaxBytes = MaxLength / 4 * 3;
 
-    // Maximum size of a table in a new history.
+    // The most bytes that one table can add to a token, including the header for a new history ID.
     private const int MaxEntryBytes = HistoryBytes + MaxVarint + NameBytes + MaxVarint + MaxVarint;
 
     private readonly SortedList<Key, SeenTable> _seen;
 
-    // Cached text; a concurrent second write stores the same value.
+    // Caches the encoded token. No lock is needed, because racing threads store equal values.
     private Metadata.Entry? _entry;
 
     private readonly int _size;
@@ -54,11 +54,11 @@ public sealed class SessionToken
     /// <summary>The token as metadata.</summary>
     public Metadata.Entry Entry => _entry ??= new Metadata.Entry(MetadataName, ToString());
 
-    /// <summary>The number of tables; a table that was seen in several histories counts for each.</summary>
+    /// <summary>The number of entries. A table that was seen under several history IDs has one entry for each.</summary>
     public int Count => _seen.Count;
 
     /// <summary>Parses a token's text. An empty text is a new session.</summary>
-    /// <returns>False: the text is invalid or has a newer version; <paramref name="problem"/> says why.</returns>
+    /// <returns>False if the text is invalid or has a newer format version; <paramref name="problem"/> says why.</returns>
     public static bool TryParse(
         ReadOnlySpan<char> text, [NotNullWhen(true)] out SessionToken? token, [NotNullWhen(false)] out string? problem)
     {
@@ -84,11 +84,13 @@ public sealed class SessionToken
         return token is not null;
     }
 
-    /// <summary>What the session has seen of a table in a history; null: nothing.</summary>
+    /// <summary>Returns the token's entry for the given table and history ID, or null if there is none.</summary>
     public SeenTable? Find(Guid history, ReadOnlySpan<byte> table) =>
         _seen.TryGetValue(new Key(history, NameOf(table)), out SeenTable seen) ? seen : null;
 
-    /// <summary>Another history in which the table was seen; null: none.</summary>
+    /// <summary>
+    /// Returns a history ID other than the given one under which the session has seen the table, or null if there is none.
+    /// </summary>
     public Guid? OtherHistory(Guid history, ReadOnlySpan<byte> table)
     {
         ulong name = NameOf(table);
@@ -101,11 +103,13 @@ public sealed class SessionToken
         return null;
     }
 
-    /// <summary>Whether a table can be added, whatever its revision.</summary>
+    /// <summary>Whether the token stays within its size limit if the table is added or updated, however large the revision.</summary>
     public bool HasRoomFor(Guid history, ReadOnlySpan<byte> table) =>
         _size + (Find(history, table) is null ? MaxEntryBytes : MaxVarint + MaxVarint) <= MaxBytes;
 
-    /// <summary>This token merged with what was seen of a table.</summary>
+    /// <summary>
+    /// Returns a token that includes the given entry for a table. If the table already has a newer entry, that one is kept.
+    /// </summary>
     public SessionToken With(ReadOnlySpan<byte> table, in SeenTable seen)
     {
         Key key = new(seen.History, NameOf(table));
@@ -116,8 +120,8 @@ public sealed class SessionToken
     }
 
     /// <summary>
-    /// This token with the given entry as the only one of its table. For clients that were told that the incarnation they have seen was
-    /// deleted.
+    /// Returns a token in which the given entry replaces all entries for the table. Used once the client has been told that the table it
+    /// saw was deleted.
     /// </summary>
     public SessionToken Instead(ReadOnlySpan<byte> table, in SeenTable seen)
     {
@@ -141,8 +145,8 @@ public sealed class SessionToken
     }
 
     /// <summary>
-    /// Merges the tokens of different sessions. A later revision includes an earlier one only if no history break lies between them. So
-    /// the result notes each table's lowest revision, for a node that has the table to check: see <see cref="FindLowest"/>.
+    /// Merges the tokens of different sessions. A higher revision includes a lower one only if no recovery has discarded writes between
+    /// them. The result therefore also records each table's lowest revision, so that a node can check it; see <see cref="FindLowest"/>.
     /// </summary>
     public SessionToken Join(SessionToken other)
     {
@@ -152,7 +156,7 @@ public sealed class SessionToken
             if (seen.Number != SeenTable.NoIncarnation && _seen.TryGetValue(key, out SeenTable own) && own != seen
                 && Math.Max(own.Revision, seen.Revision) >= SeenTable.LowestBreak)
             {
-                // A merge keeps the higher number, and so the lower revision.
+                // Store the complement: Merge keeps the higher value, which then corresponds to the lower revision.
                 long complement = long.MaxValue - Math.Min(own.Revision, seen.Revision);
                 notes.Add(key with { Name = ~key.Name }, new SeenTable(key.History, SeenTable.NoIncarnation, complement));
             }
@@ -161,7 +165,10 @@ public sealed class SessionToken
         return Merge(other).Merge(new SessionToken(notes));
     }
 
-    /// <summary>The revision that <see cref="Join"/> has noted for a table; null: none. <see cref="Instead"/> removes it.</summary>
+    /// <summary>
+    /// Returns the lowest revision that <see cref="Join"/> recorded for a table, or null if there is none. <see cref="Instead"/> removes
+    /// that record.
+    /// </summary>
     public long? FindLowest(Guid history, ReadOnlySpan<byte> table) =>
         _seen.TryGetValue(new Key(history, ~NameOf(table)), out SeenTable note) ? long.MaxValue - note.Revision : null;
 
@@ -256,7 +263,7 @@ public sealed class SessionToken
         return at;
     }
 
-    // Numbers are between 0 and 2^63-1 and need at most nine bytes.
+    // Reads a varint. Values range from 0 to 2^63-1 and take at most nine bytes.
     private static bool TryRead(ref ReadOnlySpan<byte> bytes, out long value)
     {
         value = 0;

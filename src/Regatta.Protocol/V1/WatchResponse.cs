@@ -1,6 +1,6 @@
 namespace Regatta.Protocol.V1;
 
-// Watches of the same keys share the encoding of their events.
+// Lets the server serialize events once, and reuse the bytes for all watches on the same keys.
 public sealed partial class WatchResponse : IHasEncodedFields
 {
     internal ReadOnlyMemory<byte> EncodedEvents { get; init; }

@@ -11,13 +11,15 @@ public sealed class LogIndex
     /// <summary>The first index of each term; the first run begins at <see cref="Start"/>.</summary>
     private readonly List<(long First, long Term)> _runs;
 
-    /// <summary>The first one is that of the snapshot.</summary>
+    /// <summary>The memberships in the log, each with its entry's index. The first is the snapshot's membership.</summary>
     private readonly List<(long Index, Membership Membership)> _memberships;
 
     /// <param name="start">Index of the last entry that the snapshot covers.</param>
-    /// <param name="term">Its term; 0 if there is none.</param>
-    /// <param name="membership">As of that entry, see <see cref="EntryHeader"/>; empty for a node that has received none yet.</param>
-    /// <param name="headers">Of the entries after it.</param>
+    /// <param name="term">The term of the snapshot's last entry, or 0 if there is no snapshot.</param>
+    /// <param name="membership">
+    /// The membership as of the snapshot (see <see cref="EntryHeader"/>). Empty if this node has not received one yet.
+    /// </param>
+    /// <param name="headers">The headers of the entries after the snapshot.</param>
     public LogIndex(long start, long term, Membership membership, params IEnumerable<EntryHeader> headers)
     {
         ArgumentNullException.ThrowIfNull(headers);
@@ -42,10 +44,10 @@ public sealed class LogIndex
 
     public long LastTerm => _runs[^1].Term;
 
-    /// <summary>The newest one in the log, committed or not.</summary>
+    /// <summary>The newest membership in the log, whether committed or not.</summary>
     public Membership Membership => _memberships[^1].Membership;
 
-    /// <summary>Index of the entry that brought <see cref="Membership"/>.</summary>
+    /// <summary>The index of the entry that introduced the current <see cref="Membership"/>.</summary>
     public long MembershipIndex => _memberships[^1].Index;
 
     /// <exception cref="ArgumentOutOfRangeException">The index is before the start or after the end.</exception>
@@ -65,7 +67,9 @@ public sealed class LogIndex
         return _memberships.FindLast(change => change.Index <= index).Membership;
     }
 
-    /// <summary>Of the entries from <paramref name="first"/> to <paramref name="last"/>; none if there are none between them.</summary>
+    /// <summary>
+    /// Returns the headers of the entries from <paramref name="first"/> to <paramref name="last"/> inclusive. The range can be empty.
+    /// </summary>
     public ImmutableArray<EntryHeader> Headers(long first, long last)
     {
         if (last < first)
@@ -76,7 +80,7 @@ public sealed class LogIndex
         return headers.MoveToImmutable();
     }
 
-    /// <exception cref="ArgumentOutOfRangeException">Terms never decrease in a log.</exception>
+    /// <exception cref="ArgumentOutOfRangeException">The entry's term is below 1 or below the previous entry's.</exception>
     internal void Append(EntryHeader header)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(header.Term, Math.Max(LastTerm, 1));
@@ -96,7 +100,7 @@ public sealed class LogIndex
         _memberships.RemoveAll(change => change.Index >= index);
     }
 
-    /// <summary>The entries up to <paramref name="index"/> are gone; its term and membership stay known.</summary>
+    /// <summary>Drops the entries up to <paramref name="index"/>, but remembers the term and membership at that index.</summary>
     internal void CompactTo(long index)
     {
         if (index <= Start)
@@ -109,7 +113,7 @@ public sealed class LogIndex
         _memberships.Insert(0, (index, membership));
     }
 
-    /// <summary>Nothing of the log stays: it continues after a snapshot.</summary>
+    /// <summary>Discards the whole log, and restarts it after a snapshot with the given index, term and membership.</summary>
     internal void Restart(long start, long term, Membership membership)
     {
         Start = Last = start;

@@ -10,7 +10,9 @@ public readonly record struct Membership(NodeSet Voters, NodeSet Learners)
     {
     }
 
-    /// <summary>No membership: of an entry that does not change it, or of a node that has not received one yet.</summary>
+    /// <summary>
+    /// Whether this value stands for "no membership", as in an ordinary log entry or on a node that has not received a membership yet.
+    /// </summary>
     public bool IsEmpty => Voters.Count == 0;
 
     public NodeSet All => Voters.Union(Learners);

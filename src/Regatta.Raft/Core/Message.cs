@@ -6,12 +6,13 @@ namespace Regatta.Raft.Core;
 public enum MessageKind
 {
     /// <summary>
-    /// Would you vote for me in the next term? <see cref="Message.Index"/> and <see cref="Message.LogTerm"/>: the sender's last entry.
+    /// Asks whether the receiver would vote for the sender in the next term. <see cref="Message.Index"/> and <see cref="Message.LogTerm"/>
+    /// identify the sender's last entry.
     /// </summary>
     PreVote = 1,
     PreVoteReply,
 
-    /// <summary>Vote for me in this term. Fields as in <see cref="PreVote"/>.</summary>
+    /// <summary>Raft's RequestVote. Uses the same fields as <see cref="PreVote"/>.</summary>
     Vote,
     VoteReply,
 
@@ -22,8 +23,9 @@ public enum MessageKind
     Append,
 
     /// <summary>
-    /// Accepted: the sender's log is durable, and equal to the leader's, up to <see cref="Message.Index"/>. Refused: it has no such entry
-    /// <see cref="Message.Index"/>; try again after <see cref="Message.Commit"/>.
+    /// The reply to AppendEntries. If accepted, the follower's log is durable and matches the leader's up to <see cref="Message.Index"/>.
+    /// If refused, the follower has no matching entry at that index, and the leader should retry after the index in
+    /// <see cref="Message.Commit"/>.
     /// </summary>
     AppendReply,
 
@@ -35,10 +37,10 @@ public enum MessageKind
     /// <summary>The leader asks the receiver to take over its leadership (Raft's TimeoutNow).</summary>
     Campaign,
 
-    /// <summary>The sender does not lead in this term, and will not again.</summary>
+    /// <summary>Announces that the sender has stopped leading for the rest of this term.</summary>
     NotLeading,
 
-    /// <summary>Tells nothing but its sender's term.</summary>
+    /// <summary>Only informs the receiver of the sender's term.</summary>
     NewTerm,
 }
 
@@ -52,15 +54,15 @@ public sealed record Message(MessageKind Kind, int From, int To, long Term)
 
     public long LogTerm { get; init; }
 
-    /// <summary>Up to where the leader knows its log to be committed. In a refusal: where to go on.</summary>
+    /// <summary>The leader's commit index. In a reply that refuses entries, the index after which the leader should retry.</summary>
     public long Commit { get; init; }
 
-    /// <summary>A vote is granted, or entries are accepted.</summary>
+    /// <summary>In a reply: whether the vote was granted or the entries were accepted.</summary>
     public bool IsGranted { get; init; }
 
     /// <summary>
-    /// In a reply to entries: the sender is a member by its own log. A node that lost its disk may have promised another leader not to
-    /// accept them, so its reply does not count.
+    /// In an AppendEntries reply: whether the sender's own log lists it as a member. If not, the reply does not count towards a commit,
+    /// because the sender may have lost its disk and forgotten a vote for a newer leader.
     /// </summary>
     public bool IsMember { get; init; }
 

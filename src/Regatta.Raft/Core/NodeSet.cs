@@ -42,7 +42,7 @@ public readonly record struct NodeSet(ulong Bits)
     /// <summary>More than half of <paramref name="voters"/> are in this set.</summary>
     public bool IsMajorityOf(NodeSet voters) => 2 * Intersect(voters).Count > voters.Count;
 
-    /// <summary>Ascending.</summary>
+    /// <summary>Enumerates the node ids in ascending order.</summary>
     public Enumerator GetEnumerator() => new(Bits);
 
     public override string ToString()

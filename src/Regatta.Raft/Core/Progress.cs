@@ -3,10 +3,12 @@ namespace Regatta.Raft.Core;
 /// <summary>How a leader currently replicates to one follower: by probing, by pipelining entries, or by snapshot.</summary>
 public enum ProgressState
 {
-    /// <summary>It is not known where the follower's log ends: one message at a time finds out. The next one can be sent.</summary>
+    /// <summary>
+    /// The leader is searching, one message at a time, for the point where the follower's log matches. The next probe is due.
+    /// </summary>
     Probe = 1,
 
-    /// <summary>As <see cref="Probe"/>; a message is on its way.</summary>
+    /// <summary>Like <see cref="Probe"/>, but the leader has sent a probe and is waiting for the reply.</summary>
     ProbeSent,
 
     /// <summary>Entries are sent as they come, without waiting for replies.</summary>

@@ -3,12 +3,10 @@ namespace Regatta.Raft.Core;
 // Elections and pre-votes (Raft dissertation, sections 3.4, 3.6.1 and 9.6).
 public sealed partial class RaftCore
 {
-    /// <summary>Who has granted this candidate, or pre-candidate, its vote.</summary>
+    /// <summary>The nodes that have granted this node their vote, or pre-vote, in the current election.</summary>
     public NodeSet Votes { get; private set; }
 
-    /// <summary>
-    /// No leader was heard of for an election time-out, or an election took longer. Starts one if a majority would take part in it.
-    /// </summary>
+    /// <summary>Starts a pre-vote, and then an election if a majority agrees. Call this when the election timeout expires.</summary>
     public void Campaign()
     {
         if (Role == Role.Leader || !IsVoter)
@@ -19,10 +17,13 @@ public sealed partial class RaftCore
         AskForVotes(MessageKind.PreVote);
     }
 
-    /// <summary>See <see cref="IsLeaderSilent"/>. The leader's next message ends it.</summary>
+    /// <summary>Records that the leader has timed out, by setting <see cref="IsLeaderSilent"/> until the leader's next message.</summary>
     public void MissLeader() => IsLeaderSilent = Role != Role.Leader;
 
-    /// <summary>The membership before an uncommitted change, which may need the vote of a node that it removes (section 4.2.2).</summary>
+    /// <summary>
+    /// The membership before the pending change, or the current one if no change is pending. A node whose removal is not committed yet can
+    /// still be needed in an election (Raft dissertation, section 4.2.2).
+    /// </summary>
     private Membership Former => Log.MembershipIndex > Commit ? Log.MembershipAt(Log.MembershipIndex - 1) : Membership;
 
     private bool IsVoter => Membership.Voters.Contains(Id) || Former.Voters.Contains(Id);
@@ -67,8 +68,9 @@ public sealed partial class RaftCore
     }
 
     /// <summary>
-    /// The candidate's log is at least as new as this one (section 3.6.1). A node that lost its disk may have lost a vote of this term: it
-    /// does not vote until the others have removed it and added it again, see <see cref="EntryHeader"/>.
+    /// Whether this node is a member and the candidate's log is at least as up to date as its own (Raft dissertation, section 3.6.1). A
+    /// node that lost its disk may have forgotten a vote, so it does not vote until it has been removed and added again. See
+    /// <see cref="EntryHeader"/>.
     /// </summary>
     private bool CanVoteFor(Message request) =>
         (Membership.All.Contains(Id) || Former.All.Contains(Id))

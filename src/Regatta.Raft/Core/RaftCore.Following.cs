@@ -3,17 +3,19 @@ namespace Regatta.Raft.Core;
 // The follower's side: handles AppendEntries and snapshots (Raft dissertation, section 3.5).
 public sealed partial class RaftCore
 {
-    /// <summary>This log is equal to that of the leader of this term up to here.</summary>
+    /// <summary>The index up to which this node's log is known to match the current leader's.</summary>
     public long Matched { get; private set; }
 
     /// <summary>
-    /// The table's state on disk was replaced by a snapshot. The log continues after it; entries that it had there stay
-    /// if they follow the snapshot.
+    /// Tells the core that a snapshot was installed. Entries after the snapshot are kept if the log contains the snapshot's last entry;
+    /// otherwise the log is discarded.
     /// </summary>
-    /// <param name="index">Of the last entry that the snapshot covers.</param>
-    /// <param name="membership">As of that entry, as this node has to read it, see <see cref="EntryHeader"/>.</param>
+    /// <param name="index">The index of the last entry that the snapshot covers.</param>
+    /// <param name="membership">
+    /// The membership as of the snapshot, without this node if its disk has since been replaced. See <see cref="EntryHeader"/>.
+    /// </param>
     /// <param name="senderTerm">The term of the node that sent the snapshot, which may have moved on since this node asked.</param>
-    /// <returns>False: this node has committed more by now, and does not need it.</returns>
+    /// <returns>False if the snapshot is ignored, because this node has already committed its index.</returns>
     public bool Restore(long index, long term, Membership membership, long senderTerm)
     {
         if (senderTerm > Term)
@@ -33,14 +35,14 @@ public sealed partial class RaftCore
 
         Commit = index;
         Durable = Math.Max(Durable, index);
-        // What is committed is in the log of every later leader.
+        // A snapshot contains only committed entries, so it matches the log of every later leader.
         Matched = Math.Max(Matched, index);
         if (Leader != 0 && Role != Role.Leader)
             Acknowledge();
         return true;
     }
 
-    /// <summary>Every file of the table's state has the entries up to <paramref name="index"/>: the log no longer needs them.</summary>
+    /// <summary>Drops the entries up to <paramref name="index"/> from the log. They must have been flushed to the table's files.</summary>
     public void Compact(long index) => Log.CompactTo(Math.Min(index, Commit));
 
     private Received OnAppend(Message message, bool accepts)
@@ -52,12 +54,12 @@ public sealed partial class RaftCore
             return Refuse(message, Log.Last);
         if (message.Index > Commit && Log.TermAt(message.Index) != message.LogTerm)
             return Refuse(message, Math.Max(Commit, Matched));
-        // Every leader has what is committed.
+        // Every leader has all committed entries, so the logs match at least up to our commit index.
         long end = Math.Max(message.Index + message.Entries.Length, Commit);
         long appended = Append(message);
         Matched = Math.Max(Matched, end);
         Commit = Math.Max(Commit, Math.Min(message.Commit, end));
-        // Otherwise the entries are acknowledged when they are synced.
+        // Acknowledge now if the entries are already on disk. Otherwise Persisted() does so after the sync.
         if (Durable >= Matched)
             Acknowledge();
         return new Received(appended);
@@ -77,7 +79,8 @@ public sealed partial class RaftCore
     }
 
     /// <summary>
-    /// Accepting a leader is as good as a vote for it: a node never helps to elect another one in the same term, even if it restarts.
+    /// Follows the given leader. If this node has not voted in this term, it records a vote for that leader, so that it never helps to
+    /// elect a second one, even after a restart.
     /// </summary>
     private void Accept(int leader)
     {
@@ -87,7 +90,7 @@ public sealed partial class RaftCore
             Follow(leader);
     }
 
-    /// <summary>Entries that are committed here have other terms in the leader's log.</summary>
+    /// <summary>Whether the leader's message gives a different term for an entry that this node has committed.</summary>
     private bool Contradicts(Message message)
     {
         for (long index = Math.Max(message.Index, Log.Start); index <= Math.Min(message.Index + message.Entries.Length, Commit); index++)
@@ -100,7 +103,9 @@ public sealed partial class RaftCore
         return false;
     }
 
-    /// <summary>Entries that are here already stay: an old message must not remove what follows them.</summary>
+    /// <summary>
+    /// Appends the message's entries, skipping those that the log already has, so that a delayed message cannot truncate newer entries.
+    /// </summary>
     /// <returns>Index of the first entry that was appended; 0: none.</returns>
     private long Append(Message message)
     {
@@ -130,7 +135,7 @@ public sealed partial class RaftCore
             IsMember = Membership.All.Contains(Id),
         });
 
-    /// <param name="continueAfter">The leader's log may have the same entry there.</param>
+    /// <param name="continueAfter">A hint for the leader: the index at which the logs might match, and after which it should retry.</param>
     private Received Refuse(Message message, long continueAfter)
     {
         _messages.Add(new Message(MessageKind.AppendReply, Id, message.From, Term) { Index = message.Index, Commit = continueAfter });

@@ -5,7 +5,7 @@ namespace Regatta.Raft.Core;
 // The leader's side: replication, commit, leadership transfer, membership changes (Raft dissertation, sections 3.5, 3.6.2, 3.10, 4.2).
 public sealed partial class RaftCore
 {
-    /// <summary>Of the other members, while this node leads; ascending by id.</summary>
+    /// <summary>The replication progress of the other members, sorted by node id. Empty unless this node leads.</summary>
     private Progress[] _progress = [];
 
     public ReadOnlySpan<Progress> Progress => _progress;
@@ -14,13 +14,13 @@ public sealed partial class RaftCore
     public int Successor { get; private set; }
 
     /// <summary>
-    /// Everything that was acknowledged before a leader's term is in its log, but it knows that it is committed only when an entry of its
-    /// own term is. Until then it can serve no read and change no member: the caller appends an entry when this node begins to lead.
+    /// Whether this leader has committed an entry of its own term. Until then it does not know which earlier entries are committed, and
+    /// must not serve reads or change members. The caller therefore appends an entry as soon as this node becomes leader.
     /// </summary>
     public bool HasCommittedInTerm => Role == Role.Leader && Log.TermAt(Commit) == Term;
 
-    /// <summary>Appends as the leader.</summary>
-    /// <returns>The entry's index; 0: this node does not lead, or hands its leadership over.</returns>
+    /// <summary>Appends a new entry to the leader's log.</summary>
+    /// <returns>The entry's index, or 0 if this node is not the leader or is transferring its leadership.</returns>
     public long Propose()
     {
         if (Role != Role.Leader || Successor != 0)
@@ -30,12 +30,13 @@ public sealed partial class RaftCore
     }
 
     /// <summary>Appends a new membership as the leader. It is in force at once.</summary>
-    /// <returns>Why it cannot be changed now; null: it is in the log, as the last entry.</returns>
+    /// <returns>Null if the change was appended as the log's last entry; otherwise the reason why it was refused.</returns>
     public string? ProposeMembership(Membership next)
     {
         if (Role != Role.Leader || Successor != 0)
             return "this node does not lead the group";
-        // Section 4.1 and its correction of 2015: a change must not overtake one of an earlier term.
+        // Allow one change at a time, and only after a commit in this term, so that a change cannot conflict with an uncommitted one from
+        // an earlier term (Raft dissertation, section 4.1, and its 2015 correction).
         if (!HasCommittedInTerm || Log.MembershipIndex > Commit)
             return "another change is not committed yet";
         if (Membership.WhyNot(next) is { } whyNot)
@@ -52,8 +53,8 @@ public sealed partial class RaftCore
     }
 
     /// <summary>
-    /// Asks a follower to take over as soon as it has the whole log (section 3.10). If it does not, the caller ends the
-    /// attempt with node 0.
+    /// Asks a follower to take over the leadership as soon as it has the whole log (Raft dissertation, section 3.10). Pass 0 to abort the
+    /// transfer.
     /// </summary>
     public void TransferLeadership(int successor)
     {
@@ -64,7 +65,8 @@ public sealed partial class RaftCore
     }
 
     /// <summary>
-    /// No majority has answered this leader for an election time-out: it stops leading, so that clients do not wait for it.
+    /// Gives up the leadership, for example when no majority has answered for an election timeout, so that clients stop waiting for this
+    /// node.
     /// </summary>
     public void StepDown()
     {
@@ -74,10 +76,12 @@ public sealed partial class RaftCore
         TellOthers(MessageKind.NotLeading);
     }
 
-    /// <summary>Messages to that member may have been lost, since its connection was. Sends again what it has not acknowledged.</summary>
+    /// <summary>
+    /// Handles a possible loss of messages to or from a node, as after a broken connection. A leader resends all unacknowledged entries.
+    /// </summary>
     public void Reconnect(int node)
     {
-        // It may have restarted. If it still leads, its next message tells.
+        // The leader may have restarted. Treat it as silent until its next message shows that it still leads.
         if (Leader == node)
             IsLeaderSilent = true;
         int at = IndexOf(node);
@@ -86,8 +90,8 @@ public sealed partial class RaftCore
                 _progress[at] with { Next = _progress[at].Match + 1, State = ProgressState.Probe, Told = 0, IsFollowing = false };
     }
 
-    /// <summary>Tells members that need a snapshot to fetch one, although they were told before: an attempt may have failed.</summary>
-    /// <returns>False: none needs one.</returns>
+    /// <summary>Reminds the followers that need a snapshot to fetch one, because their previous attempt may have failed.</summary>
+    /// <returns>False if no follower needs a snapshot.</returns>
     public bool OfferSnapshots()
     {
         bool isAny = false;
@@ -106,7 +110,7 @@ public sealed partial class RaftCore
 
     private bool IsCaughtUp(int node) => IndexOf(node) is >= 0 and int at && _progress[at].Match >= Commit;
 
-    /// <summary>Keeps what is known of members that stay.</summary>
+    /// <summary>Rebuilds the progress list for the current membership, keeping the progress of existing members.</summary>
     private void TrackMembers()
     {
         List<Progress> next = [];
@@ -162,7 +166,7 @@ public sealed partial class RaftCore
         int at = IndexOf(reply.From);
         if (at < 0)
             return;
-        // A disk that was put back to an older state may have made this node forget entries that the member has.
+        // Clamp the indexes to our log: if this node's disk was restored from a backup, the follower can have entries that we lack.
         reply = reply with { Index = Math.Min(reply.Index, Log.Last), Commit = Math.Min(reply.Commit, Log.Last) };
         Progress member = _progress[at] with { IsFollowing = true, IsMember = reply.IsGranted ? reply.IsMember : _progress[at].IsMember };
         _progress[at] = reply.IsGranted ? Advance(member, reply.Index) : StepBack(member, reply);
@@ -173,7 +177,7 @@ public sealed partial class RaftCore
 
     private static Progress Advance(Progress member, long index)
     {
-        // Not news: an old reply says nothing of the messages that are on their way.
+        // Ignore a stale reply, which says nothing about the messages now in flight.
         if (index < member.Match)
             return member;
         return member.State == ProgressState.Replicate
@@ -182,8 +186,8 @@ public sealed partial class RaftCore
     }
 
     /// <summary>
-    /// Replies to messages that were sent before the last step back are old. A follower that refuses what it had acknowledged has lost
-    /// entries, and gets them again.
+    /// Handles a refused AppendEntries by moving the follower's next index back, unless the refusal is stale. The match index can move back
+    /// too, so that a follower that has lost acknowledged entries receives them again.
     /// </summary>
     private static Progress StepBack(Progress member, Message refusal)
     {
@@ -199,7 +203,8 @@ public sealed partial class RaftCore
     }
 
     /// <summary>
-    /// Commits what a majority of the voters has on disk, if it is of this term (section 3.6.2); entries before it are committed with it.
+    /// Advances the commit index to the last entry that a majority of the voters has on disk, provided that the entry is from the current
+    /// term (Raft dissertation, section 3.6.2).
     /// </summary>
     private void AdvanceCommit()
     {

@@ -28,10 +28,10 @@ public sealed partial class RaftCore
     private readonly List<Message> _messages = [];
     private long _truncations;
 
-    /// <summary>A node that starts: a follower with what is on its disk.</summary>
-    /// <param name="log">Taken over. All of it is durable.</param>
-    /// <param name="commit">Up to where the table's state on disk has the log applied.</param>
-    /// <exception cref="ArgumentOutOfRangeException">The parts contradict each other.</exception>
+    /// <summary>Creates the core of a starting node, as a follower, from the state on its disk.</summary>
+    /// <param name="log">The log, all of which must be durable. The core takes ownership of it.</param>
+    /// <param name="commit">The initial commit index: the last entry applied to the table's data on disk.</param>
+    /// <exception cref="ArgumentOutOfRangeException">The term or the commit index is inconsistent with the log.</exception>
     public RaftCore(int id, HardState hardState, LogIndex log, long commit, CoreOptions options)
     {
         ArgumentNullException.ThrowIfNull(log);
@@ -81,7 +81,9 @@ public sealed partial class RaftCore
     /// <summary>The leader of this term; 0: none is known.</summary>
     public int Leader { get; private set; }
 
-    /// <summary>The leader was not heard of for the shortest election time-out: this node would vote for another one.</summary>
+    /// <summary>
+    /// Whether the leader has been silent for the minimum election timeout, so that this node grants pre-votes to other nodes.
+    /// </summary>
     public bool IsLeaderSilent { get; private set; }
 
     /// <summary>The commit index: entries up to here never change on any node.</summary>
@@ -90,10 +92,12 @@ public sealed partial class RaftCore
     /// <summary>Entries up to here are on this node's disk.</summary>
     public long Durable { get; private set; }
 
-    /// <summary>To be remembered when a write to the log begins, and handed to <see cref="Persisted"/> when it is synced.</summary>
+    /// <summary>
+    /// The current end of the log. Capture this when a log write begins, and pass it to <see cref="Persisted"/> after the sync.
+    /// </summary>
     public LogExtent Extent => new(Log.Last, _truncations);
 
-    /// <summary>Takes the messages that are due. Entries that were proposed since the last call share one message.</summary>
+    /// <summary>Moves the pending outgoing messages to the given list. Entries proposed since the last call are batched.</summary>
     public void TakeMessages(List<Message> target)
     {
         ArgumentNullException.ThrowIfNull(target);
@@ -103,10 +107,10 @@ public sealed partial class RaftCore
         _messages.Clear();
     }
 
-    /// <summary>Entries of the log are synced.</summary>
+    /// <summary>Tells the core that the log has been synced to disk up to the given extent.</summary>
     public void Persisted(LogExtent extent)
     {
-        // What was replaced meanwhile is written again.
+        // Ignore the sync if the log was truncated in the meantime; a later write covers the replacement entries.
         if (extent.Truncations != _truncations || extent.Last <= Durable)
             return;
         Durable = extent.Last;
@@ -117,8 +121,8 @@ public sealed partial class RaftCore
     }
 
     /// <param name="accepts">
-    /// False: the committed entries of this node are known to differ from those of the leader that sends the message.
-    /// Nothing is accepted or acknowledged.
+    /// False if this node's committed entries are known to differ from the sending leader's. The node then accepts and acknowledges no
+    /// entries.
     /// </param>
     public Received Receive(Message message, bool accepts = true)
     {
@@ -129,7 +133,8 @@ public sealed partial class RaftCore
         switch (message.Kind)
         {
             case MessageKind.PreVote:
-                // A node that asks for pre-votes neither leads nor follows. So stop following it, or as the leader contact it again.
+                // The sender of a pre-vote is neither leading nor following. If it was our leader, stop following it; if we lead, probe it
+                // again.
                 if (isCurrent && Leader == message.From)
                     Follow(leader: 0);
                 if (isCurrent && Role == Role.Leader)
@@ -144,7 +149,7 @@ public sealed partial class RaftCore
                 Count(message.From);
                 break;
             case MessageKind.Append or MessageKind.Snapshot when isCurrent && Role == Role.Leader:
-                // Only a disk that was put back to an older state can cause two leaders in one term. A new term decides.
+                // Two leaders in one term are possible only if a disk was restored from a backup. Start a new term to force an election.
                 BeginTerm(Term + 1, vote: 0);
                 break;
             case MessageKind.Append when isCurrent:
@@ -159,7 +164,7 @@ public sealed partial class RaftCore
                 OnAppendReply(message);
                 break;
             case MessageKind.AppendReply when isCurrent:
-                // It has led this term, and will not again.
+                // The sender still takes this node for the leader of this term. Tell it that we have stepped down.
                 Reply(message, MessageKind.NotLeading, isGranted: false);
                 break;
             case MessageKind.Campaign when isCurrent && Role != Role.Leader:

@@ -7,17 +7,17 @@ namespace Regatta.Raft.Core;
 /// </summary>
 public static class TermBound
 {
-    /// <summary>A million elections.</summary>
+    /// <summary>The most that one message can raise a node's term: about a million.</summary>
     public const long Step = 1 << 20;
 
-    /// <summary>No group gets there: at a thousand steps per second it would take 139 years.</summary>
+    /// <summary>The highest valid term. Even at a thousand maximum-size term jumps per second, reaching it would take 139 years.</summary>
     public const long Greatest = 1L << 62;
 
     /// <param name="own">This node's term.</param>
-    /// <returns>The term to act on: the one that was heard, or as near to it as this message can bring the node.</returns>
+    /// <returns>The received term, capped at this node's term plus <c>Step</c>.</returns>
     public static long Of(long heard, long own) => Math.Min(heard, own + Step);
 
-    /// <exception cref="InvalidDataException">No group has such a term: the node that says so is damaged, or no node.</exception>
+    /// <exception cref="InvalidDataException">The term is out of range, so the sender is faulty or is not a Regatta node.</exception>
     public static long Checked(long term) => term is >= 0 and <= Greatest
         ? term
         : throw new InvalidDataException($"A message between nodes has the term {term}, which no group can reach.");

@@ -33,7 +33,7 @@ public sealed partial class ConsensusLoop
         RaftCore core = group.Core;
         _timed.Add(group);
         WriteHardState(group);
-        // Another node may see the effect of a commit before this node has synced the entries.
+        // Trace the commit now rather than after our own sync, because another node can see its effect before then.
         if (core.Commit > group.Committed)
             _trace?.Committed(group.Id, core.Commit);
         if (!group.IsHeld)
@@ -63,7 +63,9 @@ public sealed partial class ConsensusLoop
         Show(group);
     }
 
-    /// <summary>Term and vote are written before entries of that term.</summary>
+    /// <summary>
+    /// Queues a changed term or vote for writing, and holds the group's messages until the sync. Must precede writing entries of that term.
+    /// </summary>
     private void WriteHardState(LoopGroup group)
     {
         if (group.Core.HardState == group.Written)
@@ -91,7 +93,7 @@ public sealed partial class ConsensusLoop
         group.Replica.TakeTurn(group.Core);
     }
 
-    /// <summary>The next sync covers what this group has written.</summary>
+    /// <summary>Registers the group as having log writes that wait for the next sync.</summary>
     private void MarkWriting(LoopGroup group)
     {
         group.Extent = group.Core.Extent;
@@ -136,7 +138,7 @@ public sealed partial class ConsensusLoop
                 return;
             (group.OwesReply, group.Acknowledged) = (false, (message.Term, message.Index));
             _trace?.Matched(group.Id, message.Term, message.Index);
-            // The leader cannot count more than it has sent.
+            // Cap the recorded index at the last entry received from this leader, which cannot count entries that it has not sent.
             group.Replica.OnAcknowledged(
                 message.Term, Math.Min(message.Index, group.Received.Term == message.Term ? group.Received.Index : 0));
         }
@@ -144,7 +146,7 @@ public sealed partial class ConsensusLoop
         bool isReplicating = message.Kind == MessageKind.Append && StateOf(group.Core, message.To) == ProgressState.Replicate;
         if (message.Entries.IsEmpty)
         {
-            // It only tells the commit index: what the member has is known, or on its way.
+            // While entries are being pipelined, an empty AppendEntries only updates the commit index and needs no reply.
             peer.Add(group.Id, message, [], needsReply: !isReplicating);
         }
         else if (!peer.Starves(group, _options.MaxBytesUnderWay))
@@ -153,7 +155,7 @@ public sealed partial class ConsensusLoop
         }
         else if (!isReplicating)
         {
-            // The member must answer, or this leader would not know that it is followed.
+            // The peer is too backlogged for entries, but send an empty probe: only a reply tells the leader that the peer follows it.
             peer.Add(group.Id, message with { Entries = [] }, []);
         }
     }
@@ -169,7 +171,7 @@ public sealed partial class ConsensusLoop
         return null;
     }
 
-    /// <summary>Splits a message that would not fit into a frame.</summary>
+    /// <summary>Sends an AppendEntries message, split into several if it does not fit into one frame.</summary>
     private void SendEntries(LoopGroup group, Peer peer, Message message)
     {
         int sent = 0;
@@ -193,7 +195,7 @@ public sealed partial class ConsensusLoop
     }
 
     /// <summary>Reads as many of the message's entries as fit into a frame, and at least one.</summary>
-    /// <returns>Their bytes.</returns>
+    /// <returns>The total size of the entries read, in bytes.</returns>
     private long ReadContents(LoopGroup group, Message message, int from)
     {
         _contents.Clear();
@@ -210,7 +212,7 @@ public sealed partial class ConsensusLoop
         return bytes;
     }
 
-    /// <summary>Completes the callers whose leadership is confirmed.</summary>
+    /// <summary>Completes the pending leadership checks (ReadIndex) that a quorum has now confirmed.</summary>
     private void Confirm()
     {
         for (int i = _confirming.Count - 1; i >= 0; i--)

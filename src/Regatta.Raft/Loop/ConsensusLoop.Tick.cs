@@ -9,14 +9,14 @@ public sealed partial class ConsensusLoop
     /// <summary>Ticks in a heartbeat interval.</summary>
     private const int Resolution = 4;
 
-    /// <summary>Of a node without peers.</summary>
+    /// <summary>The longest time between two ticks. It matters only on a node without peers, which sends no heartbeats.</summary>
     private static readonly TimeSpan LongestSleep = TimeSpan.FromSeconds(10);
 
     private static readonly Random Draw = Random.Shared;
 
     /// <summary>
-    /// The groups whose time-outs may run. Any other group has a leader and a quorum. That can only change when the group is settled, or
-    /// when a peer's <see cref="Peer.Liveness"/> changes; both put it back.
+    /// The groups whose timeouts must be checked on each tick. All other groups have a live leader or a quorum. A group is added again
+    /// whenever it processes an event, or a peer's <see cref="Peer.Liveness"/> changes.
     /// </summary>
     private readonly HashSet<LoopGroup> _timed = [];
 
@@ -39,7 +39,10 @@ public sealed partial class ConsensusLoop
         _timed.RemoveWhere(group => !IsRunning(group) || !CheckTimeouts(group, isOffering, now));
     }
 
-    /// <summary>A node that must answer a heartbeat sends its own early. So all nodes fall into step, and wake once per interval.</summary>
+    /// <summary>
+    /// Sends this node's heartbeats early when it has to answer a peer's anyway. This aligns the nodes' heartbeats, so that each node wakes
+    /// only once per interval.
+    /// </summary>
     private void JoinHeartbeat(long now)
     {
         foreach (Peer peer in _peers)
@@ -63,7 +66,10 @@ public sealed partial class ConsensusLoop
         return group.QuorumLostAt != 0;
     }
 
-    /// <summary>Soon if a time-out may run. Otherwise at the next heartbeat, or when a peer has been silent for too long.</summary>
+    /// <summary>
+    /// Returns the time of the next tick: soon if a group has a timeout pending, otherwise when the next heartbeat is due or a silent peer
+    /// times out.
+    /// </summary>
     private long NextTick(long now)
     {
         bool isBusy = _timed.Count > 0 || Array.Exists(_peers, static peer => peer.HasStarved);
@@ -137,7 +143,10 @@ public sealed partial class ConsensusLoop
     private void AwaitElection(LoopGroup group, long now) =>
         group.CampaignAt = After(now, Between(_options.ElectionTimeout, _options.MaxElectionTimeout));
 
-    /// <summary>How long a leader may be silent. Shorter without a connection, because then its process has probably ended.</summary>
+    /// <summary>
+    /// How long a follower tolerates silence from its leader. Shorter if the connection is down, because the leader has then probably
+    /// exited.
+    /// </summary>
     private TimeSpan PatienceWith(Peer leader) => leader.IsConnected ? _options.ElectionTimeout : _options.ElectionTimeout / 4;
 
     /// <summary>The delay before the first election. It is short, because the election timeout has passed already.</summary>

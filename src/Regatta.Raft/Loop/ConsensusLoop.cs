@@ -29,7 +29,7 @@ public sealed partial class ConsensusLoop
     private readonly List<ReadOnlyMemory<byte>> _contents = [];
     private readonly List<LoopGroup> _confirming = [];
 
-    /// <summary>Replaced as a whole, by the loop's thread.</summary>
+    /// <summary>The other nodes. Only the loop's thread sets this field, and it replaces the array instead of modifying it.</summary>
     private volatile Peer[] _peers;
 
     private List<Input> _inputs = [];
@@ -40,7 +40,7 @@ public sealed partial class ConsensusLoop
     private List<LoopGroup> _written = [];
     private long _nextTick;
 
-    /// <summary>When members that need a snapshot are told again.</summary>
+    /// <summary>The timestamp at which followers that need a snapshot are next reminded to fetch one.</summary>
     private long _nextOffer;
 
     /// <param name="wake">Called when there is work for <see cref="Step"/>.</param>
@@ -53,7 +53,7 @@ public sealed partial class ConsensusLoop
         _peers = [.. peers.Select(static peer => new Peer(peer))];
     }
 
-    /// <summary>Time until <see cref="Step"/> is due although nothing has happened.</summary>
+    /// <summary>The time until <see cref="Step"/> must run to serve timers, even if no input arrives.</summary>
     public TimeSpan UntilTick =>
         _time.GetElapsedTime(_time.GetTimestamp(), _nextTick) is var left && left > TimeSpan.Zero ? left : TimeSpan.Zero;
 
@@ -67,16 +67,18 @@ public sealed partial class ConsensusLoop
         return group;
     }
 
-    /// <summary>Talks with these other nodes from now on.</summary>
+    /// <summary>Replaces the set of nodes that the loop exchanges messages with.</summary>
     public void SetPeers(IEnumerable<IPeerSender> peers)
     {
         IPeerSender[] next = [.. peers];
         Add(new Input(null, null, null, () => ReplacePeers(next)));
     }
 
-    /// <summary>Takes a frame of another node. Frames must be passed in the order in which they arrive.</summary>
-    /// <param name="frame">Not read after the call.</param>
-    /// <exception cref="InvalidDataException">The frame is malformed. The next one makes up for it.</exception>
+    /// <summary>Queues a frame (a batch of Raft messages) received from another node. Frames must be passed in arrival order.</summary>
+    /// <param name="frame">The encoded frame. The caller can reuse the buffer after the call.</param>
+    /// <exception cref="InvalidDataException">
+    /// The frame is malformed and was dropped. The next frame reveals the loss, which triggers a resend.
+    /// </exception>
     public void Receive(int from, ReadOnlyMemory<byte> frame)
     {
         // Drop the frame of an unknown node, which is new or was removed. The sender detects the loss.
@@ -85,7 +87,9 @@ public sealed partial class ConsensusLoop
         Add(new Input(peer, Frame.Read(from, _node, frame, _options.ToRecord), null, null));
     }
 
-    /// <summary>Processes everything that has arrived: queues writes to the log, and sends what need not wait for their sync.</summary>
+    /// <summary>
+    /// Processes all queued input and due timers. Queues log writes, and sends the messages that need not wait for a sync.
+    /// </summary>
     public void Step()
     {
         lock (_gate)
@@ -98,11 +102,11 @@ public sealed partial class ConsensusLoop
         if (isDue)
             Tick(now);
         Settle();
-        // Between two ticks the next one can only come nearer.
+        // A step that ran no tick can bring the next tick forward, but must not postpone it.
         _nextTick = isDue ? NextTick(now) : Math.Min(_nextTick, NextTick(now));
     }
 
-    /// <summary>Everything that was queued before the last sync began is on disk.</summary>
+    /// <summary>Tells the loop that all log writes queued before the last sync began are now on disk.</summary>
     public void Synced()
     {
         (_writing, _written) = (_written, _writing);
@@ -117,7 +121,7 @@ public sealed partial class ConsensusLoop
         Settle();
     }
 
-    /// <summary>There will be no further step.</summary>
+    /// <summary>Signals that the loop has stopped for good, which releases the callers waiting for it to run their actions.</summary>
     public void End() => _ended.TrySetResult();
 
     internal void RequestTurn(LoopGroup group) => Add(new Input(null, null, group, null));
@@ -175,8 +179,8 @@ public sealed partial class ConsensusLoop
         return confirmed.Task;
     }
 
-    /// <summary>When a majority has certainly followed this leader last.</summary>
-    /// <returns>A time stamp; 0: never.</returns>
+    /// <summary>Returns the latest time at which a majority is known to have followed this leader.</summary>
+    /// <returns>A timestamp, or 0 if no majority has answered.</returns>
     internal long ContactOf(GroupView view)
     {
         Span<long> contacts = stackalloc long[NodeSet.MaxNodeId];
@@ -267,7 +271,10 @@ public sealed partial class ConsensusLoop
         }
     }
 
-    /// <summary>The group has started on that node. If it is the second one, there can be an election now.</summary>
+    /// <summary>
+    /// Handles the notice that the group has started on a peer. If there is no leader, brings the election forward, because a quorum might
+    /// now exist.
+    /// </summary>
     private void Meet(LoopGroup group, Peer peer, long now)
     {
         Reconnect(group, peer);
@@ -296,8 +303,8 @@ public sealed partial class ConsensusLoop
         group.OwesReply |= isLeaders && item.NeedsReply;
         (HardState before, bool led) = (core.HardState, core.Role == Role.Leader);
         Received received = core.Receive(message, accepts: !isLeaders || !group.Replica.RefusesLeader(message.From, message.Term));
-        // A node that has voted, also for itself, gives that election time to end (Raft dissertation, figure 3.1). So does a former
-        // leader, whose timer did not run.
+        // Reset the election timer after voting, even for ourselves, to let that election finish (Raft dissertation, figure 3.1). Also
+        // start the timer on a deposed leader, where it was not running.
         if (!isLeaders && core.HardState != before && (core.HardState.Vote != 0 || led))
             AwaitElection(group, now);
         WriteHardState(group);

@@ -6,7 +6,7 @@ namespace Regatta.Raft.Loop;
 public sealed record ConsensusLoopOptions
 {
     /// <summary>
-    /// A node that was silent for this long does not lead any more; a leader that no majority has answered for this long steps down.
+    /// Followers give up on a leader that is silent for this long, and a leader steps down if no majority answers it for this long.
     /// </summary>
     public required TimeSpan ElectionTimeout { get; init; }
 
@@ -15,15 +15,15 @@ public sealed record ConsensusLoopOptions
     /// </summary>
     public required TimeSpan MaxElectionTimeout { get; init; }
 
-    /// <summary>How often nodes ask each other whether they are alive. Once for all groups.</summary>
+    /// <summary>The interval between heartbeats. One heartbeat per pair of nodes covers all groups.</summary>
     public required TimeSpan HeartbeatInterval { get; init; }
 
-    /// <summary>Entries are not sent to a node that has more than this many bytes to confirm.</summary>
+    /// <summary>No more entries are sent to a node while it has more than this many unacknowledged bytes.</summary>
     public long MaxBytesUnderWay { get; init; } = 16 << 20;
 
     /// <summary>
-    /// Copies the content of another node's entry into the form that the log stores. Returns null if the bytes are no entry of that term.
-    /// Called for every entry, on any thread.
+    /// Given a term and an entry received from another node, copies the entry into the log's storage format. Returns null if the bytes are
+    /// not a valid entry of that term. Called on any thread.
     /// </summary>
     public Func<long, ReadOnlyMemory<byte>, byte[]?> ToRecord { get; init; } = static (_, content) => content.ToArray();
 

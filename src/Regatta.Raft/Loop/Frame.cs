@@ -14,7 +14,7 @@ internal enum FrameFlags : byte
     /// <summary>The sender waits for an answer: the receiver sends its next frame at once.</summary>
     Asks = 1,
 
-    /// <summary>Frames of the receiver did not arrive.</summary>
+    /// <summary>The sender has missed some of the frames that the receiver sent.</summary>
     Misses = 2,
 }
 
@@ -72,8 +72,8 @@ internal sealed record Frame(FrameHeader Header, List<FrameItem> Items)
         Write(target, Started);
     }
 
-    /// <param name="contents">Of the message's entries.</param>
-    /// <param name="needsReply">See <see cref="FrameItem"/>.</param>
+    /// <param name="contents">The contents of the message's entries, in order.</param>
+    /// <param name="needsReply">Whether the receiver must acknowledge the message. See <see cref="FrameItem"/>.</param>
     public static void WriteMessage(
         IBufferWriter<byte> target, long group, Message message, ReadOnlySpan<ReadOnlyMemory<byte>> contents, bool needsReply = true)
     {
@@ -101,7 +101,7 @@ internal sealed record Frame(FrameHeader Header, List<FrameItem> Items)
         }
     }
 
-    /// <param name="toRecord">See <see cref="ConsensusLoopOptions.ToRecord"/>.</param>
+    /// <param name="toRecord">Converts a received entry to the log's format. See <see cref="ConsensusLoopOptions.ToRecord"/>.</param>
     /// <exception cref="InvalidDataException">The frame is malformed.</exception>
     public static Frame Read(int from, int to, ReadOnlyMemory<byte> bytes, Func<long, ReadOnlyMemory<byte>, byte[]?> toRecord)
     {
@@ -152,7 +152,7 @@ internal sealed record Frame(FrameHeader Header, List<FrameItem> Items)
             Membership membership =
                 (length & MembershipFlag) == 0 ? default : new(new NodeSet((ulong)reader.Number()), new NodeSet((ulong)reader.Number()));
             headers.Add(new EntryHeader(term, membership));
-            // Validate the entry now: later it would fail the log, and with it the node.
+            // Validate the entry now, because an invalid entry that reached the log would stop the whole node.
             records[i] = toRecord(term, reader.Take((int)(length & ~MembershipFlag)))
                 ?? throw new InvalidDataException($"Entry {message.Index + 1 + i} of group {group} cannot be read.");
         }

@@ -5,7 +5,7 @@ namespace Regatta.Raft.Loop;
 /// <summary>Writes frames one after another into blocks, so that each can be sent without a copy. Not thread-safe.</summary>
 internal sealed class FrameBuffer : IBufferWriter<byte>
 {
-    // Below the size of a large object, which only a full garbage collection frees.
+    // Small enough to stay off the large object heap, which only a full garbage collection frees.
     private const int BlockBytes = 64 << 10;
 
     private Memory<byte> _rest;
@@ -13,7 +13,7 @@ internal sealed class FrameBuffer : IBufferWriter<byte>
     /// <summary>Bytes of the frame that is being written.</summary>
     public int WrittenCount { get; private set; }
 
-    /// <summary>Ends the frame. This buffer never touches its bytes again.</summary>
+    /// <summary>Finishes the current frame and returns its bytes, which this buffer never overwrites.</summary>
     public Memory<byte> Take()
     {
         Memory<byte> frame = _rest[..WrittenCount];

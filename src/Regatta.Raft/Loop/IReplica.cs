@@ -8,15 +8,19 @@ namespace Regatta.Raft.Loop;
 /// </summary>
 public interface IReplica
 {
-    /// <summary>This node is to stand for election before the others, so that leaders are spread over the nodes.</summary>
+    /// <summary>
+    /// Whether this node should start an election before the others, so that the groups' leaders are spread over the nodes.
+    /// </summary>
     bool IsPreferredLeader { get; }
 
-    /// <summary>Another node would be a better leader now. Asked before each election.</summary>
+    /// <summary>
+    /// Whether to postpone this node's election because another node would make a better leader. Checked before each election.
+    /// </summary>
     bool DefersElection { get; }
 
     /// <summary>
-    /// Writes that wait are appended with <see cref="RaftCore.Propose"/>, or refused if this node does not lead. Follows
-    /// <see cref="LoopGroup.RequestTurn"/>.
+    /// Proposes the group's queued writes with <see cref="RaftCore.Propose"/>, or refuses them if this node is not the leader. Called in
+    /// response to <see cref="LoopGroup.RequestTurn"/>.
     /// </summary>
     void TakeTurn(RaftCore core);
 
@@ -27,10 +31,10 @@ public interface IReplica
     void WriteEmpty(long term);
 
     /// <summary>Queues entries of a leader. They replace what the log had from <paramref name="first"/> on.</summary>
-    /// <param name="records">From <see cref="ConsensusLoopOptions.ToRecord"/>; the callee's own.</param>
+    /// <param name="records">The records made by <see cref="ConsensusLoopOptions.ToRecord"/>. The callee takes ownership of them.</param>
     void Write(long first, ReadOnlySpan<byte[]> records);
 
-    /// <summary>The content of an entry, as the other nodes' <see cref="ConsensusLoopOptions.ToRecord"/> gets it.</summary>
+    /// <summary>Reads an entry for sending to a follower, in the form that <see cref="ConsensusLoopOptions.ToRecord"/> expects.</summary>
     ReadOnlyMemory<byte> Read(long index);
 
     /// <summary>Entries up to <paramref name="index"/> are committed, and synced on this node: they can be applied.</summary>
@@ -42,12 +46,12 @@ public interface IReplica
     /// <summary>This node acknowledges to the leader of that term that its log matches up to <paramref name="index"/>.</summary>
     void OnAcknowledged(long term, long index);
 
-    /// <summary>
-    /// This node's committed entries are known to differ from those of that leader, so it must not accept entries from it.
-    /// </summary>
+    /// <summary>Whether this node must refuse entries from the given leader, because their committed entries are known to differ.</summary>
     bool RefusesLeader(int leader, long term);
 
-    /// <summary>A message of that leader contradicts this node's committed entries. See <see cref="Received.IsContradiction"/>.</summary>
+    /// <summary>
+    /// Called when a leader's message contradicts this node's committed entries. See <see cref="Received.IsContradiction"/>.
+    /// </summary>
     void OnContradiction(int leader, long term);
 
     /// <summary>The leader has compacted entries that this node needs: it needs a snapshot at this index or later.</summary>
@@ -59,13 +63,13 @@ public interface IReplica
 /// </summary>
 public interface IConsensusTrace
 {
-    /// <summary>This node has the votes of a majority.</summary>
+    /// <summary>Records that this node has won the election for the given term.</summary>
     void Won(long group, long term);
 
     /// <summary>This node acknowledges to the leader of that term that its log matches up to this index and is on disk.</summary>
     void Matched(long group, long term, long index);
 
-    /// <summary>The leader of that term has received such an acknowledgement.</summary>
+    /// <summary>Records that this node, as leader, has received a member's acknowledgement of the entries up to the given index.</summary>
     void Counted(long group, long term, long member, long index);
 
     /// <summary>This node knows that the entries up to this index are committed.</summary>
@@ -79,6 +83,6 @@ public interface IPeerSender
 
     bool IsConnected { get; }
 
-    /// <summary>Returns at once. Frames arrive in the order of calls, or not at all.</summary>
+    /// <summary>Sends a frame without blocking. Frames can be lost, but are never reordered.</summary>
     void Send(ReadOnlyMemory<byte> frame);
 }

@@ -31,22 +31,24 @@ public sealed class LoopGroup
 
     internal IReplica Replica { get; }
 
-    /// <summary>Is to be looked at in this step.</summary>
+    /// <summary>
+    /// Whether the group is queued to have its output (log writes, messages, commits) processed in the loop's current step.
+    /// </summary>
     internal bool IsActive { get; set; }
 
     internal bool WantsTurn { get; set; }
 
-    /// <summary>Term and vote are not synced yet: the group's messages wait.</summary>
+    /// <summary>Whether the group's outgoing messages are held back until its term and vote are synced.</summary>
     internal bool IsHeld { get; set; }
 
-    /// <summary>What was written to the log is not synced yet.</summary>
+    /// <summary>Whether the group has log writes that are not synced yet.</summary>
     internal bool IsWriting { get; set; }
 
     internal HardState Written { get; set; }
 
     internal LogExtent Extent { get; set; }
 
-    /// <summary>What <see cref="IReplica.Commit"/> was told.</summary>
+    /// <summary>The last index passed to <see cref="IReplica.Commit"/>.</summary>
     internal long Committed { get; set; }
 
     /// <summary>The last term in which this node began to lead.</summary>
@@ -55,16 +57,16 @@ public sealed class LoopGroup
     /// <summary>The last index that the leader of the present term has sent, with that term.</summary>
     internal (long Term, long Index) Received { get; set; }
 
-    /// <summary>What this node has acknowledged last, with the term.</summary>
+    /// <summary>The term and index of the last acknowledgement that this node sent to a leader.</summary>
     internal (long Term, long Index) Acknowledged { get; set; }
 
-    /// <summary>The leader waits for an acknowledgement, also if it says nothing new.</summary>
+    /// <summary>Whether the leader expects an acknowledgement, even one that repeats the previous index.</summary>
     internal bool OwesReply { get; set; }
 
-    /// <summary>Time stamp; 0: there is a leader.</summary>
+    /// <summary>The timestamp at which this node will start an election, or 0 while the group has a live leader.</summary>
     internal long CampaignAt { get; set; }
 
-    /// <summary>Time stamp since when no majority follows this leader; 0: one does.</summary>
+    /// <summary>The timestamp at which this leader noticed that it had lost its quorum, or 0 while it has one.</summary>
     internal long QuorumLostAt { get; set; }
 
     internal List<(TaskCompletionSource<bool> Confirmed, long Since)> Confirmations { get; } = [];
@@ -73,21 +75,23 @@ public sealed class LoopGroup
     public void RequestTurn() => _loop.RequestTurn(this);
 
     /// <summary>
-    /// Completes when a majority has certainly followed this leader after the call; false: this node does not lead, or not any more.
+    /// Confirms leadership for a linearizable read. Returns true once a majority has answered a message sent after this call, or false if
+    /// this node is not the leader.
     /// </summary>
     public Task<bool> ConfirmAsync() => _loop.ConfirmAsync(this);
 
-    /// <summary>Hands the leadership to another voter when it has the whole log; 0: gives the attempt up.</summary>
+    /// <summary>Transfers the leadership to another voter once that voter has the whole log. Pass 0 to abort the transfer.</summary>
     public void TransferLeadership(int successor) => _loop.Post(this, () => Core.TransferLeadership(successor));
 
-    /// <summary>Runs an action on the loop's thread. Completes also when the loop has ended before.</summary>
+    /// <summary>Runs an action on the loop's thread. If the loop stops first, the task completes without running the action.</summary>
     public Task RunAsync(Action<RaftCore> action) => _loop.RunAsync(this, () => action(Core));
 
-    /// <summary>The loop does not call the replica any more when this completes.</summary>
+    /// <summary>Removes the group from the loop. Once the task completes, the loop makes no more calls to the group's replica.</summary>
     public Task RemoveAsync() => _loop.RemoveAsync(this);
 
     /// <summary>
-    /// The latest moment at which a majority certainly followed this leader. What was committed before it, by any node, is committed here.
+    /// Returns the latest time at which a majority is known to have followed this leader. This node's commit index covers everything that
+    /// any node committed before that time.
     /// </summary>
     /// <returns>A time stamp; null: this node does not lead, or no majority has answered yet.</returns>
     public long? LastQuorumContact()
@@ -98,8 +102,8 @@ public sealed class LoopGroup
             if (!view.IsReady)
                 return null;
             long contact = _loop.ContactOf(view);
-            // The contact counts only if the view is unchanged: a member that leaves this leader changes the view before its contact
-            // advances.
+            // Retry if the view changed in the meantime. A member that stops following this leader is dropped from the view before its
+            // contact time advances, so with an unchanged view only true followers were counted.
             if (ReferenceEquals(view, View))
                 return contact > 0 ? contact : null;
         }

@@ -11,10 +11,10 @@ internal sealed class Peer(IPeerSender sender)
 {
     private const int SessionsKept = 8;
 
-    /// <summary>A node that is down answers nothing.</summary>
+    /// <summary>Limits how many unacknowledged frames are tracked, because the queue would grow forever while the peer is down.</summary>
     private const int MaxUnanswered = 4096;
 
-    /// <summary>Identifies this run to the other node; not 0.</summary>
+    /// <summary>A random, non-zero session id, by which the peer detects that this node has restarted.</summary>
     private readonly ulong _own = BitConverter.ToUInt64(RandomNumberGenerator.GetBytes(sizeof(ulong))) | 1;
 
     private readonly Queue<(long Number, long At, int Bytes)> _unanswered = new();
@@ -29,7 +29,7 @@ internal sealed class Peer(IPeerSender sender)
     private long _contact;
     private long _unansweredBytes;
 
-    /// <summary>Part of <see cref="_unansweredBytes"/>: of frames that are no longer waited for one by one.</summary>
+    /// <summary>The part of <see cref="_unansweredBytes"/> that belongs to frames dropped from the full tracking queue.</summary>
     private long _forgottenBytes;
 
     public int Node => sender.Node;
@@ -39,28 +39,31 @@ internal sealed class Peer(IPeerSender sender)
     /// <summary>Time stamp of the last frame from the node; 0: there was none.</summary>
     public long HeardAt { get; private set; }
 
-    /// <summary>The node waits for a frame.</summary>
+    /// <summary>Whether this node must send the peer a frame in reply, even an empty one.</summary>
     public bool OwesAnswer { get; private set; }
 
-    /// <summary>A frame from this node is to be answered at once.</summary>
+    /// <summary>Whether the next outgoing frame asks the peer for an immediate reply.</summary>
     public bool Asks { get; set; }
 
-    /// <summary>Time stamp of the latest frame that the node has certainly processed; 0: none. From any thread.</summary>
+    /// <summary>The send timestamp of the latest frame that the peer has acknowledged, or 0 if none. May be read from any thread.</summary>
     public long Contact => Volatile.Read(ref _contact);
 
-    /// <summary>Makes the latest answer visible as <see cref="Contact"/>; after everything that came with it.</summary>
+    /// <summary>
+    /// Publishes the peer's latest acknowledgement as <see cref="Contact"/>. Call this only after processing the messages that arrived with
+    /// it.
+    /// </summary>
     public void PublishContact() => Volatile.Write(ref _contact, _answeredAt);
 
     /// <summary>Time stamp of the last frame that asked for an answer.</summary>
     public long AskedAt { get; private set; }
 
-    /// <summary>At the last tick: whether the node had sent a frame in time, and whether it had answered one in time.</summary>
+    /// <summary>As of the last tick: whether the peer had recently sent a frame, and whether it had recently acknowledged one.</summary>
     public (bool IsHeard, bool HasAnswered) Liveness { get; set; }
 
-    /// <summary>Some group waits for this node to catch up, see <see cref="Starves"/>.</summary>
+    /// <summary>Whether some group is holding back entries until this peer catches up. See <see cref="Starves"/>.</summary>
     public bool HasStarved => _starved.Count > 0;
 
-    /// <summary>Takes the header of a frame.</summary>
+    /// <summary>Processes the sequence number and acknowledgement in the header of a received frame.</summary>
     /// <param name="areLost">Messages between the two nodes were lost, in one direction or the other.</param>
     /// <returns>False: the frame was overtaken by later ones and must be ignored.</returns>
     public bool TryAccept(in FrameHeader header, long now, out bool areLost)
@@ -96,7 +99,10 @@ internal sealed class Peer(IPeerSender sender)
 
     public int FrameBytes => _frame.WrittenCount;
 
-    /// <summary>The node is slow: entries of this group are not sent until it has caught up.</summary>
+    /// <summary>
+    /// Whether the group must hold back its entries because the peer has too many unacknowledged bytes. If so, remembers the group for
+    /// resuming later.
+    /// </summary>
     public bool Starves(LoopGroup group, long maxBytes)
     {
         if (_unansweredBytes + _frame.WrittenCount <= maxBytes)
@@ -105,7 +111,9 @@ internal sealed class Peer(IPeerSender sender)
         return true;
     }
 
-    /// <summary>Groups whose entries can be sent again.</summary>
+    /// <summary>
+    /// Removes and returns the groups that were holding back entries, once the peer's backlog has fallen to half the limit.
+    /// </summary>
     public LoopGroup[] TakeStarved(long maxBytes)
     {
         if (_starved.Count == 0 || _unansweredBytes > maxBytes / 2)
@@ -123,7 +131,7 @@ internal sealed class Peer(IPeerSender sender)
         FrameFlags flags = (Asks ? FrameFlags.Asks : 0) | (_misses ? FrameFlags.Misses : 0);
         Memory<byte> bytes = Body().Take();
         Frame.WriteHeader(bytes.Span, new FrameHeader(flags, _own, ++_sent, _session, _received));
-        // Without a connection the frame is lost, and the gap in the numbers shows it.
+        // Without a connection the frame is dropped, so its bytes are not in flight. The peer detects the loss by the sequence numbers.
         int length = sender.IsConnected ? bytes.Length : 0;
         _unanswered.Enqueue((_sent, now, length));
         _unansweredBytes += length;
@@ -135,7 +143,7 @@ internal sealed class Peer(IPeerSender sender)
         sender.Send(bytes);
     }
 
-    /// <summary>The frame with room for its header.</summary>
+    /// <summary>Returns the outgoing frame's buffer, reserving space for the header if the frame is new.</summary>
     private FrameBuffer Body()
     {
         if (_frame.WrittenCount == 0)

@@ -42,7 +42,7 @@ internal sealed class AppliedProgress
             TakeDue(_byRevision, revision);
         }
 
-        // One applier at a time: the list is its own.
+        // _due needs no lock, because only this method uses it and calls never overlap.
         foreach (TaskCompletionSource waiter in _due)
             waiter.TrySetResult();
         _due.Clear();

@@ -10,17 +10,17 @@ namespace Regatta.RaftLog.Engines;
 /// </summary>
 public abstract class ConsensusEngine
 {
-    /// <summary>Regatta's own, see <see cref="Raft.Core.RaftCore"/>.</summary>
+    /// <summary>Regatta's own Raft implementation. See <see cref="Raft.Core.RaftCore"/>.</summary>
     public static ConsensusEngine Raft { get; } = new LoopEngine();
 
-    /// <summary>As in the option <c>raft.engine</c>.</summary>
+    /// <summary>The engine's name, as used in the <c>raft.engine</c> option.</summary>
     public abstract string Name { get; }
 
-    /// <summary>The members of a group can change.</summary>
+    /// <summary>Whether the engine supports membership changes.</summary>
     public virtual bool ChangesMembers => false;
 
     /// <summary>
-    /// The engine needs calls of <see cref="INodeConsensus.Tick"/> and <see cref="IConsensus.FindFault"/>, also when idle.
+    /// Whether <see cref="INodeConsensus.Tick"/> and <see cref="IConsensus.FindFault"/> must be called periodically, even on an idle node.
     /// </summary>
     public virtual bool NeedsPolling => false;
 
@@ -36,13 +36,15 @@ public abstract class ConsensusEngine
 /// </summary>
 internal interface INodeConsensus
 {
-    /// <summary>The consensus of a group. It takes part after <see cref="IConsensus.StartAsync"/>.</summary>
+    /// <summary>
+    /// Creates the Raft instance for a group. The instance is inactive until <see cref="IConsensus.StartAsync"/> is called.
+    /// </summary>
     IConsensus Create(GroupReplica group);
 
     /// <summary>Called at every heartbeat interval; returns at once.</summary>
     void Tick();
 
-    /// <summary>Serves a call of the same engine on another node that concerns several groups.</summary>
+    /// <summary>Handles an engine-specific RPC from another node that covers several groups, such as batched heartbeats.</summary>
     /// <exception cref="InvalidDataException">The request is malformed.</exception>
     /// <exception cref="NotSupportedException">The engine has no such call.</exception>
     ValueTask<ReadOnlyMemory<byte>> HandleAsync(
@@ -86,10 +88,10 @@ internal sealed record GroupReplica(long GroupId, EntryLog Log, AppliedProgress 
 internal interface ILeaderCheck
 {
     /// <summary>
-    /// Whether messages of that leader must be refused, because this node's committed entries are known not to be the leader's.
+    /// Whether the given leader's messages must be refused, because this node's committed entries are known to differ from that leader's.
     /// </summary>
     bool Refuses(long leader, long term);
 
-    /// <summary>A message of that leader contradicts this node's committed entries.</summary>
+    /// <summary>Called when a message from the given leader contradicts this node's committed entries.</summary>
     void OnContradiction(long leader, long term);
 }

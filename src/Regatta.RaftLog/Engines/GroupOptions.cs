@@ -3,7 +3,7 @@ namespace Regatta.RaftLog.Engines;
 /// <summary>Batching limits, timeouts and flush thresholds of a table's Raft group; the same for all groups of a node.</summary>
 public sealed record GroupOptions
 {
-    /// <summary>The same on all nodes of a site.</summary>
+    /// <summary>The Raft implementation to use. Must be the same on all nodes of a site.</summary>
     public ConsensusEngine Engine { get; init; } = ConsensusEngine.Raft;
 
     /// <summary>
@@ -18,7 +18,7 @@ public sealed record GroupOptions
     /// <summary>Maximum writes that wait for one table, including proposed ones. Further ones fail with "overloaded" at once.</summary>
     public int MaxWaiting { get; init; } = 16_384;
 
-    /// <summary>Maximum bytes of those writes.</summary>
+    /// <summary>The maximum total size of the writes that are waiting for one table, in bytes.</summary>
     public long MaxWaitingBytes { get; init; } = 64L << 20;
 
     /// <summary>About this many bytes of entries are applied as one atomic write; readers see them together.</summary>
@@ -49,7 +49,7 @@ public sealed record GroupOptions
     public TimeSpan AppendTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
     /// <summary>
-    /// How long a node may take to win an election after the leader has asked it to stand. Writes wait for about this long at most.
+    /// How long the target of a leadership transfer has to win its election. Roughly the longest time that a transfer delays writes.
     /// </summary>
     public TimeSpan CampaignTimeout { get; init; } = TimeSpan.FromSeconds(1.5);
 

@@ -13,60 +13,60 @@ internal interface IConsensus : IAsyncDisposable
     /// <summary>Called with the new leader's node id, or 0 if none is known.</summary>
     event Action<long>? LeaderChanged;
 
-    /// <summary>0: none is known.</summary>
+    /// <summary>The leader's node id, or 0 if no leader is known.</summary>
     long LeaderNodeId { get; }
 
     /// <summary>This node leads and can serve linearizable reads. False after a failure of the engine.</summary>
     bool Leads { get; }
 
     /// <summary>Checks that the engine works. Called periodically.</summary>
-    /// <returns>Why the group must be restarted; null: it works.</returns>
+    /// <returns>The reason why the group must be restarted, or null if the engine is healthy.</returns>
     string? FindFault();
 
-    /// <summary>Returns when the group takes part.</summary>
-    /// <returns>This node is the only voter, and leads.</returns>
+    /// <summary>Starts this node's participation in the Raft group.</summary>
+    /// <returns>True if this node is the only voter, and has therefore become the leader.</returns>
     Task<bool> StartAsync(CancellationToken cancellationToken);
 
     /// <summary>
-    /// Writes are waiting: runs the batcher, which builds an entry and passes it to <see cref="ReplicateAsync"/>, when
-    /// the engine is ready for one.
+    /// Signals that writes are waiting. When the engine is ready for a new entry, it runs the batcher, which builds the entry and passes it
+    /// to <see cref="ReplicateAsync"/>.
     /// </summary>
     void Schedule(IThreadPoolWorkItem batcher);
 
-    /// <summary>Replicates an entry. Completes when nothing more will happen to its callers; never throws.</summary>
+    /// <summary>Replicates an entry. Completes when all writes in the entry have their outcome. Never throws.</summary>
     Task ReplicateAsync(ReadOnlyMemory<byte> payload, IProposalWaiters callers);
 
     /// <summary>Sends the commit index to the followers. Called when no next entry is about to carry it.</summary>
     void TellCommit();
 
-    /// <summary>Returns whether a majority has followed this leader after the call.</summary>
-    /// <exception cref="OperationCanceledException">Cancelled before that was known.</exception>
+    /// <summary>Confirms with a majority that this node was still the leader at some point after the call began (ReadIndex).</summary>
+    /// <exception cref="OperationCanceledException">The call was cancelled before a majority answered.</exception>
     ValueTask<bool> ConfirmLeadershipAsync(CancellationToken cancellationToken);
 
     /// <summary>
-    /// A moment at which this node was certainly the leader. What was committed before it is below the commit index
-    /// that is read after the call.
+    /// Returns the latest time at which this node is known to have been the leader. A commit index read after this call covers everything
+    /// committed before that time.
     /// </summary>
     /// <returns>A time stamp; null: this node does not lead, or no majority has answered yet.</returns>
     long? LastQuorumContact();
 
-    /// <summary>Lets another node take over, when all entries have their outcome.</summary>
-    /// <returns>Null: it leads now. Otherwise the reason why not.</returns>
+    /// <summary>Transfers the leadership to the given peer. Call this only when no proposed entry is pending.</summary>
+    /// <returns>Null if the peer is now the leader; otherwise the reason for the failure.</returns>
     Task<string?> HandOverAsync(IPeer peer, CancellationToken cancellationToken);
 
-    /// <summary>The index up to which this node has acknowledged the leader of that term; 0: none.</summary>
+    /// <summary>Returns the last index that this node has acknowledged to the leader of the given term, or 0 if none.</summary>
     long AcknowledgedIn(long term);
 
-    /// <summary>Deletes entries that the table's state on disk has, see <see cref="EntryLog.CompactAsync"/>.</summary>
+    /// <summary>Deletes log entries that have been flushed to the table's files. See <see cref="EntryLog.CompactAsync"/>.</summary>
     Task CompactAsync(long flushed, long retainBytes);
 
     /// <summary>
     /// Appends an entry that changes the group's members, as the leader. At most one voter can be added or removed at a time.
     /// </summary>
-    /// <returns>Null: it is in the log. Otherwise why not.</returns>
+    /// <returns>Null if the entry was appended; otherwise the reason why the change was refused.</returns>
     Task<string?> ChangeMembersAsync(GroupMembers next, CancellationToken cancellationToken);
 
-    /// <summary>Serves a call of the same engine on another node.</summary>
+    /// <summary>Handles an engine-specific RPC for this group from another node.</summary>
     /// <exception cref="NotSupportedException">The engine has no such call.</exception>
     ValueTask<ReadOnlyMemory<byte>> HandleAsync(
         long from, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);

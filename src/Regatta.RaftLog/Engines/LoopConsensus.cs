@@ -21,7 +21,7 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
     private IThreadPoolWorkItem? _writes;
     private LoopGroup? _group;
 
-    /// <summary>During <see cref="IReplica.TakeTurn"/>.</summary>
+    /// <summary>The Raft core to propose entries to. Set only while <see cref="IReplica.TakeTurn"/> runs.</summary>
     private RaftCore? _proposer;
 
     public LoopConsensus(EngineContext context, ConsensusLoop loop, GroupReplica replica)
@@ -48,7 +48,7 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
     {
         RaftCore core = _entries.NewCore((int)_context.NodeId, _context.Members.Founding, _loop.CoreOptions);
         bool isAlone = core.Membership.Voters == NodeSet.Of((int)_context.NodeId);
-        // The first changes come before the constructor's result is known here.
+        // The loop's thread can invoke our callbacks before Add returns, so they must cope with _group being null.
         _group = _loop.Add(_replica.GroupId, core, this);
         if (!isAlone)
             return false;
@@ -108,7 +108,8 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
         using TimeLimit limit = new(_context.Options.CampaignTimeout, _context.Time, cancellationToken);
         try
         {
-            // Writes are held until this returns, and other nodes wait only briefly for a former leader's answer.
+            // Return as soon as any new leader is elected, even another node than the target: writes are held until then, and nodes that
+            // forwarded them wait only briefly for a former leader's reply.
             long elected = await WaitForLeaderAsync(
                 view => view.Leader != 0 && (view.Leader != _context.NodeId || view.Term > term), limit.Token).ConfigureAwait(false);
             return elected == peer.NodeId ? null : $"Node {elected} was elected instead of node {peer.NodeId}.";
@@ -209,8 +210,8 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
     private partial void LogLeader(long group, long leader, long term);
 
     /// <summary>
-    /// Voters that have not heard of their membership yet do not vote. If this leader were lost, the others alone have
-    /// to be a majority of the new voters.
+    /// Returns a reason to refuse a change of voters, or null if a majority of the new voters already know that they are members. The rest
+    /// do not vote yet, so they could not help to elect a new leader.
     /// </summary>
     private static string? WhyNot(RaftCore core, Membership next)
     {

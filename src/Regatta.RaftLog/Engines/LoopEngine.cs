@@ -37,7 +37,7 @@ internal sealed class LoopEngine : ConsensusEngine
 
         public void Tick()
         {
-            // The loop has its own clock.
+            // Nothing to do: the consensus loop runs its own timers.
         }
 
         public ValueTask<ReadOnlyMemory<byte>> HandleAsync(

@@ -60,22 +60,22 @@ internal static class PeerMessages
         return numbers;
     }
 
-    /// <summary>The numbers of a message made by <see cref="Numbers"/>, so many in a row.</summary>
+    /// <summary>Decodes a message made by <see cref="Numbers"/>, and splits its numbers into rows of the given length.</summary>
     public static IEnumerable<long[]> DecodeRows(ReadOnlyMemory<byte> message, int numbers)
     {
         long[] all = DecodeNumbers(message);
         return all.Length % numbers == 0 ? all.Chunk(numbers) : throw Malformed($"it has {all.Length} numbers, in rows of {numbers}");
     }
 
-    /// <summary>The fields of a message that has this many.</summary>
+    /// <summary>Checks that a message holds exactly the given count of numbers, and returns its body.</summary>
     public static ReadOnlySpan<byte> Whole(ReadOnlyMemory<byte> message, int numbers) =>
         message.Length == 1 + (numbers * sizeof(long)) ? Checked(message.Span) : throw Malformed($"it has {message.Length} bytes");
 
-    /// <summary>The message after its format.</summary>
+    /// <summary>Checks a message's format byte, and returns the bytes after it.</summary>
     public static ReadOnlySpan<byte> Checked(ReadOnlySpan<byte> message) =>
         message[0] == Format ? message[1..] : throw Malformed($"format {message[0]} is unknown");
 
-    /// <summary>A field.</summary>
+    /// <summary>Reads the n-th 64-bit number of a message body, counting from 0.</summary>
     public static long At(ReadOnlySpan<byte> body, int position) =>
         BinaryPrimitives.ReadInt64LittleEndian(body[(position * sizeof(long))..]);
 

@@ -11,8 +11,8 @@ internal sealed class SiteMembers
     private readonly Func<long, IPeer> _peers;
     private volatile Known _known;
 
-    /// <param name="ids">Of all nodes.</param>
-    /// <param name="peers">Another node by its id.</param>
+    /// <param name="ids">The ids of all nodes, including this one.</param>
+    /// <param name="peers">Returns the connection to the node with the given id.</param>
     public SiteMembers(long self, IEnumerable<long> ids, Func<long, IPeer> peers)
     {
         _self = self;
@@ -23,16 +23,16 @@ internal sealed class SiteMembers
         Founding = new Membership(NodeSet.Of(Ids.Select(static id => (int)id)));
     }
 
-    /// <summary>Nodes have joined or left.</summary>
+    /// <summary>Raised after nodes have joined or left the site.</summary>
     public event Action? Changed;
 
-    /// <summary>In ascending order.</summary>
+    /// <summary>The ids of all nodes, in ascending order.</summary>
     public ImmutableArray<long> Ids => _known.Ids;
 
-    /// <summary>There are no others.</summary>
+    /// <summary>Whether this node is the only one in the site.</summary>
     public bool IsAlone => Ids.Length == 1;
 
-    /// <summary>The members of every group whose log does not say who they are: the nodes that the site was founded with.</summary>
+    /// <summary>The site's original nodes, which are the members of every group whose log records no membership.</summary>
     public Membership Founding { get; init; }
 
     public IEnumerable<IPeer> Others => Ids.Select(Peer).OfType<IPeer>();
@@ -40,16 +40,16 @@ internal sealed class SiteMembers
     public static SiteMembers Alone(long self) =>
         new(self, [self], id => throw new InvalidOperationException($"Node {id} does not exist."));
 
-    /// <summary>Null: this node.</summary>
+    /// <summary>Returns the connection to the given node, or null if the id is this node's own.</summary>
     public IPeer? Peer(long id) => id == _self ? null : _peers(id);
 
     /// <summary>
-    /// Whether this node stands for election earlier than the others in that group, so that leaders are spread over the nodes.
+    /// Whether this node should start elections for the given group before the others do. Spreads the groups' leaders over the nodes.
     /// </summary>
     public bool IsPreferredLeader(long groupId) => Ids is var ids && ids[(int)(groupId % ids.Length)] == _self;
 
-    /// <summary>Sets all nodes. Call from one thread at a time.</summary>
-    /// <param name="ids">This one's is added.</param>
+    /// <summary>Replaces the set of nodes. Call from one thread at a time.</summary>
+    /// <param name="ids">The new node ids. This node's id is added if it is missing.</param>
     public void Set(IEnumerable<long> ids)
     {
         ImmutableArray<long> next = [.. ids.Append(_self).Distinct().Order()];

@@ -28,7 +28,7 @@ public sealed class ByteBudget(long limit)
         }
     }
 
-    /// <summary>Takes the bytes although they may exceed the limit, because the taker cannot wait.</summary>
+    /// <summary>Takes the bytes immediately, even if that exceeds the limit. For callers that cannot wait.</summary>
     public void Take(long bytes)
     {
         lock (_gate)
@@ -71,7 +71,7 @@ public sealed class ByteBudget(long limit)
     {
         lock (_gate)
         {
-            // Granted in the meantime: the bytes are the caller's and it will give them back.
+            // The request was granted before the cancellation, so the caller owns the bytes and will release them.
             if (!_waiters.Remove(waiter))
                 return;
             _waiting = _waiters.Count;

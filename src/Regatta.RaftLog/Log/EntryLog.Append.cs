@@ -8,10 +8,12 @@ internal sealed partial class EntryLog
     /// <summary>
     /// Appends as the leader. The entry is in the log at once and is synced later; <see cref="CommitAsync"/> waits for the sync.
     /// </summary>
-    /// <param name="record">Unsealed. Its length must be reserved, see <see cref="ReserveAsync"/>.</param>
+    /// <param name="record">
+    /// The record, without its checksum yet. Its bytes must have been reserved with <see cref="ReserveAsync"/>.
+    /// </param>
     /// <returns>The entry's index.</returns>
     /// <exception cref="StaleTermException">This node is no longer the leader in that term; nothing was appended.</exception>
-    /// <exception cref="IOException">The log has failed: the entry is not in it, and may be on the disk.</exception>
+    /// <exception cref="IOException">The log has failed. The entry was not added in memory, but might have reached the disk.</exception>
     public long Append(byte[] record, ProposedEntry? proposal)
     {
         long index;
@@ -28,10 +30,10 @@ internal sealed partial class EntryLog
             index = _last + 1;
             LogRecord.Seal(record, group, index);
             Task durable = store.Enqueue(LogOp.Put(group, index, record));
-            // Even if the group commit fails, the entry may be on disk.
+            // From here on a failure means an unknown outcome, because the entry can reach the disk even if the sync fails.
             if (proposal is not null)
                 proposal.IsInLog = true;
-            // Otherwise the followers would get an entry that this node does not have.
+            // Throw if the log has already failed, so that the followers never get an entry that this node does not have.
             if (durable.IsFaulted)
                 durable.GetAwaiter().GetResult();
             Push(record, durable, proposal);
@@ -48,8 +50,10 @@ internal sealed partial class EntryLog
     /// truncate committed entries. The first different entry and all after it are deleted in the same group commit that writes their
     /// replacement.
     /// </summary>
-    /// <param name="records">Unsealed. Their lengths must be reserved, see <see cref="ReserveAsync"/>.</param>
-    /// <returns>Completes when all of them are synced, including those that the log already had.</returns>
+    /// <param name="records">
+    /// The records, without checksums yet. Their bytes must have been reserved with <see cref="ReserveAsync"/>.
+    /// </param>
+    /// <returns>A task that completes when all the entries are synced, including those that the log already had.</returns>
     public Task AppendFromLeader(ReadOnlySpan<byte[]> records, long start)
     {
         List<StoredEntry>? replaced = null;
@@ -68,9 +72,9 @@ internal sealed partial class EntryLog
     }
 
     /// <summary>
-    /// Makes a snapshot the table's state, and continues the log after it, in one write: a crash leaves the former state with its log, or
-    /// the new one with its. Later entries stay only if this log has the snapshot's last entry with the same term; otherwise they are part
-    /// of another history. Completes when the write is synced.
+    /// Switches the table to a snapshot and compacts the log up to it. Both happen in one write, so the table and the log still match after
+    /// a crash. Later entries are kept only if the log contains the snapshot's last entry with the same term. Completes when the write is
+    /// synced.
     /// </summary>
     /// <exception cref="InvalidOperationException">
     /// The log starts after the snapshot, or has committed another entry at its index. Nothing was changed.
@@ -103,8 +107,11 @@ internal sealed partial class EntryLog
         return durable;
     }
 
-    /// <summary>Makes another state the table's, whose last entry is a committed one of this log. Completes when that is synced.</summary>
-    /// <param name="state">Its name.</param>
+    /// <summary>
+    /// Records that the table now uses another database, whose last applied entry is already committed in this log. Completes when the
+    /// record is synced.
+    /// </summary>
+    /// <param name="state">The id of the new database.</param>
     public Task SwitchAsync(UInt128 state)
     {
         lock (_gate)
@@ -115,11 +122,12 @@ internal sealed partial class EntryLog
     }
 
     /// <summary>
-    /// Reserves the length of a record in the limit that all groups share: a slow disk delays proposals instead of filling the memory.
+    /// Reserves bytes for a record in the budget for unsynced data that all groups share, so that a slow disk delays proposals instead of
+    /// exhausting memory.
     /// </summary>
     public ValueTask ReserveAsync(long bytes, CancellationToken cancellationToken) => store.Budget.TakeAsync(bytes, cancellationToken);
 
-    /// <returns>True: the entries after the snapshot stay.</returns>
+    /// <returns>True if the log contains the snapshot's last entry, so that the entries after it can be kept.</returns>
     private bool ThrowUnlessItFits(in StateSwitch next)
     {
         if (next.Index < _hard.SnapshotIndex)
@@ -133,7 +141,7 @@ internal sealed partial class EntryLog
             : throw new InvalidOperationException($"Group {group}: a snapshot at {next.Index} disagrees with a committed entry.");
     }
 
-    /// <summary>Throws if the records cannot follow this log. Nothing is changed then.</summary>
+    /// <summary>Throws, leaving the log unchanged, if appending the records would create a gap or an invalid sequence of terms.</summary>
     /// <returns>How many of the records the log already has.</returns>
     private int Check(ReadOnlySpan<byte[]> records, long start)
     {

@@ -4,21 +4,22 @@ namespace Regatta.RaftLog.Log;
 internal sealed partial class EntryLog
 {
     /// <summary>
-    /// Whether a leader's message proves that it lacks a committed entry of this log, or has another one at its index. Every leader has all
-    /// committed entries (Raft, Leader Completeness). So a disk has lost synced data: an older copy was restored.
+    /// Whether a leader's message conflicts with an entry that is committed in this log. Raft's Leader Completeness rules that out, so a
+    /// conflict means that some node has lost synced data, as when an older backup is restored.
     /// </summary>
-    /// <param name="term">The leader's.</param>
+    /// <param name="term">The leader's term.</param>
     /// <param name="previous">Index of the entry before the first one in the message.</param>
-    /// <param name="previousTerm">The term of that entry.</param>
+    /// <param name="previousTerm">The term of the entry that precedes the message's entries (prevLogTerm).</param>
     /// <param name="contents">The entries, as <see cref="ReadContent"/> returns them.</param>
     public bool IsContradictedBy(long term, long previous, long previousTerm, IEnumerable<ReadOnlyMemory<byte>> contents)
     {
-        // Entries after the commit index may differ.
+        // A conflict after the commit index is normal in Raft, and is no sign of divergence.
         if (previous > Commit)
             return false;
         lock (_gate)
         {
-            // A deposed leader may lack newer commits. Checked with the lock held: a new leader may be taking over.
+            // Ignore a deposed leader, which can legitimately lack newer commits. Check under the lock, because the term can change
+            // concurrently.
             if (term < _hard.Term)
                 return false;
             if (previous >= _hard.SnapshotIndex && previous <= _commit && TermAtCore(previous) != previousTerm)
@@ -28,7 +29,7 @@ internal sealed partial class EntryLog
         }
     }
 
-    /// <summary>Compacted entries count as equal.</summary>
+    /// <summary>Whether this log's entry at the index equals the given one. Compacted entries are assumed to be equal.</summary>
     private bool Agrees(long index, ReadOnlySpan<byte> content)
     {
         if (index <= _hard.SnapshotIndex)

@@ -2,25 +2,26 @@ using Regatta.Raft.Core;
 
 namespace Regatta.RaftLog.Log;
 
-// Operations for LoopConsensus. They return without waiting for the sync: the loop runs on the log's writer thread and knows when it ends.
+// Operations for LoopConsensus. They do not wait for the disk sync, because the consensus loop runs on the log's writer thread, which
+// notifies the loop after each sync.
 internal sealed partial class EntryLog
 {
     private const int KeptEntryBytes = 256 << 10;
 
-    /// <summary>Terms and the first index of each, as the log was when it was opened.</summary>
+    /// <summary>The first index of each term in the log, as of the time the log was opened.</summary>
     private readonly List<(long First, long Term)> _terms = [];
 
     /// <summary>
-    /// Applied entries leave the memory at once, before they survive a garbage collection. The loop has sent them already, except to a node
-    /// that lags, and it knows their terms.
+    /// Whether entries are evicted from memory as soon as they are applied, so that they do not survive a garbage collection. The consensus
+    /// loop tracks their terms itself, and needs their contents again only for lagging followers.
     /// </summary>
     private bool _dropsApplied;
 
     /// <summary>Too many bytes are waiting for a sync: no entry should be proposed now.</summary>
     public bool IsBacklogged => store.Budget.Taken >= store.Options.MaxPendingBytes;
 
-    /// <summary>The consensus of a group that starts with this log. After <see cref="Open"/>.</summary>
-    /// <param name="founding">The members, until the log names others.</param>
+    /// <summary>Creates the group's Raft core from this log. Call after <see cref="Open"/>.</summary>
+    /// <param name="founding">The membership to use if the log records none.</param>
     public RaftCore NewCore(int node, Membership founding, CoreOptions options)
     {
         lock (_gate)
@@ -32,7 +33,10 @@ internal sealed partial class EntryLog
         }
     }
 
-    /// <summary>Queues term and vote. They are visible at once: nothing is sent before they are synced.</summary>
+    /// <summary>
+    /// Queues the term and vote for writing. They can become visible at once, because the consensus loop sends nothing until they are
+    /// synced.
+    /// </summary>
     public void WriteHardState(long term, long vote)
     {
         lock (_gate)
@@ -44,8 +48,8 @@ internal sealed partial class EntryLog
         }
     }
 
-    /// <summary>Queues an entry of this leader.</summary>
-    /// <param name="waiters">Its callers; null: nobody waits for it.</param>
+    /// <summary>Appends an entry as the leader, without waiting for the sync.</summary>
+    /// <param name="waiters">The callers that wait for the entry's result, or null if there are none.</param>
     public void Propose(long term, ReadOnlyMemory<byte> payload, IProposalWaiters? waiters)
     {
         byte[] record = LogRecord.New(term, isConfiguration: false, payload.Span);
@@ -53,8 +57,8 @@ internal sealed partial class EntryLog
         Append(record, waiters is null ? null : new ProposedEntry(waiters));
     }
 
-    /// <summary>Queues entries of a leader, in place of what the log had from <paramref name="first"/> on.</summary>
-    /// <param name="records">From <see cref="LogRecord.FromContent"/>.</param>
+    /// <summary>Appends entries from the leader, starting at <paramref name="first"/> and replacing any conflicting ones.</summary>
+    /// <param name="records">The records, as created by <see cref="LogRecord.FromContent"/>.</param>
     public void Write(long first, byte[][] records)
     {
         long bytes = 0;
@@ -64,7 +68,7 @@ internal sealed partial class EntryLog
         _ = AppendFromLeader(records, first);
     }
 
-    /// <summary>An entry as it is sent to other nodes.</summary>
+    /// <summary>Reads an entry in the form in which it is sent to other nodes.</summary>
     public ReadOnlyMemory<byte> ReadContent(long index)
     {
         lock (_gate)
@@ -90,7 +94,7 @@ internal sealed partial class EntryLog
         OnCommit?.Invoke();
     }
 
-    /// <summary>This node has acknowledged to the leader of that term that its log matches up to there.</summary>
+    /// <summary>Records the index up to which this node has acknowledged entries to the leader of the given term.</summary>
     public void NoteMatched(long term, long index)
     {
         lock (_gate)

@@ -3,10 +3,10 @@ namespace Regatta.RaftLog.Log;
 // Tracks the membership changes in the log. Before the first one, a group has the members that the site was founded with.
 internal sealed partial class EntryLog
 {
-    /// <summary>Ascending by index. The first one may be that of the snapshot.</summary>
+    /// <summary>The membership changes in the log, sorted by index. The first item can be the snapshot's membership.</summary>
     private readonly List<(long Index, GroupMembers Members)> _members = [];
 
-    /// <summary>As the committed entries say; null: those that the site was founded with.</summary>
+    /// <summary>The latest committed membership. Null if the group still has the site's original nodes.</summary>
     public GroupMembers? Members
     {
         get
@@ -16,7 +16,7 @@ internal sealed partial class EntryLog
         }
     }
 
-    /// <summary>As <see cref="Members"/>, but of all entries: what consensus goes by.</summary>
+    /// <summary>Like <see cref="Members"/>, but including uncommitted changes. This is the membership that Raft uses.</summary>
     public GroupMembers? NewestMembers
     {
         get
@@ -26,7 +26,7 @@ internal sealed partial class EntryLog
         }
     }
 
-    /// <summary>Gives a group its members before it has any entry. Completes when that is synced.</summary>
+    /// <summary>Stores the initial members of a group whose log is still empty. Completes when they are synced.</summary>
     public Task BeginAsync(GroupMembers members)
     {
         lock (_gate)
@@ -36,7 +36,7 @@ internal sealed partial class EntryLog
         }
     }
 
-    /// <summary>Queues an entry of this leader that changes the members.</summary>
+    /// <summary>Appends a membership change as the leader, without waiting for the sync.</summary>
     public void Propose(long term, GroupMembers members)
     {
         byte[] record = LogRecord.New(term, members);
@@ -46,7 +46,7 @@ internal sealed partial class EntryLog
 
     private GroupMembers? MembersAtCore(long index) => _members.FindLast(change => change.Index <= index).Members;
 
-    /// <summary>The log begins after this index, or continues there.</summary>
+    /// <summary>Sets the membership as of the given snapshot index, and forgets the changes up to that index.</summary>
     private void SetFirstMembers(long index, GroupMembers? members)
     {
         _members.RemoveAll(change => change.Index <= index);
@@ -55,7 +55,7 @@ internal sealed partial class EntryLog
         _hard = _hard with { Members = members?.Encode() };
     }
 
-    /// <summary>Keeps what an entry that was appended says.</summary>
+    /// <summary>Records the membership change in a newly appended entry, if it contains one.</summary>
     private void NoteMembers(long index, byte[] record)
     {
         if (LogRecord.Members(record) is { } members)

@@ -7,13 +7,13 @@ internal sealed partial class EntryLog
     private Position _leaderCommit;
     private Position _matched;
 
-    /// <summary>The leader of that term has committed up to <paramref name="index"/>.</summary>
+    /// <summary>Records that the leader of the given term has committed up to <paramref name="index"/>.</summary>
     public ValueTask OnLeaderCommitAsync(long term, long index) => LearnAsync(ref _leaderCommit, new Position(term, index));
 
-    /// <summary>The log equals the log of that term's leader up to <paramref name="index"/>, and is synced that far.</summary>
+    /// <summary>Records that this log is synced, and matches the log of the given term's leader, up to <paramref name="index"/>.</summary>
     public ValueTask OnMatchedAsync(long term, long index) => LearnAsync(ref _matched, new Position(term, index));
 
-    /// <summary>The index up to which this node has acknowledged the leader of that term; 0: none.</summary>
+    /// <summary>Returns the last index that this node has acknowledged to the leader of the given term, or 0 if none.</summary>
     public long MatchedIn(long term)
     {
         lock (_gate)
@@ -27,7 +27,7 @@ internal sealed partial class EntryLog
         Task durable;
         lock (_gate)
         {
-            // A notice of a term that never began must not block later ones.
+            // Also overwrite a position from a term that this node has not reached, so that it cannot block all later notices.
             if (news.CompareTo(known) > 0 || known.Term > _hard.Term)
                 known = news;
             end = Math.Min(_leaderCommit.Index, _matched.Index);

@@ -6,13 +6,16 @@ namespace Regatta.RaftLog.Log;
 internal sealed partial class EntryLog
 {
     /// <summary>
-    /// Maximum bytes of one read. A leader sends one read per message; a message that exceeds its timeout is sent again from its start.
+    /// The maximum size of one log read, and so of one AppendEntries message. Limited because a message that times out must be resent in
+    /// full.
     /// </summary>
     public const long MaxReadBytes = 4 << 20;
 
     /// <summary>Loads the log and checks each entry: no gap, no damage, ascending terms, and consistent with the table's state.</summary>
     /// <param name="applied">The state that the table has on disk.</param>
-    /// <exception cref="InvalidDataException">Names directory, group and index, and says what to do.</exception>
+    /// <exception cref="InvalidDataException">
+    /// The log is damaged or does not match the table. The message says where, and what to do.
+    /// </exception>
     public void Open(AppliedState applied)
     {
         lock (_gate)
@@ -25,10 +28,10 @@ internal sealed partial class EntryLog
     }
 
     /// <summary>
-    /// Loads the log of a stopped group to switch to another state, see <see cref="SwitchAsync(in StateSwitch)"/>. After that it must be
-    /// opened again.
+    /// Loads a stopped group's log in order to install a snapshot with <see cref="SwitchAsync(in StateSwitch)"/>. The log must be opened
+    /// again before the group uses it.
     /// </summary>
-    /// <exception cref="InvalidDataException">Names directory, group and index, and says what to do.</exception>
+    /// <exception cref="InvalidDataException">The log is damaged. The message says where, and what to do.</exception>
     public void OpenForSwitch()
     {
         lock (_gate)
@@ -39,10 +42,10 @@ internal sealed partial class EntryLog
     }
 
     /// <summary>
-    /// Reads entries, at most <see cref="MaxReadBytes"/>; none for an empty range. May include entries after the range: a follower that
-    /// lags by many broadcasts then gets them in one message, with one sync.
+    /// Reads a range of entries, up to <see cref="MaxReadBytes"/>. The result can extend past a non-empty range, so that a lagging follower
+    /// catches up with one message and one sync.
     /// </summary>
-    /// <param name="isExact">No entries after the range.</param>
+    /// <param name="isExact">If true, no entries past the requested range are returned.</param>
     public LogRead Read(long from, long to, bool isExact)
     {
         while (true)
@@ -61,7 +64,7 @@ internal sealed partial class EntryLog
 
             if (from <= read.SnapshotIndex)
                 return read;
-            // Without the lock, because reading the disk takes time. If the log was compacted or truncated meanwhile, try again.
+            // Read the disk outside the lock, because it is slow. Retry if the log was compacted or truncated in the meantime.
             if (TryReadStore(from, to, MaxReadBytes) is { } entries)
                 return read with { Entries = entries };
         }
@@ -83,7 +86,7 @@ internal sealed partial class EntryLog
                 return FromTail(from, to, maxBytes);
         }
 
-        // Committed entries that are not applied are neither compacted nor truncated.
+        // A missing entry means damage, because committed entries are never truncated, and are not compacted before they are applied.
         return TryReadStore(from, to, maxBytes) ?? throw store.Damaged(group, $"entry {from}", "it is missing");
     }
 
@@ -172,5 +175,5 @@ internal sealed partial class EntryLog
 /// <summary>The result of reading a range of a Raft log: the entries, or the point up to which the log was compacted.</summary>
 /// <param name="Entries">Null: the first requested entry was compacted.</param>
 /// <param name="SnapshotIndex">Index of the last compacted entry.</param>
-/// <param name="SnapshotTerm">Term of that entry.</param>
+/// <param name="SnapshotTerm">The term of the last compacted entry.</param>
 internal readonly record struct LogRead(List<StoredEntry>? Entries, long SnapshotIndex, long SnapshotTerm);

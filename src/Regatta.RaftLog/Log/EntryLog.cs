@@ -13,7 +13,8 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
     private readonly LogSizes _sizes = new();
 
     /// <summary>
-    /// The state as queued for the disk. <see cref="_term"/> and <see cref="_vote"/>, which the protocol sees, follow when it is synced.
+    /// The hard state as last queued for writing. <see cref="_term"/> and <see cref="_vote"/> are the copies that Raft sees; SetTermAsync
+    /// updates them only after the sync.
     /// </summary>
     private HardState _hard;
 
@@ -22,7 +23,7 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
     private long _last;
     private long _commit;
 
-    /// <summary>Why no further entry will be applied; null: the group works.</summary>
+    /// <summary>The reason why the group has stopped applying entries, or null while it is running.</summary>
     private string? _abandoned;
 
     /// <summary>Called, without locks, whenever the commit index has moved. Set before the log is used.</summary>
@@ -30,7 +31,7 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
 
     public long Group => group;
 
-    /// <summary>Null: no trace is written.</summary>
+    /// <summary>The trace of Raft events, or null if tracing is off.</summary>
     public GroupTrace? Trace => store.Trace;
 
     public long Term => Volatile.Read(ref _term);
@@ -58,18 +59,18 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
         }
     }
 
-    /// <summary>This node has not voted in its term, or for that candidate.</summary>
+    /// <summary>Whether this node has either not voted in the current term, or has already voted for the given candidate.</summary>
     public bool MayVoteFor(long candidate)
     {
         lock (_gate)
             return _vote == 0 || _vote == candidate;
     }
 
-    /// <summary>Last entry and commit index, if the log is in that term.</summary>
-    /// <returns>Null: the term is over.</returns>
+    /// <summary>Returns the last index and the commit index, provided that the given term is still the current one.</summary>
+    /// <returns>Null if the term has changed.</returns>
     public (long Last, long Commit)? EndIn(long term)
     {
-        // Only that term's leader changes the log during its term.
+        // An unchanged term proves that no other leader has modified the log.
         lock (_gate)
             return _hard.Term == term ? (_last, _commit) : null;
     }
@@ -84,7 +85,7 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
         }
     }
 
-    /// <summary>Changes term and vote. They become visible when they are synced; returns after that.</summary>
+    /// <summary>Changes the term and vote. The new values become visible, and the task completes, once they are synced.</summary>
     public async ValueTask<HardState> SetTermAsync(Func<HardState, HardState> change)
     {
         HardState next;
@@ -98,7 +99,7 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
             durable = store.Enqueue(LogOp.Put(group, next));
         }
 
-        // Not cancellable: a queued change reaches the disk, and the visible state must follow.
+        // This wait is not cancellable, because the queued change reaches the disk anyway, and the visible term and vote must match it.
         await durable.ConfigureAwait(false);
         lock (_gate)
         {
@@ -120,7 +121,8 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
     }
 
     /// <summary>
-    /// Advances the commit index after the entries up to it are synced here. DotNext counts this node's own entries before they are synced.
+    /// Advances the commit index once the entries up to it are synced on this node. The wait is needed because the DotNext engine counts
+    /// the leader towards a quorum before the leader has synced.
     /// </summary>
     /// <returns>The number of entries that this call committed.</returns>
     public async ValueTask<long> CommitAsync(long end, CancellationToken cancellationToken)
@@ -163,14 +165,14 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
                     _tail.ForgetProposal(index);
             }
 
-            // The last one stays for its term, unless it is large: the table may be idle from now on.
+            // Keep the last applied entry cached for term lookups, unless it is large: an idle table would hold it indefinitely.
             if (_dropsApplied)
                 _tail.DropThrough(_tail.Contains(to) && _tail[to].Record.Length > KeptEntryBytes ? to : to - 1);
         }
     }
 
     /// <summary>
-    /// No further entry will be applied: the outcome of all writes in the log is unknown, also of those that are appended later.
+    /// Reports an unknown outcome for all pending writes, including any appended later. Called when the group stops applying entries.
     /// </summary>
     public void Abandon(string reason)
     {
@@ -181,7 +183,7 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
     }
 
     /// <summary>Removes and returns the proposals that are not applied, to tell their callers that the outcome is unknown.</summary>
-    /// <param name="uncommitted">Only those that may never be applied.</param>
+    /// <param name="uncommitted">If true, takes only the proposals that are not committed yet.</param>
     public List<ProposedEntry> TakeProposals(bool uncommitted = false)
     {
         List<ProposedEntry> taken = [];
@@ -210,7 +212,9 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
     /// Compacts the log: deletes entries that the state on disk contains, except the newest <paramref name="retainBytes"/>, so that
     /// followers that lag need no snapshot. The task completes when the deletion is synced.
     /// </summary>
-    /// <param name="flushed">Must be read back from disk: a compacted entry cannot be recovered.</param>
+    /// <param name="flushed">
+    /// The table's flushed index. It must be read back from disk, because compacted entries cannot be recovered.
+    /// </param>
     public Task CompactAsync(long flushed, long retainBytes)
     {
         lock (_gate)
@@ -234,7 +238,7 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
         committed = null;
         lock (_gate)
         {
-            // During the wait another leader may have replaced the entry.
+            // A new leader may have replaced the entry while we waited for its sync.
             if (end > _last || TermAtCore(end) != term)
                 return 0;
             long count = end - _commit;

@@ -12,13 +12,13 @@ internal sealed class FailStop : IDisposable
 
     public FailStop() => Token = _stop.Token;
 
-    /// <summary>Completes with an error message for the operator; never otherwise.</summary>
+    /// <summary>Completes with an error message for the operator when the node fails. Never completes on a healthy node.</summary>
     public Task<string> Failure => _failure.Task;
 
     /// <summary>Cancelled on failure, to end waits that could never complete.</summary>
     public CancellationToken Token { get; }
 
-    /// <summary>Null if there was no failure. Cheap: read before every write.</summary>
+    /// <summary>The failure's description, or null if there was none. Cheap enough to check before every write.</summary>
     public string? Cause => _cause;
 
     public void Trigger(string cause)

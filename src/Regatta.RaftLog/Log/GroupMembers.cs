@@ -24,10 +24,10 @@ internal sealed record GroupMembers(Membership Membership, ReadOnlyMemory<byte> 
         return bytes;
     }
 
-    /// <summary>Whether <see cref="Decode"/> can read them.</summary>
+    /// <summary>Whether the bytes have a format that <see cref="Decode"/> can read.</summary>
     public static bool IsKnown(ReadOnlySpan<byte> bytes) => bytes.Length >= NoteAt && bytes[0] == Format;
 
-    /// <exception cref="InvalidDataException">They are no members.</exception>
+    /// <exception cref="InvalidDataException">The bytes are not a valid encoded membership.</exception>
     public static GroupMembers Decode(ReadOnlyMemory<byte> bytes) => IsKnown(bytes.Span)
         ? new GroupMembers(
             new Membership(new NodeSet(BinaryPrimitives.ReadUInt64LittleEndian(bytes.Span[1..])), new NodeSet(

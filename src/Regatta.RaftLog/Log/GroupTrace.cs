@@ -34,14 +34,16 @@ internal sealed class GroupTrace(long node, int members, Stream output) : IConse
         return new GroupTrace(node, members, file);
     }
 
-    /// <summary>The node's log is open and contains this many group commits.</summary>
+    /// <summary>Records that the node has opened its log, with the number of group commits (synced write batches) so far.</summary>
     public void Began(long groupCommits) => Write("began", members, groupCommits);
 
-    /// <summary>A group's log is loaded. Its applied entries are committed.</summary>
+    /// <summary>Records a group's term, vote, log bounds and commit index after its log was loaded.</summary>
     public void Opened(long group, in HardState hard, long last, long lastTerm, long commit) =>
         Write("opened", group, hard.Term, hard.Vote, hard.SnapshotIndex, hard.SnapshotTerm, last, lastTerm, commit);
 
-    /// <summary>Operations are queued for the next group commit. They are in the log now, and on disk with that group commit.</summary>
+    /// <summary>
+    /// Records log operations that were queued. They are visible in the log now, and become durable with the next group commit.
+    /// </summary>
     public void Wrote(ReadOnlySpan<LogOp> ops)
     {
         lock (_gate)
@@ -53,24 +55,24 @@ internal sealed class GroupTrace(long node, int members, Stream output) : IConse
         }
     }
 
-    /// <summary>The group commit is being written. Later operations belong to the next one.</summary>
+    /// <summary>Records that the writer has started a group commit. Operations queued later belong to the next one.</summary>
     public void Taken(long groupCommit) => Write("taken", groupCommit);
 
     public void Synced(long groupCommit) => Write("synced", groupCommit);
 
-    /// <summary>The node has the votes of a majority.</summary>
+    /// <summary>Records that this node has won the election for the given term.</summary>
     public void Won(long group, long term) => Write("won", group, term);
 
     /// <summary>The node is about to acknowledge to the leader of that term that its log matches up to this index and is on disk.</summary>
     public void Matched(long group, long term, long index) => Write("matched", group, term, index);
 
-    /// <summary>The leader of that term has received that acknowledgement.</summary>
+    /// <summary>Records that this node, as leader, has received a member's acknowledgement of the entries up to the given index.</summary>
     public void Counted(long group, long term, long member, long index) => Write("counted", group, term, member, index);
 
     public void Committed(long group, long index) => Write("committed", group, index);
 
     /// <param name="states">
-    /// Revisions with chain hashes: first the table's current one, then those in between, as far as the changelog has them.
+    /// The newly applied revisions with their history hashes: the latest first, then the others that are still in the changelog.
     /// </param>
     public void Applied(long group, long index, ReadOnlySpan<(long Revision, ChainHash Chain)> states)
     {
@@ -83,7 +85,7 @@ internal sealed class GroupTrace(long node, int members, Stream output) : IConse
         }
     }
 
-    /// <summary>Later events are ignored.</summary>
+    /// <summary>Closes the trace. Later events are ignored.</summary>
     public void Dispose()
     {
         lock (_gate)

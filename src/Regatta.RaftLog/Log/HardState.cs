@@ -14,7 +14,7 @@ namespace Regatta.RaftLog.Log;
 /// <param name="Term">Raft's currentTerm.</param>
 /// <param name="Vote">Raft's votedFor in that term, a node id; 0: none.</param>
 /// <param name="SnapshotIndex">Last compacted entry: the log starts after it. 0: nothing was compacted.</param>
-/// <param name="SnapshotTerm">Term of that entry, needed to match the next one.</param>
+/// <param name="SnapshotTerm">The term of the last compacted entry, needed for Raft's consistency check of the entry after it.</param>
 internal readonly record struct HardState(long Term, long Vote, long SnapshotIndex, long SnapshotTerm)
 {
     private const byte Format = 2;
@@ -26,10 +26,14 @@ internal readonly record struct HardState(long Term, long Vote, long SnapshotInd
     private const int VoteAt = StateAt + 16;
     private const int Length = VoteAt + sizeof(long);
 
-    /// <summary>The name of the table's state, see <see cref="Storage.DataDirectory.TableStates"/>.</summary>
+    /// <summary>
+    /// The id of the database directory that the table currently uses. See <see cref="Storage.DataDirectory.TableStates"/>.
+    /// </summary>
     public UInt128 State { get; init; }
 
-    /// <summary>The group's <see cref="GroupMembers"/> as of the snapshot index; null: those that the site was founded with.</summary>
+    /// <summary>
+    /// The encoded <see cref="GroupMembers"/> as of the snapshot index. Null if the members are the site's original nodes.
+    /// </summary>
     public byte[]? Members { get; init; }
 
     public byte[] Encode(long group)
@@ -46,7 +50,7 @@ internal readonly record struct HardState(long Term, long Vote, long SnapshotInd
         return record;
     }
 
-    /// <summary>Null when the record is sound, else what is wrong with it.</summary>
+    /// <summary>Decodes a hard state record. Returns null on success, otherwise a description of the damage.</summary>
     public static string? Decode(ReadOnlySpan<byte> record, long group, out HardState state)
     {
         state = default;

@@ -12,7 +12,9 @@ internal static class LogKey
 
     public const long HardState = 0;
 
-    /// <summary>Not a group: its record 0 is the number of the last group commit, see <see cref="SyncCounter"/>.</summary>
+    /// <summary>
+    /// A reserved group id, whose only record counts the log's group commits (synced write batches). See <see cref="SyncCounter"/>.
+    /// </summary>
     public const long GroupCommits = 0;
 
     public static void Write(Span<byte> key, long group, long index)

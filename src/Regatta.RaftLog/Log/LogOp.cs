@@ -21,7 +21,7 @@ internal readonly struct LogOp
     /// <summary>First index after the range to delete.</summary>
     public long End { get; }
 
-    /// <summary>The sealed record; null: a deletion.</summary>
+    /// <summary>The record to write, including its checksum. Null if the operation is a deletion.</summary>
     public byte[]? Record { get; }
 
     public static LogOp Put(long group, long index, byte[] record) => new(group, index, 0, record);

@@ -15,13 +15,18 @@ internal static class LogRecord
     private const byte Format = 1;
     private const byte ConfigurationFlag = 1;
 
-    /// <summary>Set together with <see cref="ConfigurationFlag"/>, which says that the payload is no command.</summary>
+    /// <summary>
+    /// Marks an entry as a membership change. Always set together with <see cref="ConfigurationFlag"/>, which marks entries that hold no
+    /// commands.
+    /// </summary>
     private const byte MembersFlag = 2;
     private const int FormatAt = sizeof(ulong);
     private const int FlagsAt = FormatAt + 1;
     private const int TermAt = FlagsAt + 1;
 
-    /// <summary>A record without its checksum: that needs the key and is set by <see cref="Seal"/> when the index is known.</summary>
+    /// <summary>
+    /// Creates a record with its checksum unset. The checksum covers the index, so <see cref="Seal"/> sets it once the index is known.
+    /// </summary>
     public static byte[] New(long term, bool isConfiguration, ReadOnlySpan<byte> payload)
     {
         byte[] record = GC.AllocateUninitializedArray<byte>(HeaderBytes + payload.Length);
@@ -32,7 +37,7 @@ internal static class LogRecord
         return record;
     }
 
-    /// <summary>The record of an entry that says who the group's members are.</summary>
+    /// <summary>Creates the record for a membership change.</summary>
     public static byte[] New(long term, GroupMembers members)
     {
         byte[] record = New(term, isConfiguration: true, members.Encode());
@@ -40,14 +45,14 @@ internal static class LogRecord
         return record;
     }
 
-    /// <summary>Null: the entry does not change the members.</summary>
+    /// <summary>Decodes a record's membership change. Returns null for any other kind of entry.</summary>
     public static GroupMembers? Members(byte[] record) =>
         (record[FlagsAt] & MembersFlag) != 0 ? GroupMembers.Decode(Payload(record)) : null;
 
     public static void Seal(Span<byte> record, long group, long index) =>
         BinaryPrimitives.WriteUInt64LittleEndian(record, Checksum(record, group, index));
 
-    /// <summary>Null when the record is sound, else what is wrong with it.</summary>
+    /// <summary>Validates a record. Returns null if it is intact, otherwise a description of the damage.</summary>
     public static string? Fault(ReadOnlySpan<byte> record, long group, long index)
     {
         if (record.Length < sizeof(ulong) || BinaryPrimitives.ReadUInt64LittleEndian(record) != Checksum(record, group, index))
@@ -59,18 +64,20 @@ internal static class LogRecord
 
     public static long Term(ReadOnlySpan<byte> record) => BinaryPrimitives.ReadInt64LittleEndian(record[TermAt..]);
 
-    /// <summary>Of a sealed record.</summary>
+    /// <summary>Returns the checksum that is stored in a record.</summary>
     public static ulong ChecksumOf(ReadOnlySpan<byte> record) => BinaryPrimitives.ReadUInt64LittleEndian(record);
 
     public static bool IsConfiguration(ReadOnlySpan<byte> record) => (record[FlagsAt] & ConfigurationFlag) != 0;
 
     /// <summary>
-    /// A sealed record as it is sent to other nodes: without its checksum, which depends on nothing that the receiver does not know.
+    /// Returns the part of a record that is sent to other nodes: everything but the checksum, which the receiver computes itself.
     /// </summary>
     public static ReadOnlyMemory<byte> Content(byte[] record) => record.AsMemory(FormatAt);
 
-    /// <summary>The opposite of <see cref="Content"/>: a record without its checksum, see <see cref="Seal"/>.</summary>
-    /// <returns>Null: the bytes are not the content of an entry of that term.</returns>
+    /// <summary>
+    /// Rebuilds a record from the output of <see cref="Content"/>. Its checksum stays unset until <see cref="Seal"/> is called.
+    /// </summary>
+    /// <returns>Null if the bytes are not a valid entry of the given term.</returns>
     public static byte[]? FromContent(long term, ReadOnlySpan<byte> content)
     {
         if (content.Length < HeaderBytes - FormatAt || !HasKnownFormat(content) || TermWithoutChecksum(content) != term
@@ -81,7 +88,7 @@ internal static class LogRecord
         return record;
     }
 
-    /// <summary>Bytes of a record on its way to another node, which makes the checksum itself.</summary>
+    /// <summary>The size of a record as sent to another node, which excludes the checksum.</summary>
     public static int BytesWithoutChecksum(int payload) => HeaderBytes - FormatAt + payload;
 
     public static ReadOnlySpan<byte> WithoutChecksum(ReadOnlySpan<byte> record) => record[FormatAt..];

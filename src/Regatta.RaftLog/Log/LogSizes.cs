@@ -24,7 +24,9 @@ internal sealed class LogSizes
             _marks.Add((index, _total));
     }
 
-    /// <summary>Bytes after <paramref name="index"/>, at most one mark too many; 0 only if there are none.</summary>
+    /// <summary>
+    /// The size of the entries after <paramref name="index"/>, overestimated by up to about 64 KiB. 0 only if there are none.
+    /// </summary>
     public long BytesAfter(long index)
     {
         if (index >= _last)
@@ -34,8 +36,8 @@ internal sealed class LogSizes
     }
 
     /// <summary>
-    /// The largest index not above <paramref name="limit"/> that leaves at least <paramref name="bytes"/> between itself and
-    /// <paramref name="limit"/>; 0 if none is known.
+    /// Returns the highest index up to which the log can be compacted while retaining at least <paramref name="bytes"/> of the entries up
+    /// to <paramref name="limit"/>. 0 if there is no such index.
     /// </summary>
     public long IndexLeaving(long bytes, long limit)
     {

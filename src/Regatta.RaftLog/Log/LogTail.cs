@@ -5,7 +5,7 @@ namespace Regatta.RaftLog.Log;
 /// </summary>
 internal sealed class LogTail
 {
-    /// <summary>Dropped slots are reclaimed when there are at least this many and they are the larger part.</summary>
+    /// <summary>The slots of dropped entries are reclaimed once there are at least this many and they make up half of the list.</summary>
     private const int ReclaimFrom = 256;
 
     private readonly List<StoredEntry> _slots = [];
@@ -53,7 +53,7 @@ internal sealed class LogTail
             First = index + 1;
     }
 
-    /// <summary>Takes the entries from <paramref name="index"/> on away, oldest first.</summary>
+    /// <summary>Removes the entries at and after <paramref name="index"/>, and returns them in order.</summary>
     public List<StoredEntry> RemoveFrom(long index)
     {
         int at = _dropped + (int)(Math.Max(index, First) - First);
@@ -75,7 +75,9 @@ internal sealed class LogTail
         First = first;
     }
 
-    /// <summary>The entry's callers have their results: the log must not keep the proposal alive.</summary>
+    /// <summary>
+    /// Drops an entry's reference to its proposal, so that the proposal can be garbage collected once its callers are answered.
+    /// </summary>
     public void ForgetProposal(long index)
     {
         int at = _dropped + (int)(index - First);

@@ -8,10 +8,12 @@ namespace Regatta.RaftLog.Log;
 /// </summary>
 internal sealed class ProposedEntry(IProposalWaiters waiters)
 {
-    /// <summary>They get the results and the events of the entry.</summary>
+    /// <summary>The callers to notify when the entry is committed, applied or lost.</summary>
     public IProposalWaiters Waiters => waiters;
 
-    /// <summary>True if the entry is in the log: a later failure means "unknown". False: nothing has happened.</summary>
+    /// <summary>
+    /// Whether the entry was appended to the log. If so, a failure leaves its outcome unknown; if not, the write had no effect.
+    /// </summary>
     public bool IsInLog { get; set; }
 }
 
@@ -24,7 +26,7 @@ internal interface IProposalWaiters : ICommandResults
     /// <summary>Completes when all callers have their outcome.</summary>
     Task Settled { get; }
 
-    /// <summary>The next entry may be built.</summary>
+    /// <summary>Allows the next batch of writes to be built into an entry and proposed.</summary>
     void FreeSlot();
 
     /// <summary>The entry is committed and will be applied: the next one may be proposed.</summary>

@@ -9,7 +9,7 @@ public sealed record RaftLogOptions
     /// </summary>
     public long WriteBufferBytes { get; init; } = 16L << 20;
 
-    /// <summary>Write buffers, full ones that wait for their flush included. At least 2.</summary>
+    /// <summary>The maximum number of write buffers, including full ones that are waiting to be flushed. At least 2.</summary>
     public int WriteBuffers { get; init; } = 4;
 
     /// <summary>Bytes of write-ahead log before RocksDB flushes by itself: bounds the time to open after a crash.</summary>

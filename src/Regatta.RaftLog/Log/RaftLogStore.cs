@@ -20,7 +20,10 @@ internal sealed class RaftLogStore : IDisposable
     private readonly SyncCounter _syncCounter;
     private readonly RaftLogWriter _writer;
 
-    /// <summary>Running reads, and one until the store is disposed. RocksDB ends the process if a closed database is read.</summary>
+    /// <summary>
+    /// Counts running reads, plus one until the store is disposed. Closing waits for zero, because reading a closed RocksDB crashes the
+    /// process.
+    /// </summary>
     private readonly CountdownEvent _uses = new(1);
     private volatile bool _isClosing;
     private bool _disposed;
@@ -42,7 +45,7 @@ internal sealed class RaftLogStore : IDisposable
 
     public RaftLogOptions Options { get; }
 
-    /// <summary>Null: no trace is written.</summary>
+    /// <summary>The trace of Raft events, or null if tracing is off.</summary>
     public GroupTrace? Trace { get; }
 
     /// <summary>Number of group commits since the log was created.</summary>
@@ -51,7 +54,7 @@ internal sealed class RaftLogStore : IDisposable
     /// <summary>Limit on the bytes of entries that are not synced. Reserved before a record is created; released by the writer.</summary>
     public ByteBudget Budget { get; }
 
-    /// <param name="trace">Stays the caller's.</param>
+    /// <param name="trace">An optional trace of Raft events. The caller keeps ownership of it.</param>
     /// <exception cref="InvalidDataException">A file is damaged: a checksum does not match, or a write-ahead log is truncated.</exception>
     /// <exception cref="IOException">The files cannot be read or written.</exception>
     public static RaftLogStore Open(
@@ -80,10 +83,10 @@ internal sealed class RaftLogStore : IDisposable
         }
     }
 
-    /// <summary>Queues one group's steps; see <see cref="RaftLogWriter.Enqueue"/>.</summary>
+    /// <summary>Queues one group's log operations for the next sync. See <see cref="RaftLogWriter.Enqueue"/>.</summary>
     public Task Enqueue(params ReadOnlySpan<LogOp> ops) => _writer.Enqueue(ops);
 
-    /// <summary>reads return only what is synced. See <see cref="RaftLogWriter.Settled"/>.</summary>
+    /// <summary>Completes when all queued writes are synced, and thus visible to reads. See <see cref="RaftLogWriter.Settled"/>.</summary>
     public Task Settled() => _writer.Settled();
 
     /// <inheritdoc cref="RaftLogWriter.Host"/>
@@ -112,7 +115,7 @@ internal sealed class RaftLogStore : IDisposable
         return groups;
     }
 
-    /// <summary>Null if the group is unknown.</summary>
+    /// <summary>Reads a group's term, vote and snapshot index. Returns null if the log has no record of the group.</summary>
     /// <exception cref="InvalidDataException">The record is damaged.</exception>
     public HardState? ReadHardState(long group)
     {
@@ -124,8 +127,8 @@ internal sealed class RaftLogStore : IDisposable
         return state;
     }
 
-    /// <summary>The record of one entry, verified.</summary>
-    /// <exception cref="InvalidDataException">It is missing or damaged.</exception>
+    /// <summary>Reads one entry's record and verifies its checksum.</summary>
+    /// <exception cref="InvalidDataException">The entry is missing or damaged.</exception>
     public byte[] ReadEntry(long group, long index)
     {
         byte[] record = Get(group, index) ?? throw Damaged(group, $"entry {index}", "it is missing");
@@ -141,7 +144,7 @@ internal sealed class RaftLogStore : IDisposable
         $"group {group}", LogKey.Of(group, from), LogKey.Of(group, to + 1),
         (key, record) => visit(LogKey.Index(key), Verified(record.ToArray(), group, LogKey.Index(key))));
 
-    /// <summary>An exception that names directory, group and record.</summary>
+    /// <summary>Creates the exception for a damaged log, naming the directory, group and record.</summary>
     public InvalidDataException Damaged(long group, string what, string fault) =>
         new($"The Raft log in '{Directory}' is damaged: group {group}, {what}: {fault}. {Advice}");
 
@@ -162,8 +165,11 @@ internal sealed class RaftLogStore : IDisposable
         _database.ReleaseSpace(LogKey.Of(LogKey.GroupCommits, 0), AfterLast);
     }
 
-    /// <summary>Removes the bytes of these groups' deleted entries from all but the <see cref="UnusedFiles"/>. Blocks meanwhile.</summary>
-    /// <exception cref="StorageException">It failed. <see cref="BackgroundError"/> reports it, too.</exception>
+    /// <summary>
+    /// Rewrites the log's files to physically remove the deleted entries of a range of groups. Blocks until done. Copies can remain in the
+    /// <see cref="UnusedFiles"/>.
+    /// </summary>
+    /// <exception cref="StorageException">The rewrite failed. <see cref="BackgroundError"/> reports the failure too.</exception>
     public void RewriteFiles(long firstGroup, long lastGroup, CancellationToken cancellationToken)
     {
         using Use use = new(this);
@@ -185,7 +191,7 @@ internal sealed class RaftLogStore : IDisposable
         if (_disposed)
             return;
         _disposed = true;
-        // Until its end the writer's thread may read.
+        // Stop the writer before refusing reads, because its thread also reads the log.
         _writer.Dispose();
         _isClosing = true;
         _uses.Signal();
@@ -200,7 +206,7 @@ internal sealed class RaftLogStore : IDisposable
         $"write_buffer_size={options.WriteBufferBytes}", $"max_write_buffer_number={options.WriteBuffers}",
         $"max_total_wal_size={options.MaxTotalWalBytes}", $"max_open_files={options.OpenFiles}",
         "target_file_size_base=64M", "block_based_table_factory.block_size=32K",
-        // Each group appends to its own keys, so an insert begins its search at the group's last one.
+        // Each group appends to its own key range, so let RocksDB start each memtable insert at the group's previous key.
         $"memtable_insert_with_hint_prefix_extractor=fixed:{sizeof(long)}", "allow_concurrent_memtable_write=false",
         "info_log_level=WARN_LEVEL", "keep_log_file_num=2", "stats_dump_period_sec=0",
         // By default LOG grows without limit, and MANIFEST up to 1 GiB.

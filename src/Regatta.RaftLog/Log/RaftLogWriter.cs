@@ -16,7 +16,9 @@ internal sealed class RaftLogWriter(
     LogDatabase database, string directory, SyncCounter syncCounter, ByteBudget budget, FailStop failStop, Action? beforeWrite,
     GroupTrace? trace) : IDisposable
 {
-    /// <summary>A monitor, not a semaphore: the writer sleeps here, and SemaphoreSlim.Wait spins before it does (decision 0008).</summary>
+    /// <summary>
+    /// The writer thread sleeps on this monitor. SemaphoreSlim is avoided because it spins before it blocks (decision 0008).
+    /// </summary>
     private readonly object _gate = new();
     private List<LogOp> _ops = [];
     private List<LogOp> _spare = [];
@@ -38,8 +40,8 @@ internal sealed class RaftLogWriter(
     }
 
     /// <summary>
-    /// Queues operations for the next group commit. They reach the disk in the order of calls, all or none of one group commit. The task
-    /// completes when they are synced, or with the failure. Continuations do not run on the writer's thread.
+    /// Queues operations for the next group commit, which writes them atomically and in call order. The task completes when they are
+    /// synced, or fails with the write error. Continuations do not run on the writer's thread.
     /// </summary>
     public Task Enqueue(ReadOnlySpan<LogOp> ops)
     {
@@ -61,21 +63,21 @@ internal sealed class RaftLogWriter(
         return Task.FromException(_failure ?? new ObjectDisposedException(directory, "The log is closed."));
     }
 
-    /// <summary>Completes when everything that was queued before is synced, with the failure if it cannot be.</summary>
+    /// <summary>Completes when all previously queued operations are synced, or fails with the write error.</summary>
     public Task Settled()
     {
         lock (_gate)
             return _ops.Count > 0 ? _groupCommit.Task : _taken;
     }
 
-    /// <summary>From now on this thread steps the loop.</summary>
+    /// <summary>Makes the log's writer thread run the given consensus loop from now on.</summary>
     public void Host(ConsensusLoop loop)
     {
         Volatile.Write(ref _loop, loop);
         Wake();
     }
 
-    /// <summary>The loop has work.</summary>
+    /// <summary>Wakes the writer thread because the consensus loop has work to do.</summary>
     public void Wake()
     {
         lock (_gate)
@@ -143,7 +145,7 @@ internal sealed class RaftLogWriter(
     /// <returns>False: the writer is stopping and everything is written.</returns>
     private bool WaitForWork()
     {
-        // Rounded up: a wait for less than a millisecond returns at once, and the thread would spin until the tick.
+        // Round the timeout up, because a wait of 0 ms returns at once and the thread would spin until the next tick.
         int milliseconds = Volatile.Read(ref _loop) is { } loop ? (int)Math.Ceiling(loop.UntilTick.TotalMilliseconds) : Timeout.Infinite;
         lock (_gate)
         {
@@ -158,7 +160,7 @@ internal sealed class RaftLogWriter(
         }
     }
 
-    /// <returns>Operations that no other thread can add to any more; null: none are queued.</returns>
+    /// <returns>The queued operations, now owned by the writer thread; or null if none are queued.</returns>
     private (List<LogOp> Ops, TaskCompletionSource GroupCommit)? TakeGroupCommit()
     {
         lock (_gate)

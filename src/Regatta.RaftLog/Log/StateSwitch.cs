@@ -6,18 +6,18 @@ namespace Regatta.RaftLog.Log;
 /// </summary>
 /// <param name="State">Id of the table's new database, see <see cref="Storage.DataDirectory.TableStates"/>; null: unchanged.</param>
 /// <param name="Index">Index of the last entry that the snapshot contains.</param>
-/// <param name="Term">The term of that entry.</param>
+/// <param name="Term">The term of the snapshot's last entry.</param>
 internal readonly record struct StateSwitch(UInt128? State, long Index, long Term)
 {
-    /// <summary>The group has reached at least this term.</summary>
+    /// <summary>The term of the node that served the snapshot. This node adopts it if it is higher than its own.</summary>
     public long LeaderTerm { get; init; }
 
-    /// <summary>This node's vote if that term is new to it; 0: none.</summary>
+    /// <summary>The vote to record if this node adopts <c>LeaderTerm</c> as a new term, or 0 for none.</summary>
     public long Vote { get; init; }
 
-    /// <summary>The group's members as of the snapshot, or later committed ones; null: those that the site was founded with.</summary>
+    /// <summary>The group's committed members as of the snapshot or later. Null if they are the site's original nodes.</summary>
     public GroupMembers? Members { get; init; }
 
-    /// <summary>The former state differed from the leader's history, so nothing of its log stays.</summary>
+    /// <summary>Whether this node's old copy had diverged from the leader's history, so that its whole log is discarded.</summary>
     public bool IsOtherHistory { get; init; }
 }

@@ -23,7 +23,7 @@ internal static class WriteAheadLogs
     public static string? GivenUp(string directory)
     {
         string journal = Path.Combine(directory, "LOG");
-        // Each attempt starts a new LOG file, so it is short.
+        // Scanning the whole LOG file is cheap, because RocksDB starts a new one on each attempt to open the database.
         string? line =
             File.Exists(journal) ? File.ReadLines(journal).LastOrDefault(line => line.Contains(Dropping, StringComparison.Ordinal)) : null;
         if (line is null)

@@ -42,7 +42,7 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
             FeedItem? item = TryRead(ref position, batchBytes);
             if (item is null)
             {
-                // The state was replaced by a snapshot, which this waits for; or the table was deleted.
+                // The store was closed during the read. Wait if a snapshot is replacing it, or fail if the table was deleted.
                 if ((await group.ReadBarrierAsync(cancellationToken).ConfigureAwait(false)).Failure == GroupFailure.Stopped)
                     throw new TableClosedException("The table was deleted, or the node stops.");
             }
@@ -63,7 +63,9 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
         }
     }
 
-    /// <summary>Reads one item without waiting, and moves the position past it. Check the first one with <see cref="Refusal"/>.</summary>
+    /// <summary>
+    /// Reads one item without waiting, and moves the position past it. Check the starting position with <see cref="Refusal"/> first.
+    /// </summary>
     /// <param name="bytes">The approximate limit of the batch.</param>
     /// <returns>Null: the table's store was closed during the read.</returns>
     public FeedItem? TryRead(ref FeedPosition position, int bytes)
@@ -81,10 +83,10 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
 
         if (read is not ChangelogRead.Records { Items: var records })
             return read is ChangelogRead.Compacted ? new FeedItem.UseSnapshot { BytesBehind = source.BytesLeft } : new FeedItem.End();
-        // Go Regatta knows neither history breaks nor releases.
+        // A Go Regatta follower needs a snapshot to get past a record that skips revisions (a history break or a staged release).
         if (position.Incarnation is null && records.Any(static record => ChangeCodec.ReadPrevious(record.Record.Span) is not null))
             return new FeedItem.UseSnapshot { BytesBehind = source.BytesLeft };
-        // The state may be replaced by one of another history at any time.
+        // Check the chain hash on every read, because a snapshot with a different history can replace the table at any time.
         if (ChainBefore(position) is { } before && !ChangeCodec.Continues(before, records[0].Revision, records[0].Record))
             return new FeedItem.Diverged(incarnation);
         StoredChange last = records[^1];
@@ -92,7 +94,7 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
         return new FeedItem.Commands(ImmutableArray.CreateRange(records, CommandOf)) { BytesBehind = source.BytesLeft };
     }
 
-    /// <summary>Checks the position without reading the changelog.</summary>
+    /// <summary>Returns the item that rejects a follower's position, or null if the position is acceptable. Reads no changes.</summary>
     public FeedItem? Refusal(FeedPosition position)
     {
         if (position.Incarnation is { } known && known != incarnation)
@@ -100,10 +102,12 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
         long revision = group.Reader.Revision;
         if (position.Next - 1 > revision)
             return new FeedItem.LeaderBehind();
-        // Go Regatta compares no histories: the changes before a break may be those of another table than the one that it has.
+        // Go Regatta cannot detect a diverged history. If it is still before the latest history break (the revision jump after a recovery),
+        // its data might differ from ours, so it needs a snapshot.
         if (position.Incarnation is null && position.Next <= group.Reader.Break.Revision)
             return new FeedItem.UseSnapshot();
-        // At the newest revision there may be no further record for a long time that would show the difference.
+        // Compare the chain hashes now. If the follower is at the newest revision, the next record that would reveal a divergence might not
+        // be written for a long time.
         bool isDivergent = ChainBefore(position) is { } chain && position.Next > 1
             && group.Reader.ReadChain(position.Next - 1) is { Found: true } ours && ours.Chain != chain;
         return isDivergent ? new FeedItem.Diverged(incarnation) : null;

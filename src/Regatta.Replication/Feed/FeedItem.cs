@@ -44,6 +44,6 @@ public abstract record FeedItem
 /// </param>
 public readonly record struct RevisedCommand(long Revision, TableCommand Command)
 {
-    /// <summary>Its client's trace; null: there is none.</summary>
+    /// <summary>The trace context of the client's write, or null if the write was not traced.</summary>
     public ActivityContext? Trace { get; init; }
 }

@@ -13,7 +13,7 @@ namespace Regatta.Replication.Feed;
 /// </summary>
 public sealed class ReceivedSnapshot : IDisposable
 {
-    /// <summary>The highest limit for values, and room for the key.</summary>
+    /// <summary>The largest value size that can be configured, plus room for the key.</summary>
     private const int LargestRecord = 66 << 20;
 
     private const ulong HighestRevision = 1L << 53;
@@ -23,7 +23,7 @@ public sealed class ReceivedSnapshot : IDisposable
 
     private ReceivedSnapshot(FileStream file) => _file = file;
 
-    /// <summary>The table's revision; null: it is a backup, or a snapshot that lacks its end.</summary>
+    /// <summary>The table's revision. Null for a backup, or for a snapshot whose end marker is missing.</summary>
     public long? Revision { get; private set; }
 
     /// <summary>Stores the chunks, and checks all records.</summary>
@@ -113,7 +113,7 @@ public sealed class ReceivedSnapshot : IDisposable
         }
         catch (RpcException e)
         {
-            // The decoder is that of gRPC messages.
+            // The snappy decoder is shared with gRPC, so it reports corrupt input as an RpcException.
             throw Damaged(e.Status.DebugException?.Message.TrimEnd('.') ?? e.Status.Detail);
         }
     }

@@ -79,7 +79,7 @@ public sealed class SnapshotWriter : IDisposable
         _isComplete = true;
     }
 
-    /// <returns>Valid until the next call.</returns>
+    /// <returns>The length-prefixed record, valid until the next call.</returns>
     private ReadOnlySpan<byte> Encode(Command command)
     {
         int length = command.CalculateSize();

@@ -7,7 +7,7 @@ namespace Regatta.Replication.Freshness;
 /// the staleness of reads from it.
 /// </summary>
 /// <param name="Chain">The chain hash (running hash of the table's history) at that revision.</param>
-/// <param name="Timestamp">That time, as a timestamp of this node's clock.</param>
+/// <param name="Timestamp">The time before which all commits are included, as a timestamp of this node's clock.</param>
 public readonly record struct FreshnessWatermark(long Revision, ChainHash Chain, long Timestamp)
 {
     /// <summary>The watermark of this node's own state, which contains everything committed before <paramref name="timestamp"/>.</summary>
@@ -22,7 +22,7 @@ public readonly record struct FreshnessWatermark(long Revision, ChainHash Chain,
     /// <summary>Whether a table that has reached this revision is proven to have the same history.</summary>
     internal bool IsIn(ITableReader reader) => ChainAt(reader, Revision) == Chain;
 
-    // Without a hash a watermark does not count, so the table can only appear staler than it is.
+    // Returning null is safe: a watermark without a hash is ignored, which can only overestimate the table's staleness.
     private static ChainHash? ChainAt(ITableReader reader, long revision)
     {
         try

@@ -10,7 +10,7 @@ namespace Regatta.Replication.Freshness;
 /// </summary>
 public sealed class TableFreshness(ITableGroup group)
 {
-    /// <summary>Nothing is certain yet.</summary>
+    /// <summary>The timestamp of a table whose staleness is not known yet.</summary>
     public const long Unknown = long.MinValue;
 
     /// <summary>
@@ -42,8 +42,8 @@ public sealed class TableFreshness(ITableGroup group)
     private FreshnessWatermark? _latest;
 
     /// <summary>
-    /// A timestamp, or <see cref="Unknown"/>. Reads after this call contain everything committed before it. Goes back only if the state is
-    /// replaced by an older one, or passes a history break: check it before and after a read.
+    /// The timestamp up to which all commits are visible to later reads, or <see cref="Unknown"/>. It can decrease if the state is replaced
+    /// by an older one or passes a history break, so check it both before and after a read.
     /// </summary>
     public long Timestamp
     {
@@ -62,10 +62,10 @@ public sealed class TableFreshness(ITableGroup group)
         }
     }
 
-    /// <summary>Whether the table's history has matched a watermark, also one before a history break.</summary>
+    /// <summary>Whether the table's chain hash has matched any watermark, even one from before the latest history break.</summary>
     public bool HasMatched => Timestamp != Unknown || _hasMatched;
 
-    /// <summary>The latest watermark of the leader site's table, reached or not; null: none.</summary>
+    /// <summary>The newest watermark from the leader site, even if this node has not reached its revision. Null if there is none.</summary>
     public FreshnessWatermark? Latest
     {
         get
@@ -121,7 +121,7 @@ public sealed class TableFreshness(ITableGroup group)
             if (watermark.Revision > reader.Revision)
                 continue;
             _waiting.RemoveAt(i);
-            // If its revision was compacted, a later watermark will do.
+            // A watermark whose revision was compacted cannot be verified. Dropping it is fine, because a later one will follow.
             if (watermark.Revision >= _break && watermark.IsIn(reader))
             {
                 Reach(watermark);
@@ -145,7 +145,7 @@ public sealed class TableFreshness(ITableGroup group)
         Rearm();
     }
 
-    /// <summary>After a history break, or with an older state than before, nothing is known until a watermark is reached.</summary>
+    /// <summary>Resets the staleness to unknown after a history break, or if the table's state was replaced by an older one.</summary>
     private void ForgetIfOutdated(ITableReader reader)
     {
         long latestBreak = reader.Break.Revision;

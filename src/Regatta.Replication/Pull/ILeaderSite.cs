@@ -18,9 +18,14 @@ public interface ILeaderSite
     /// <exception cref="OperationCanceledException">Cancelled.</exception>
     IAsyncEnumerable<PulledItem> PullAsync(string table, FeedPosition position, CancellationToken cancellationToken);
 
-    /// <summary>Completes when the leader site's table has a history break above a revision that this site is about to give up.</summary>
-    /// <returns>False: this source makes no breaks, because it runs Go Regatta or only serves a forced promotion.</returns>
-    /// <exception cref="LeaderSiteException">There is no answer, or it is refused.</exception>
+    /// <summary>
+    /// Asks the leader site for a history break (a jump in the table's revision) past the revisions that this site is about to discard.
+    /// Completes when the break exists.
+    /// </summary>
+    /// <returns>
+    /// False if this source cannot make history breaks, because it runs Go Regatta or is only used for a forced promotion.
+    /// </returns>
+    /// <exception cref="LeaderSiteException">The leader site does not answer, or refuses the request.</exception>
     Task<bool> BreakAsync(string table, Guid history, long above, CancellationToken cancellationToken);
 }
 
@@ -41,23 +46,23 @@ public sealed record LeaderSiteTables(Guid? History, IReadOnlyList<string> Names
 /// </param>
 public readonly record struct PulledItem(FeedItem Item, long LeaderSiteRevision, Incarnation? Incarnation)
 {
-    /// <summary>See <see cref="CompactCommand"/>.</summary>
+    /// <summary>The revision to which the upstream's table is compacted. See <see cref="CompactCommand"/>.</summary>
     public long Compacted { get; init; }
 
-    /// <summary>At the leader site, the table is a staged table or a ring.</summary>
+    /// <summary>Whether the table takes part in staged releases at the leader site, as a staged table or as one of its rings.</summary>
     public bool IsStaged { get; init; }
 }
 
 /// <summary>Why a request to the leader site failed.</summary>
 public enum LeaderSiteFailure
 {
-    /// <summary>It is unreachable or does not serve at the moment: retry.</summary>
+    /// <summary>The leader site is unreachable or temporarily not serving. The request can be retried.</summary>
     Unreachable,
 
-    /// <summary>It has no such table.</summary>
+    /// <summary>The leader site has no such table.</summary>
     NoTable,
 
-    /// <summary>It refuses the request.</summary>
+    /// <summary>The leader site refuses the request.</summary>
     Refused,
 
     /// <summary>A snapshot is needed and could not be fetched.</summary>

@@ -7,10 +7,10 @@ namespace Regatta.Replication.Pull;
 public interface ISnapshotSource
 {
     /// <summary>Stages a snapshot on a majority of the site's nodes. A later call continues an interrupted one.</summary>
-    /// <param name="table">As the leader site knows it.</param>
+    /// <param name="table">The table's name at the leader site.</param>
     /// <param name="leastRevision">Minimum revision of the snapshot.</param>
     /// <returns>The command to propose to the group.</returns>
-    /// <exception cref="IOException">It is not available now; the message says why.</exception>
+    /// <exception cref="IOException">No snapshot is available now. The message says why.</exception>
     /// <exception cref="TimeoutException">The leader site did not answer.</exception>
     /// <exception cref="InvalidDataException">The snapshot is damaged, or of another incarnation.</exception>
     /// <exception cref="TableClosedException">The table's group no longer runs on this node.</exception>

@@ -8,7 +8,10 @@ public sealed record PullOptions
     /// </summary>
     public long WindowBytes { get; init; } = 1 << 20;
 
-    /// <summary>Bytes of a ring's commands that may wait for a retraction. A site that lags by more fetches a snapshot.</summary>
+    /// <summary>
+    /// Maximum bytes of changes to buffer so that an aborted release and the change that reverts it can be applied together. A site that
+    /// would need more fetches a snapshot instead.
+    /// </summary>
     public long HeldBytes { get; init; } = 4 << 20;
 
     /// <summary>The first delay after a failure. Each further one is doubled, with up to half of it removed at random.</summary>
@@ -16,7 +19,9 @@ public sealed record PullOptions
 
     public TimeSpan LongestWait { get; init; } = TimeSpan.FromSeconds(5);
 
-    /// <summary>How often a leader site that ends its streams, like Go Regatta, is polled, and a compaction is retried.</summary>
+    /// <summary>
+    /// The interval for polling a leader site that does not keep streams open (Go Regatta), and for retrying a compaction.
+    /// </summary>
     public TimeSpan PollInterval { get; init; } = TimeSpan.FromSeconds(1);
 
     /// <summary>Maximum number of consecutive revisions that the leader site may skip. They are filled with empty commands.</summary>

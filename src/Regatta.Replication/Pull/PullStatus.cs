@@ -3,10 +3,10 @@ namespace Regatta.Replication.Pull;
 /// <summary>State of a table's replication at a follower site.</summary>
 public enum PullState
 {
-    /// <summary>It has all known revisions, and the stream is open.</summary>
+    /// <summary>The table has all known revisions, and the stream is open.</summary>
     Following,
 
-    /// <summary>It lags and is catching up.</summary>
+    /// <summary>The table lags behind the leader site and is catching up.</summary>
     CatchingUp,
 
     /// <summary>The next revision was compacted at the leader site: a snapshot is being fetched.</summary>
@@ -35,7 +35,7 @@ public enum PullState
 /// </param>
 public sealed record PullStatus(PullState State, string Reason, long LeaderSiteRevision, long BehindBytes = 0);
 
-/// <summary>Keeps a table from taking new data.</summary>
-/// <param name="Reason">For the operator; empty: the wait is routine.</param>
+/// <summary>A condition that temporarily stops a table from applying replicated changes or snapshots.</summary>
+/// <param name="Reason">The explanation for the operator. Empty if the wait is routine.</param>
 /// <param name="Changed">Completes when the hold may have ended.</param>
 public sealed record PullHold(string Reason, Task Changed);

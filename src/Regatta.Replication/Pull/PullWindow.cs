@@ -32,11 +32,13 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
     /// <summary>Why a batch was not applied; null while none has failed.</summary>
     public string? Failure => _failure;
 
-    // A ring has only these two commands.
+    // Only ring tables (of staged releases) are held back, and their changes are always release or break commands.
     private bool IsHeld => _waiting is [.., { Commands: [.., var last] }]
         && ((last as ReleaseCommand)?.Revision ?? (last as BreakCommand)?.Revision) < _leastEnd;
 
-    /// <summary>For a ring: from now on, proposes no batch that ends below this revision.</summary>
+    /// <summary>
+    /// Holds back changes until they reach the given revision, so that they are proposed as one batch. Used for staged releases.
+    /// </summary>
     /// <returns>The bytes that are held back.</returns>
     public long HoldBelow(long revision)
     {
@@ -52,14 +54,14 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
     public async Task AddAsync(ReplicatedBatch batch, CancellationToken cancellationToken)
     {
         long bytes = EntryWriter.Measure(batch);
-        // Stopping ends the proposal and so this wait. Not a semaphore, which would continue on the thread pool: a simulation has one
-        // thread.
+        // This wait needs no token, because stopping the puller ends the proposal, which ends the wait. A semaphore is avoided because it
+        // would continue on the thread pool, and simulation tests must stay on one thread.
         while (NoRoom(bytes) is { } room)
             await room.ConfigureAwait(false);
         cancellationToken.ThrowIfCancellationRequested();
         if (Add(batch, bytes))
             _proposing = ProposeAsync();
-        // The caller takes no further batch into memory meanwhile.
+        // Wait for an oversized batch to finish, so that the caller does not load another batch into memory in the meantime.
         if (bytes > Math.Max(mostBytes, LargeBytes))
             await _proposing.ConfigureAwait(false);
     }
@@ -67,7 +69,7 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
     /// <summary>Completes when every batch has its outcome or is held back, or one has failed.</summary>
     public Task DrainAsync() => _proposing;
 
-    /// <returns>Null: the batch fits. Otherwise completes when it is worth another try.</returns>
+    /// <returns>Null if the batch fits. Otherwise a task that completes when the caller should check again.</returns>
     private Task? NoRoom(long bytes)
     {
         lock (_gate)
@@ -79,7 +81,7 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
         }
     }
 
-    /// <returns>True if no batch is being proposed.</returns>
+    /// <returns>True if no proposal is running, so the caller must start one.</returns>
     private bool Add(ReplicatedBatch batch, long bytes)
     {
         lock (_gate)

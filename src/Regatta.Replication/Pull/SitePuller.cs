@@ -10,7 +10,7 @@ namespace Regatta.Replication.Pull;
 /// <param name="Incarnation">The table's incarnation (its identity, which changes when it is deleted and created again).</param>
 public sealed record PullTarget(string Name, Incarnation Incarnation, ITableGroup Group)
 {
-    /// <summary>The site epoch that this site follows. When it changes, another site is followed.</summary>
+    /// <summary>The epoch (the period of one leader site) that this site follows. The puller is restarted when it changes.</summary>
     public SiteEpoch Epoch { get; init; }
 
     /// <summary>See <see cref="TablePuller.Hold"/>.</summary>
@@ -63,7 +63,7 @@ public sealed partial class SitePuller(
         }
         catch (OperationCanceledException) when (cancellationToken.IsCancellationRequested)
         {
-            // The node stops.
+            // The node is shutting down.
         }
         finally
         {
@@ -92,7 +92,7 @@ public sealed partial class SitePuller(
             led.Add(target.Group.GroupId);
             if (!_running.TryGetValue(target.Group.GroupId, out Running? running))
                 _running[target.Group.GroupId] = Start(target);
-            // After a restore from copies, the leader site may have given the group of a lost table to another one.
+            // Compare the name too: a leader site restored from copies might have reused a lost table's group id for another table.
             else if (running.Puller.Epoch != target.Epoch || running.Puller.Table != target.Name)
                 running.End();
         }
@@ -114,7 +114,7 @@ public sealed partial class SitePuller(
         };
         CancellationTokenSource ending = new();
         LogStarts(target.Name, target.Group.GroupId, target.Group.Reader.Revision);
-        // Runs synchronously up to its first wait, so that a simulation keeps it on its own thread.
+        // Started without Task.Run, so that the puller stays on the single thread of a simulation test.
         return new Running(puller, ending, RunAsync(puller, target, ending.Token));
     }
 

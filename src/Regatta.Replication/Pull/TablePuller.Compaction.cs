@@ -2,20 +2,24 @@ using Regatta.Core;
 
 namespace Regatta.Replication.Pull;
 
-// A compaction takes no revision, and the leader site may report it only once. So it is retried here, while changes keep flowing.
+// Replicates compactions. A compaction has no revision of its own, and the leader site might report it only once, so the puller retries it
+// in the background while changes keep flowing.
 public sealed partial class TablePuller
 {
-    // Not CancelAsync, which would continue on the thread pool: a simulation has one thread.
+    // Avoids CancelAsync, which continues on the thread pool. Simulation tests must stay on one thread.
     private static void CancelNow(CancellationTokenSource ending) => ending.Cancel();
 
-    /// <summary>Compacts the table as soon as it has the revision, and all nodes of this site know the command.</summary>
+    /// <summary>
+    /// Compacts the table to the given revision. Retries until the table has reached that revision and all nodes of this site support the
+    /// compact command.
+    /// </summary>
     private async Task CompactAsync(Task earlier, long revision, CancellationToken ending)
     {
         await earlier.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         CompactCommand compact = new(revision);
         while (IsPending())
         {
-            // Asks again after the revision: applying a retraction compacts a ring.
+            // Check IsPending again after reading the revision, because applying the abort of a release also compacts the table.
             if (revision <= group.Reader.Revision && IsPending())
                 await group.ProposeAsync(compact, ending).ConfigureAwait(false);
             if (IsPending())

@@ -7,7 +7,7 @@ namespace Regatta.Replication.Pull;
 public sealed partial class TablePuller
 {
     /// <summary>
-    /// The revision at which the leader site's table was last found to have other changes; 0: it has the same, or was not compared.
+    /// The revision at which this table was last found to have diverged from the leader site's. 0 if no divergence is known.
     /// </summary>
     private long _forkedAt;
 
@@ -15,8 +15,8 @@ public sealed partial class TablePuller
     private long _adopts;
 
     /// <summary>
-    /// Allows the leader site's snapshot to replace the table although their changes differ: once, and only at the table's present
-    /// revision. Void when the table follows again, when the leader site is restored to an older state, or when another puller takes over.
+    /// Allows a snapshot from the leader site to replace this diverged table. The permission applies once, and only at the table's current
+    /// revision. It lapses if replication resumes, the leader site is restored to an older state, or another puller takes over.
     /// </summary>
     /// <returns>Null: accepted, and retried until it is done. Otherwise the reason why nothing can be adopted.</returns>
     public string? Adopt()
@@ -34,7 +34,7 @@ public sealed partial class TablePuller
         return null;
     }
 
-    /// <summary>Whether the operator has ordered an adoption that resolves this.</summary>
+    /// <summary>Records a divergence, and returns whether the operator has agreed to replace the table at this revision.</summary>
     private bool IsAdoptionOrdered(Interruption interruption, long revision)
     {
         if (interruption.IsFork)
@@ -45,20 +45,20 @@ public sealed partial class TablePuller
     }
 
     /// <summary>
-    /// The leader site's history contains the beginning of its epoch. If this table's does not, its further revisions
-    /// are not the leader site's.
+    /// Whether this table has surplus writes, which came from a former leader site and never reached the current one. That is the case if
+    /// the table has diverged or is ahead, and has not entered the current leader site's epoch.
     /// </summary>
     private bool IsSurplus(Interruption interruption) =>
         (interruption.IsFork || interruption.State == PullState.LeaderBehind) && group.Reader.Epoch < Epoch;
 
     /// <summary>
-    /// The least revision of a snapshot that may replace this table. If the table may have revisions that the leader site lacks, the
-    /// leader site first makes a history break above them, so that they get no second meaning here.
+    /// Returns the minimum revision of a snapshot that can replace this table. If the table might have writes that the leader site lacks,
+    /// first asks the leader site to jump past their revisions, so that clients never see a revision number reused.
     /// </summary>
     private async Task<long> LeastRevisionAsync(long revision, bool givesUp, CancellationToken cancellationToken)
     {
         bool mayDiffer = givesUp || revision == Volatile.Read(ref _forkedAt) || (Epoch.IsForced && group.Reader.Epoch < Epoch);
-        // No client sees the catalogue's revisions.
+        // The catalogue needs no history break (revision jump), because clients never see its revisions.
         bool isAbove = mayDiffer && revision > 0 && name != LeaderSiteTables.Catalogue
             && await site.BreakAsync(name, incarnation.History, revision, cancellationToken).ConfigureAwait(false);
         return group.Reader.IsErased ? group.Reader.Compacted : givesUp && !isAbove ? 1 : revision + 1;
@@ -70,7 +70,7 @@ public sealed partial class TablePuller
         Volatile.Write(ref _adopts, 0);
     }
 
-    /// <summary>Why an item ends the stream; null: it does not.</summary>
+    /// <summary>Returns the reason why this item ends the stream, or null if the stream continues.</summary>
     private Interruption? FindInterruption(PulledItem item, long revision) => item.Item switch
     {
         _ when !comparesHistory && item.Incarnation is { } other => new Interruption(

@@ -3,15 +3,20 @@ using Regatta.Replication.Feed;
 
 namespace Regatta.Replication.Pull;
 
-// A site that has heard of a retraction never shows the aborted release (G10, Contained). A retraction sets the ring's compacted revision,
-// which the leader site reports in every message.
+// Once a site knows that a release was aborted, it never exposes that release (guarantee G10). It finds out from the compacted revision in
+// every message from the leader site, because the retraction (the change that reverts a release) compacts the table.
 public sealed partial class TablePuller
 {
-    /// <summary>The latest retraction that any upstream has reported. The next upstream may be a relay that lacks it.</summary>
+    /// <summary>
+    /// The revision of the latest retraction (the revert of an aborted release) that any upstream has reported. Kept across streams,
+    /// because the next upstream might be a relay that has not received the retraction yet.
+    /// </summary>
     private long _retracted;
 
-    /// <summary>Makes the window collect a ring's changes until they include the retraction, so that they apply in one step.</summary>
-    /// <returns>Null unless they are too large for that.</returns>
+    /// <summary>
+    /// Buffers the changes of an aborted release until the change that reverts them arrives, so that both are applied in one step.
+    /// </summary>
+    /// <returns>A request for a snapshot if the buffered changes exceed the limit, otherwise null.</returns>
     private Interruption? HoldBack(PullWindow window, PulledItem item)
     {
         if (item.IsStaged && item.Item is not (FeedItem.Diverged or FeedItem.LeaderBehind))
@@ -21,7 +26,9 @@ public sealed partial class TablePuller
             : null;
     }
 
-    /// <summary>A snapshot can take long, so this asks the leader site again when it is staged.</summary>
+    /// <summary>
+    /// Downloads a snapshot, then checks with the leader site that no release was aborted during the possibly long transfer.
+    /// </summary>
     /// <exception cref="IOException">A release was aborted meanwhile. The next attempt asks for a later snapshot.</exception>
     private async Task<InstallCommand> StageUnretractedAsync(ISnapshotSource snapshots, long least, CancellationToken cancellationToken)
     {

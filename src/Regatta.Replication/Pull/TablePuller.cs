@@ -27,26 +27,26 @@ public sealed partial class TablePuller(
     private TaskCompletionSource _retry = new();
 
     /// <summary>
-    /// The site epoch that this site follows. A table whose history does not have its beginning may have writes that
-    /// the leader site lacks; it gives them up.
+    /// The epoch (the period of one leader site) that this site follows. A table that has not entered this epoch might have writes that the
+    /// leader site lacks. The puller discards such writes.
     /// </summary>
     public SiteEpoch Epoch { get; init; }
 
     internal string Table => name;
 
     /// <summary>
-    /// Asked before the table takes changes or a snapshot, with the timestamp at which their sender first answered. It returns null if
-    /// nothing holds them back.
+    /// Called before changes or a snapshot are applied, with the timestamp of the upstream's first response. Returns a reason to wait, or
+    /// null to proceed.
     /// </summary>
     public Func<long, PullHold?>? Hold { get; init; }
 
     /// <summary>Called after each stream, when <see cref="Status"/> says why it has ended. It must not block.</summary>
     public Action? StreamEnded { get; init; }
 
-    /// <summary>How often this puller has begun to fetch a snapshot.</summary>
+    /// <summary>The number of times this puller has started to fetch a snapshot.</summary>
     public int SnapshotAttempts { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
-    /// <summary>As of now.</summary>
+    /// <summary>The table's current replication status.</summary>
     public PullStatus Status
     {
         get
@@ -61,7 +61,7 @@ public sealed partial class TablePuller(
         }
     }
 
-    /// <summary>Ends the wait after a failure, because there is another upstream now. Thread-safe.</summary>
+    /// <summary>Skips the current retry delay. Call this when the upstream has changed. Thread-safe.</summary>
     public void RetryNow() => Interlocked.Exchange(ref _retry, new()).SetResult();
 
     /// <summary>Pulls until it is cancelled.</summary>
@@ -116,7 +116,7 @@ public sealed partial class TablePuller(
     };
 
     /// <summary>Runs one stream until it ends.</summary>
-    /// <returns>How long to wait before the next one; null: as after a failure.</returns>
+    /// <returns>The delay before the next stream, or null to back off as after a failure.</returns>
     private async Task<TimeSpan?> PullAsync(Backoff backoff, CancellationToken cancellationToken)
     {
         // After the barrier everything that an earlier puller has proposed is applied. Without it the same changes would be pulled again,
@@ -158,7 +158,7 @@ public sealed partial class TablePuller(
                     if (interruption.State == PullState.Snapshot)
                         await WaitWhileHeldAsync(answered.Value, ending.Token).ConfigureAwait(false);
 
-                    // Revisions of another history cannot be compared with this one's.
+                    // Record the leader site's revision only if it is comparable with ours, which it is not after a divergence.
                     SetState(interruption, interruption.State is PullState.Snapshot or PullState.LeaderBehind && !adopts ? item : null);
                     if (interruption.State != PullState.Snapshot || snapshots is null)
                         return null;
@@ -196,8 +196,8 @@ public sealed partial class TablePuller(
     }
 
     /// <summary>
-    /// Ends at once when it is cancelled, on the cancelling thread. Task.Delay would continue on the thread pool: a simulation has one
-    /// thread.
+    /// Waits for the given time, or returns at once on the cancelling thread when cancelled. Task.Delay would continue on the thread pool,
+    /// and simulation tests must stay on one thread.
     /// </summary>
     internal async Task PauseAsync(TimeSpan wait, CancellationToken cancellationToken)
     {
@@ -213,7 +213,7 @@ public sealed partial class TablePuller(
     {
         while (Hold?.Invoke(answered) is { } hold)
         {
-            // A routine wait does not end the need for a snapshot.
+            // Keep reporting the Snapshot state during a routine wait (one without a reason), because the snapshot is still needed.
             if (hold.Reason.Length > 0 || _current.State != PullState.Snapshot)
                 SetState(PullState.CatchingUp, hold.Reason);
             await hold.Changed.WaitAsync(cancellationToken).ConfigureAwait(false);
@@ -222,9 +222,10 @@ public sealed partial class TablePuller(
 
     private FeedPosition Position(long revision)
     {
-        // Go Regatta ignores the history. A Regatta leader site answers with its own, which reveals it.
+        // The incarnation is always sent: Go Regatta ignores it, while Regatta answers with its own, which tells the two apart.
         ChainHash? chain = comparesHistory && revision > 0 && group.Reader.ReadChain(revision) is { Found: true } read ? read.Chain : null;
-        // The epoch is read after the revision: an older one could make a relay that merely lags report surplus.
+        // Read the epoch after the revision. Given an outdated epoch, a relay that merely lags could conclude that this table has writes to
+        // discard.
         return new FeedPosition(revision + 1, incarnation, chain) { FollowedEpoch = Epoch, TableEpoch = group.Reader.Epoch };
     }
 
@@ -253,7 +254,10 @@ public sealed partial class TablePuller(
         }
     }
 
-    /// <summary>A transfer resumes after a lost connection, so its last sender may have another history than its first.</summary>
+    /// <summary>
+    /// Downloads a snapshot, then checks again whether the table must wait before applying it. A transfer resumes after a lost connection,
+    /// so it can finish at a sender whose history differs from that of the first sender.
+    /// </summary>
     private async Task<InstallCommand> StageAsync(ISnapshotSource snapshots, long least, CancellationToken cancellationToken)
     {
         InstallCommand install = await snapshots.StageAsync(group, name, incarnation, least, cancellationToken).ConfigureAwait(false);
@@ -262,7 +266,8 @@ public sealed partial class TablePuller(
     }
 
     /// <summary>
-    /// Takes over the leader site's revision. The stream begins after a read barrier, so a lower revision than before is real.
+    /// Records the revision that the leader site reports, even if it has decreased. The stream starts after a read barrier, so a lower
+    /// revision is not a stale read.
     /// </summary>
     private void OnItem(PulledItem item)
     {
@@ -278,7 +283,7 @@ public sealed partial class TablePuller(
     {
         (PullState state, string reason, _) = interruption;
         PullerState before = _current;
-        // May go back: the leader site may have been restored from an older backup.
+        // The leader site's revision can decrease, if that site was restored from an older backup.
         _current = heard is { LeaderSiteRevision: > 0 } item
             ? new PullerState(state, reason, item.LeaderSiteRevision, item.Item.BytesBehind)
             : before with { State = state, Reason = reason };

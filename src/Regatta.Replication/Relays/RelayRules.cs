@@ -6,33 +6,39 @@ namespace Regatta.Replication.Relays;
 /// <summary>Why a follower site does not send a table to another site. The caller asks again, or asks another upstream.</summary>
 public enum RelayRefusal
 {
-    /// <summary>The two sites follow different epochs. Gossip ends that.</summary>
+    /// <summary>
+    /// The two sites disagree on the current epoch (the period of one leader site). Gossip will bring them into agreement.
+    /// </summary>
     OtherEpoch,
 
-    /// <summary>The relay has no complete state of the table.</summary>
+    /// <summary>The relay has not finished its initial fetch of the table.</summary>
     NotArrived,
 
-    /// <summary>The relay's table lacks the beginning of the epoch, so it may have writes that the leader site lacks.</summary>
+    /// <summary>
+    /// The relay's table has not entered the current leader site's epoch, so it might have writes that the leader site lacks.
+    /// </summary>
     BeforeEpoch,
 
     /// <summary>The relay's table differs from that of its own upstream.</summary>
     Fenced,
 
-    /// <summary>The caller has more than the relay.</summary>
+    /// <summary>The caller's copy of the table is ahead of the relay's.</summary>
     Behind,
 }
 
 /// <summary>A relay's copy of a table.</summary>
-/// <param name="Epoch">The latest epoch that has begun in it.</param>
+/// <param name="Epoch">The latest epoch (the period of one leader site) that the copy has entered.</param>
 public readonly record struct RelayedTable(SiteEpoch Epoch, bool HasArrived, bool IsFenced);
 
 /// <summary>Decides what a follower site may send to other sites: rules 1 to 3 of docs/design/decisions/0054. Pure.</summary>
 public static class RelayRules
 {
-    /// <summary>Why changes, snapshots and watermarks of a table may not be sent; null: they may.</summary>
+    /// <summary>Returns why the relay must not send a table's changes, snapshots and watermarks, or null if sending is allowed.</summary>
     /// <param name="latest">The latest epoch that the relay knows.</param>
     /// <param name="followed">The latest epoch that the caller knows.</param>
-    /// <param name="hasHandedOver">The relay began <paramref name="latest"/> for its successor, so all that it has written counts.</param>
+    /// <param name="hasHandedOver">
+    /// The relay is the former leader site and started <paramref name="latest"/> in a planned handover, so all of its writes remain valid.
+    /// </param>
     public static RelayRefusal? Refusal(RelayedTable table, SiteEpoch latest, SiteEpoch followed, bool hasHandedOver) =>
         followed > latest || (!hasHandedOver && (followed < latest || table.Epoch > latest)) ? RelayRefusal.OtherEpoch
         : table.IsFenced ? RelayRefusal.Fenced
@@ -40,11 +46,14 @@ public static class RelayRules
         : table.Epoch < latest && !hasHandedOver ? RelayRefusal.BeforeEpoch
         : null;
 
-    /// <summary>Whether an answer of the relay's feed may only mean that the relay lags. Such an answer must not be sent.</summary>
-    /// <param name="epoch">That of the relay's table, read before the feed has answered.</param>
+    /// <summary>
+    /// Whether an error from the relay's change feed could be caused merely by the relay's lag. Such an error must not be sent to the
+    /// caller.
+    /// </summary>
+    /// <param name="epoch">The epoch of the relay's table, read before the feed produced the answer.</param>
     public static bool IsBehind(FeedItem answer, FeedPosition caller, SiteEpoch epoch) => answer switch
     {
-        // The epoch began below the caller's revision. If the caller's table lacks that, it has another history.
+        // A caller that has a higher revision than the relay but an older epoch has really diverged. Otherwise the relay just lags.
         FeedItem.LeaderBehind => !(caller.TableEpoch < epoch),
         FeedItem.Diverged { Theirs: var own } => caller.Incarnation is { } asked && asked.History == own.History
             && asked.Number > own.Number,

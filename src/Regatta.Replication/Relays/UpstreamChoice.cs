@@ -3,34 +3,40 @@ namespace Regatta.Replication.Relays;
 /// <summary>
 /// Decides when a node changes its upstream: rules 5 and 6 of docs/design/decisions/0054. It has no clock and does no I/O. Not thread-safe.
 /// </summary>
-/// <param name="margin">An offer lags in a table if it is staler than the best offer by more than this.</param>
+/// <param name="margin">
+/// An upstream counts as lagging in a table if its staleness exceeds that of the best upstream by more than this.
+/// </param>
 public sealed class UpstreamChoice(TimeSpan margin)
 {
-    // A new table or epoch reaches the relays at slightly different times.
+    // Wait before leaving a lagging upstream, because a new table or epoch reaches the relays at slightly different times.
     private static readonly TimeSpan LeaveAfter = TimeSpan.FromSeconds(1);
 
     private static readonly TimeSpan ReturnAfter = TimeSpan.FromSeconds(2);
 
-    // An overloaded relay is well only while its sites are away. Each return that does not last doubles the next wait.
+    // An overloaded relay looks healthy once its followers have left. To limit flapping, a node that returns to a relay and leaves again
+    // within this time waits twice as long before its next return.
     private static readonly TimeSpan LastingReturn = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan LongestReturnAfter = TimeSpan.FromSeconds(16);
 
-    // Otherwise all sites would fetch each large new table from the leader site.
+    // How long to stay with a relay that is still fetching a table. Without this wait, all sites would fetch each large new table from the
+    // leader site.
     private static readonly TimeSpan FetchPatience = TimeSpan.FromSeconds(30);
 
     private TimeSpan? _betterSince;
     private TimeSpan? _returned;
     private TimeSpan _returnAfter = ReturnAfter;
 
-    /// <summary>A better upstream was seen, but not for long enough. Ask again soon.</summary>
+    /// <summary>Whether a better upstream was seen, but not yet for long enough to switch. If true, call Choose again soon.</summary>
     public bool IsPending => _betterSince is not null;
 
-    /// <summary>Call this after a move, and when the node stops asking for offers.</summary>
+    /// <summary>Forgets a pending switch. Call this after switching upstreams, and when the node stops comparing them.</summary>
     public void Reset() => _betterSince = null;
 
     /// <param name="own">The tables that the node needs, with their staleness on the node.</param>
-    /// <param name="candidates">Of equally good ones, the first is chosen.</param>
-    /// <param name="current">Index of the upstream in use; negative: there is none, and the node does not wait.</param>
+    /// <param name="candidates">The possible upstreams. If several are equally good, the first is chosen.</param>
+    /// <param name="current">
+    /// Index of the upstream in use. Negative if there is none, in which case a candidate is chosen without delay.
+    /// </param>
     /// <param name="asked">When the offers were requested, on any monotonic clock.</param>
     /// <returns>Index of the candidate to move to; null: stay.</returns>
     public int? Choose(UpstreamOffer own, IReadOnlyList<UpstreamCandidate> candidates, int current, TimeSpan asked, TimeSpan now)
@@ -65,7 +71,8 @@ public sealed class UpstreamChoice(TimeSpan margin)
             return null;
         Dictionary<long, TimeSpan> best =
             own.Staleness.Keys.ToDictionary(table => table, table => candidates.Min(one => one.Offer.Of(table)));
-        // A table that the leader site has deleted is offered only by relays that have failed, and must not keep the node there.
+        // Ignore tables that are stale at every upstream, unless one is well ahead of this node. A table that the leader site has deleted
+        // is offered only by failed relays, and must not tie the node to them.
         TimeSpan fresh = best.Values.DefaultIfEmpty().Min() + margin;
         best = best.Where(table => table.Value <= fresh || table.Value + margin < own.Of(table.Key)).ToDictionary();
         int freshest = usable.MinBy(index => (Lags(index, margin).Length, candidates[index].Rank));

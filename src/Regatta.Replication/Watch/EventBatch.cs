@@ -4,9 +4,9 @@ namespace Regatta.Replication.Watch;
 /// The events of some complete revisions for all watches of a <see cref="WatchGroup"/>. It grows until the first watch takes it, so a
 /// busy node sends fewer and larger messages, and an idle one adds no delay. Thread-safe.
 /// </summary>
-/// <param name="first">The events of its first revision.</param>
+/// <param name="first">The events of the batch's first revision.</param>
 /// <param name="offset">Bytes of the group's earlier batches.</param>
-/// <param name="isShared">Several watches get it.</param>
+/// <param name="isShared">Whether the batch goes to more than one watch.</param>
 internal sealed class EventBatch(List<WatchEvent> first, long offset, bool isShared)
 {
     private readonly Lock _gate = new();
@@ -27,7 +27,7 @@ internal sealed class EventBatch(List<WatchEvent> first, long offset, bool isSha
         }
     }
 
-    /// <summary>The same object for every watch.</summary>
+    /// <summary>Closes the batch to further events and returns its contents. Every watch gets the same object.</summary>
     public WatchItem.Events Take()
     {
         lock (_gate)

@@ -8,8 +8,8 @@ public sealed class EventEncodings
     private readonly Lock _gate = new();
     private readonly List<(Delegate Encode, byte[] Bytes)> _known = [];
 
-    /// <param name="events">The events that this object came with.</param>
-    /// <param name="encode">Identifies the protocol. Its result must depend only on the events.</param>
+    /// <param name="events">The events to encode. They must be the events that this cache belongs to.</param>
+    /// <param name="encode">The protocol's encoder, which is also the cache key. Its result must depend only on the events.</param>
     public ReadOnlyMemory<byte> GetOrAdd(ImmutableArray<WatchEvent> events, Func<ImmutableArray<WatchEvent>, byte[]> encode)
     {
         lock (_gate)

@@ -14,7 +14,7 @@ internal sealed class IntervalTree<T>
 
     public bool IsEmpty => _root is null;
 
-    /// <summary>In the order of their ranges.</summary>
+    /// <summary>All values, ordered by their key ranges.</summary>
     public IEnumerable<T> Values => ValuesOf(_root);
 
     /// <returns>The value of exactly this range; null: there is none.</returns>
@@ -59,7 +59,7 @@ internal sealed class IntervalTree<T>
         }
     }
 
-    /// <summary>The nodes before and after a range. Its own node is in neither part.</summary>
+    /// <summary>Splits a subtree into the nodes before and after a range. The node for exactly that range, if any, is dropped.</summary>
     private static (Node? Before, Node? After) Split(Node? node, in KeyRange range)
     {
         if (node is null || Compare(range, node.Range) is not (not 0 and var order))
@@ -90,7 +90,7 @@ internal sealed class IntervalTree<T>
 
         public Node? Right { get; private set; }
 
-        /// <summary>No range of the subtree contains a key after this one; null: one has no end.</summary>
+        /// <summary>An upper bound on the keys in this subtree's ranges. Null if any of the ranges is unbounded.</summary>
         public ReadOnlyMemory<byte>? GreatestEnd { get; private set; }
 
         public Node With(Node? left, Node? right)

@@ -15,7 +15,7 @@ internal sealed class PreviousValues(Func<long, ChangeParts, IChangeReader> open
 {
     private readonly PastValues _past = new(open);
 
-    // The changes of one transaction often replace values of one earlier revision.
+    // Caches the last revision that was loaded, because several changes of one transaction often need the same revision.
     private long _revision;
     private long _bytesRead;
     private ImmutableArray<Change> _changes = [];
@@ -23,7 +23,10 @@ internal sealed class PreviousValues(Func<long, ChangeParts, IChangeReader> open
     /// <summary>Bytes of records that were read.</summary>
     public long BytesRead => _past.BytesRead + _bytesRead;
 
-    /// <summary>The previous record if its value was compacted.</summary>
+    /// <summary>
+    /// Returns a placeholder, with only the key and mod revision, for a previous record that was compacted. Null if the key did not exist
+    /// before.
+    /// </summary>
     public static KeyRecord? NotKept(in WatchEvent change) =>
         change.Replaced == 0 ? null : new KeyRecord(change.Key, new RecordHeader(0, change.Replaced, 0), default);
 
@@ -36,7 +39,7 @@ internal sealed class PreviousValues(Func<long, ChangeParts, IChangeReader> open
             return _past.Find(change.Key, change.Replaced, change.Revision) ?? NotKept(change);
         if (change.Replaced == 0 || !Load(change.Replaced))
             return NotKept(change);
-        // Within its own revision the value is that of an earlier operation.
+        // The previous value was written in the same revision, so look for it among the transaction's earlier operations.
         for (int at = change.Position - 1; at >= 0; at--)
         {
             if (at < _changes.Length && _changes[at] is Change.Put put && put.Key.Span.SequenceEqual(change.Key.Span))
@@ -47,14 +50,14 @@ internal sealed class PreviousValues(Func<long, ChangeParts, IChangeReader> open
         return NotKept(change);
     }
 
-    /// <summary>Releases the last record.</summary>
+    /// <summary>Frees the cached changelog records.</summary>
     public void Forget()
     {
         _past.Forget();
         (_revision, _changes) = (0, []);
     }
 
-    /// <returns>False: it is not there.</returns>
+    /// <returns>False if the changelog does not have the revision.</returns>
     private bool Load(long revision)
     {
         if (revision == _revision)

@@ -30,7 +30,7 @@ internal sealed class RevisionEvents(ChainHash? before)
     /// <summary>The chain hash at the revision before <see cref="Revision"/>; null: it is not known.</summary>
     public ChainHash? Before => _current is null ? before : _current.Before;
 
-    /// <summary>False: the first record does not continue the expected history.</summary>
+    /// <summary>Checks that the first record read continues the expected chain hash. Always true for later records.</summary>
     public bool Continues(in StoredChange record) =>
         _current is not null || before is not { } known || ChangeCodec.Continues(known, record.Revision, record.Record);
 
@@ -70,7 +70,7 @@ internal sealed class RevisionEvents(ChainHash? before)
         GoOn(events);
     }
 
-    /// <summary>Continues up to the next range delete, whose keys follow in parts.</summary>
+    /// <summary>Emits the revision's events up to the next range delete, whose removed keys follow in separate changelog records.</summary>
     private void GoOn(List<WatchEvent> events)
     {
         for (; !IsComplete; _at++)
@@ -91,7 +91,7 @@ internal sealed class RevisionEvents(ChainHash? before)
             }
         }
 
-        // Releases the values, because the next record may be far away.
+        // Free the values now, because the next record might not arrive for a long time.
         (_changes, _at) = ([], 0);
     }
 }

@@ -16,7 +16,7 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
 
     private const int PageBytes = 256 << 10;
 
-    // Larger revisions are read by each watch itself.
+    // The maximum number of events in a revision that the shared reader handles. Each watch reads larger revisions on its own.
     private const int LargestShared = 4096;
 
     private readonly Lock _gate = new();
@@ -44,7 +44,7 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         return new Watch(this, keys, start, isReady);
     }
 
-    /// <summary>Ends all live watches; those that read by themselves find out.</summary>
+    /// <summary>Ends all watches on the shared reader. Watches that are still catching up end when they try to join it.</summary>
     public async ValueTask DisposeAsync()
     {
         Task tail;
@@ -60,7 +60,10 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         _stopping.Dispose();
     }
 
-    /// <summary>The revision of the table's latest history break; 0: none. No watch continues from before it.</summary>
+    /// <summary>
+    /// The revision of the table's latest history break (the revision jump after a recovery), or 0 if there is none. A watch cannot
+    /// continue across a break.
+    /// </summary>
     internal long Break => group.Reader.Break.Revision;
 
     /// <inheritdoc cref="ITableReader.Retracted"/>
@@ -109,7 +112,7 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         return Joining.Joined;
     }
 
-    /// <summary>Adds a watch to the shared reader, if that runs and has not passed it.</summary>
+    /// <summary>Adds a watch to the shared reader, if the reader is running and has not passed the watch's position.</summary>
     internal bool TryRejoin(Watch watch, in WatchPosition at)
     {
         lock (_gate)
@@ -204,12 +207,12 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         }
     }
 
-    // Not CancelAsync, which continues on the thread pool: a simulation has one thread.
+    // Avoids CancelAsync, which continues on the thread pool. Simulation tests must stay on one thread.
     private static void CancelNow(CancellationTokenSource source) => source.Cancel();
 
     /// <summary>
-    /// Begins at the watch's position, or at the table's newest revision if the watch waits for a later one, because others may join before
-    /// that.
+    /// Starts the shared reader at the watch's position. If that is a future revision, starts right after the table's newest revision
+    /// instead, so that watches with earlier positions can still join.
     /// </summary>
     private TaskCompletionSource Begin(in WatchPosition at)
     {
@@ -244,7 +247,8 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         {
             foreach (StoredChange record in records)
             {
-                // Only a history break ends watches. A release also skips revisions, but discards no writes.
+                // A jump in revisions ends watches only if it is a history break (after a recovery). A staged release also skips revisions,
+                // but discards no writes.
                 if (record.Revision > _next && record.Revision <= Break)
                     EndBefore(record.Revision);
                 if (_unproven.Count > 0 && _reading.IsComplete)
@@ -252,7 +256,7 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
                 _reading.Take(record, _events);
                 if (_events.Count > LargestShared)
                 {
-                    // Stops under the same lock: a watch that joined half-way would miss the first events.
+                    // Stop the reader before releasing the lock. A watch that joined in mid-revision would miss the first events.
                     _detached.AddRange(All());
                     Detach();
                     return _isRunning = false;
@@ -275,7 +279,7 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
     /// <param name="first">The first record of a revision.</param>
     private void Prove(StoredChange first) => _unproven.RemoveWhere(watch => watch.IsContinuedBy(first));
 
-    /// <summary>Ends the watches that a history break at this revision has passed.</summary>
+    /// <summary>Ends, with a compaction error, all watches that wait for a revision before the given history break.</summary>
     private void EndBefore(long revision)
     {
         foreach (Watch watch in All().Where(watch => watch.Awaited < revision).ToArray())
@@ -287,7 +291,7 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
 
     private void HandOut()
     {
-        // This revision has not proved their history. They find out why when they read it themselves.
+        // Detach the watches whose chain hash this revision did not confirm. They find the cause when they read it on their own.
         if (_unproven.Count > 0)
             _detached.AddRange(_unproven.Where(watch => watch.Awaited <= _reading.Revision));
         Detach();

@@ -15,13 +15,13 @@ public sealed class Watch
     private const int MostBatches = 1024;
     private const int PageBytes = 64 << 10;
 
-    // Sending fewer bytes costs more than encoding them, so queued batches are joined up to this size.
+    // Small queued batches are merged up to this size, because sending them separately costs more than encoding them again.
     private const int JoinedBytes = 2 << 10;
 
-    // With previous values 64 KiB of events may become much larger, and are sent in several pieces.
+    // The size limit of a message with previous values. Those can make a page of events much larger, so the page is split.
     private const int PieceBytes = 256 << 10;
 
-    // A revision may have more events than a client accepts in one message.
+    // Events are split into messages of this size, because one revision can exceed what a client accepts in a message.
     private const int MessageBytes = 1 << 20;
 
     // Maximum pages without a matching event before other watches of the stream get their turn.
@@ -45,27 +45,29 @@ public sealed class Watch
     /// <summary>Events that were read and not returned yet, without their previous values.</summary>
     private WatchItem.Events? _rest;
 
-    /// <summary>The next revision.</summary>
+    /// <summary>The next revision that this watch needs.</summary>
     private long _next;
 
     /// <summary>
-    /// The chain hash at the revision before that; null: unknown. Compared whenever the changelog is reopened, because the state may have
-    /// been replaced.
+    /// The chain hash at the revision before <c>_next</c>, or null if unknown. It is checked whenever the changelog is reopened, because a
+    /// snapshot might have replaced the table's state.
     /// </summary>
     private ChainHash? _before;
 
     private bool _isProven;
 
-    /// <summary>Number of events of a revision that were sent before the last item, if that continued it.</summary>
+    /// <summary>For a revision that is split over several items: how many of its events were returned before the latest item.</summary>
     private (long Revision, long Events) _beforeLast;
 
-    /// <summary>The same count, including the last item.</summary>
+    /// <summary>For a revision that is split over several items: how many of its events were returned, including the latest item.</summary>
     private (long Revision, long Events) _withLast;
 
     /// <summary>The last item did not complete its revision.</summary>
     private bool _isRevisionOpen;
 
-    /// <param name="isReady">Called when <see cref="Next"/> may return something, once until it is called. Must not block.</param>
+    /// <param name="isReady">
+    /// Called when <see cref="Next"/> might have an item, at most once between two calls of Next. Must not block.
+    /// </param>
     internal Watch(TableWatches table, WatchedKeys keys, WatchStart start, Action<Watch> isReady)
     {
         _table = table;
@@ -93,11 +95,11 @@ public sealed class Watch
         }
     }
 
-    /// <summary>True if it was closed. For <see cref="TableWatches"/>, under its lock.</summary>
+    /// <summary>Whether the watch was closed. Used by <see cref="TableWatches"/> while holding its lock.</summary>
     internal bool IsClosed { get; set; }
 
     /// <summary>
-    /// The revision from which on it is to be fed. For <see cref="TableWatches"/>, under its lock, while it feeds the watch.
+    /// The next revision that this watch needs from the shared reader. Read by <see cref="TableWatches"/> while holding its lock.
     /// </summary>
     internal long Awaited => Volatile.Read(ref _next);
 
@@ -116,7 +118,7 @@ public sealed class Watch
     }
 
     /// <summary>Requests a <see cref="WatchItem.Progress"/>, which follows when all events were sent.</summary>
-    /// <param name="least">It reports this revision or a later one. The table must have it.</param>
+    /// <param name="least">The minimum revision to report. The table must already have reached it.</param>
     public void AskForProgress(long least = 0)
     {
         lock (_gate)
@@ -126,8 +128,8 @@ public sealed class Watch
 
     /// <summary>The next item to send; null: none now. Blocks only for the disk.</summary>
     /// <param name="until">
-    /// Events of later revisions are held back. If only such are left, the item is a progress notification of this revision, and the watch
-    /// waits for <see cref="Start"/>.
+    /// Events after this revision are held back. If no other events are left, the result is a progress notification for this revision, and
+    /// the watch pauses until <see cref="Start"/> is called.
     /// </param>
     public WatchItem? Next(long until = long.MaxValue)
     {
@@ -154,8 +156,8 @@ public sealed class Watch
     }
 
     /// <summary>
-    /// Closes the watch and returns a new one that begins with the last events of <see cref="Next"/>, which were not sent. Frees everything
-    /// that this one has read.
+    /// Closes this watch, freeing everything it has read, and returns a new watch that starts at the unsent events. These must be the
+    /// latest result of <see cref="Next"/>.
     /// </summary>
     public Watch Again(WatchItem.Events unsent)
     {
@@ -197,7 +199,9 @@ public sealed class Watch
         return _table.Progress(this);
     }
 
-    /// <summary>The first events, with their previous values if those are wanted, as many as fit into a message; the others wait.</summary>
+    /// <summary>
+    /// Returns as many events as fit into one message, with previous values if requested. Keeps the rest for the next call.
+    /// </summary>
     private WatchItem Piece(WatchItem.Events events, long until)
     {
         try
@@ -205,7 +209,7 @@ public sealed class Watch
             ImmutableArray<WatchEvent> due =
                 events.Revision <= until ? events.Items : [.. events.Items.TakeWhile(change => change.Revision <= until)];
             ImmutableArray<WatchEvent> piece = _previous is null ? First(due) : WithPrevious(due, _previous);
-            // The values come from the current state, which may have been replaced.
+            // Previous values come from the table's current state, so check that a snapshot has not changed its history.
             switch (_previous is null ? true : _table.Has(piece[^1].In))
             {
                 case false:
@@ -215,7 +219,7 @@ public sealed class Watch
                     break;
             }
 
-            // Later items wait until these are sent.
+            // Ask for another call of Next, because more items might be waiting after this piece.
             Schedule();
             if (piece.Length == events.Items.Length)
             {
@@ -248,7 +252,10 @@ public sealed class Watch
         return events[..count];
     }
 
-    /// <summary>Also limits what is read, so that other watches of the stream get their turn.</summary>
+    /// <summary>
+    /// Adds previous values to as many events as fit into one message. Also limits the bytes read from the changelog, so that other watches
+    /// of the stream get their turn.
+    /// </summary>
     private static ImmutableArray<WatchEvent> WithPrevious(ImmutableArray<WatchEvent> events, PreviousValues previous)
     {
         ImmutableArray<WatchEvent>.Builder piece = ImmutableArray.CreateBuilder<WatchEvent>(events.Length);
@@ -266,7 +273,9 @@ public sealed class Watch
         return piece.DrainToImmutable();
     }
 
-    /// <summary>The first queued events, which are complete revisions; null: none of them is wanted. Call with the lock held.</summary>
+    /// <summary>
+    /// Dequeues the events of one or more whole revisions. Null if this watch skips all of them. Call with the lock held.
+    /// </summary>
     private WatchItem.Events? Dequeue()
     {
         long limit = _queue.Peek().Offset + JoinedBytes;
@@ -283,7 +292,7 @@ public sealed class Watch
         return events.Items.IsEmpty ? null : events;
     }
 
-    /// <summary>The next page of events from the changelog; at its end the watch becomes a live one.</summary>
+    /// <summary>Reads the next page of events from the changelog. At the end of the changelog, the watch joins the shared reader.</summary>
     private WatchItem? Read()
     {
         try
@@ -291,7 +300,7 @@ public sealed class Watch
             for (int pages = 0; pages < PagesInOneGo; pages++)
             {
                 ChangelogRead page = ReadPage();
-                // After the read, which may have passed the break.
+                // Check for a history break (revision jump) after the read, because the read itself might have crossed one.
                 if (_table.Break is var jump && _next < jump && page is not ChangelogRead.Compacted)
                     return Ended(new WatchEnd.Compacted(jump));
                 switch (page)
@@ -299,12 +308,12 @@ public sealed class Watch
                     case ChangelogRead.Records { Items: [var first, ..] } when !_reading.Continues(first):
                         return Ended(Strayed());
                     case ChangelogRead.Records { Items: var records } when Events(records) is { } events:
-                        // Now, because under steady writes the next read would find further records, and so on for ever.
+                        // Try to join the shared reader now. Under steady writes, the watch might never see the end of the changelog.
                         if (_reading.IsComplete && _table.TryRejoin(this, new WatchPosition(_next, _before, _isProven)))
                             _changes = null;
                         Schedule();
                         return events;
-                    // The last item has announced more events of its revision, and the rest of that revision has none for these keys.
+                    // The last item marked its revision as incomplete, but no more events matched. Report that it is complete.
                     case ChangelogRead.Records when _isRevisionOpen && _next > _withLast.Revision:
                         _isRevisionOpen = false;
                         Schedule();
@@ -394,7 +403,7 @@ public sealed class Watch
         _isReady(this);
     }
 
-    /// <summary>The table feeds it from now on. For <see cref="TableWatches"/>, under its lock.</summary>
+    /// <summary>Marks this watch as fed by the shared reader. Called by <see cref="TableWatches"/> while holding its lock.</summary>
     internal void GoLive()
     {
         lock (_gate)
@@ -405,7 +414,10 @@ public sealed class Watch
         }
     }
 
-    /// <summary>Whether a record begins its next revision, in its history. For <see cref="TableWatches"/>, under its lock.</summary>
+    /// <summary>
+    /// Whether a changelog record continues the history that this watch has seen. Called by <see cref="TableWatches"/> while holding its
+    /// lock.
+    /// </summary>
     internal bool IsContinuedBy(StoredChange record)
     {
         lock (_gate)
@@ -416,9 +428,9 @@ public sealed class Watch
         }
     }
 
-    /// <summary>Queues the next batch of its group. For <see cref="TableWatches"/>, under its lock.</summary>
-    /// <param name="oldest">The least <see cref="EventBatch.Offset"/> that a queued batch may have.</param>
-    /// <returns>False: the queue is full, and <see cref="FallBehind"/> must follow.</returns>
+    /// <summary>Queues a batch of events for this watch. Called by <see cref="TableWatches"/> while holding its lock.</summary>
+    /// <param name="oldest">The queue counts as full if its first batch has a lower <see cref="EventBatch.Offset"/> than this.</param>
+    /// <returns>False if the queue is full. The caller must then call <see cref="FallBehind"/>.</returns>
     internal bool Offer(EventBatch batch, long oldest)
     {
         lock (_gate)
@@ -432,8 +444,8 @@ public sealed class Watch
     }
 
     /// <summary>
-    /// Detaches it from the shared reader and drops its queue: it reads the changelog from its first unsent event on, or from that reader's
-    /// revision. For <see cref="TableWatches"/>, under its lock.
+    /// Detaches this watch from the shared reader and drops its queue. The watch then reads the changelog on its own, from its first unsent
+    /// event or else from the shared reader's revision. Called by <see cref="TableWatches"/> while holding its lock.
     /// </summary>
     internal void FallBehind(RevisionEvents reading)
     {
@@ -449,7 +461,9 @@ public sealed class Watch
         }
     }
 
-    /// <summary>The table cannot feed it any more. For <see cref="TableWatches"/>, under its lock.</summary>
+    /// <summary>
+    /// Ends this watch, because the shared reader can no longer serve it. Called by <see cref="TableWatches"/> while holding its lock.
+    /// </summary>
     internal void Fail(WatchEnd end)
     {
         lock (_gate)
@@ -461,10 +475,11 @@ public sealed class Watch
     }
 
     /// <summary>
-    /// A progress item if one was requested and all fed events were sent; else null. For <see cref="TableWatches"/>, under its lock.
+    /// Returns a progress notification if one was requested and all queued events were sent, otherwise null. Called by
+    /// <see cref="TableWatches"/> while holding its lock.
     /// </summary>
-    /// <param name="next">The revision that it is fed next, unless it waits for a later one.</param>
-    /// <param name="before">The chain hash at the revision before that; null: it is not known.</param>
+    /// <param name="next">The next revision that the shared reader will deliver.</param>
+    /// <param name="before">The chain hash at the revision before <c>next</c>, or null if unknown.</param>
     internal WatchItem.Progress? TakeProgress(long next, ChainHash? before)
     {
         lock (_gate)

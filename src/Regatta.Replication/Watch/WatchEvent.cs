@@ -13,7 +13,7 @@ public readonly record struct WatchEvent(
     WatchedRevision In, int Position, ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, long CreateRevision, long Version,
     long Replaced)
 {
-    // Approximate memory of an event besides its bytes.
+    // The approximate memory that an event uses in addition to its key and value, in bytes.
     private const int Overhead = 80;
 
     /// <summary>The key's lease after the change; 0: none.</summary>

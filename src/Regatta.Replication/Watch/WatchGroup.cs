@@ -1,21 +1,21 @@
 namespace Regatta.Replication.Watch;
 
 /// <summary>
-/// The watches of one key range that are up to date. They share their batches of events. Each watch queues a suffix of the group's
-/// batches, so all queues together hold at most <see cref="BytesPerWatch"/> for each watch. For <see cref="TableWatches"/>, under its lock.
+/// The caught-up watches of one key range, which share their batches of events. Each watch queues a suffix of the group's batches, so all
+/// queues together hold at most <see cref="BytesPerWatch"/> per watch. Guarded by the lock of <see cref="TableWatches"/>.
 /// </summary>
 internal sealed class WatchGroup
 {
     private const int BytesPerWatch = 16 << 10;
     private const int MostBytes = 16 << 20;
 
-    /// <summary>A batch does not grow beyond this, so that its message needs no reservation of memory.</summary>
+    /// <summary>A batch stops growing at this size, so that its message is small enough to be sent without reserving memory.</summary>
     private const int BatchBytes = 11 << 10;
 
     private readonly HashSet<Watch> _watches = [];
     private readonly List<WatchEvent> _revision = [];
 
-    /// <summary>The batch that may still grow. Exactly the present watches have it.</summary>
+    /// <summary>The latest batch, to which events can still be appended. Reset whenever a watch joins or leaves the group.</summary>
     private EventBatch? _last;
     private long _bytes;
 
@@ -34,15 +34,15 @@ internal sealed class WatchGroup
     }
 
     /// <summary>Collects an event of the revision that is being read.</summary>
-    /// <returns>True: it is the first, and <see cref="HandOut"/> must follow.</returns>
+    /// <returns>True for the first event of the revision. The caller must then call <see cref="HandOut"/> after the last one.</returns>
     public bool Collect(in WatchEvent change)
     {
         _revision.Add(change);
         return _revision.Count == 1;
     }
 
-    /// <summary>Passes the collected events on.</summary>
-    /// <param name="full">Gets the watches whose queues have no room for them.</param>
+    /// <summary>Queues the collected events for every watch of the group.</summary>
+    /// <param name="full">Receives the watches whose queues are full.</param>
     public void HandOut(List<Watch> full)
     {
         long offset = _bytes;
@@ -58,7 +58,7 @@ internal sealed class WatchGroup
             }
         }
 
-        // A group must not keep the memory of a large revision.
+        // Drop the reference to an oversized batch, so that the group does not keep it in memory.
         if (_bytes - offset > BatchBytes)
             _last = null;
         _revision.Clear();

@@ -18,7 +18,7 @@ public abstract record WatchItem
     /// </param>
     public sealed record Events(ImmutableArray<WatchEvent> Items, long Revision, bool IsComplete, ChainHash? Chain) : WatchItem
     {
-        /// <summary>Shared by the watches that get exactly these events; null: no other does.</summary>
+        /// <summary>The cache of encoded bytes, shared by all watches that get these events. Null if only one watch gets them.</summary>
         public EventEncodings? Encodings { get; private init; }
 
         /// <summary>Approximate memory, without previous values.</summary>
@@ -33,7 +33,7 @@ public abstract record WatchItem
             }
         }
 
-        /// <param name="items">Of complete revisions; at least one.</param>
+        /// <param name="items">The events of one or more whole revisions. Must not be empty.</param>
         internal static Events OfRevisions(ImmutableArray<WatchEvent> items, EventEncodings? encodings = null) =>
             new(items, items[^1].Revision, IsComplete: true, items[^1].In.Chain) { Encodings = encodings };
 
@@ -67,7 +67,7 @@ public abstract record WatchEnd
     /// <summary>The client resumed from a history that this table does not have: the hash that it sent differs from the table's.</summary>
     public sealed record OtherHistory : WatchEnd;
 
-    /// <summary>The watch comes from another ring of a staged table than the one that this node serves.</summary>
+    /// <summary>The watch was started on a different ring (rollout stage) of a staged table than the one that this node serves.</summary>
     public sealed record OtherRing : WatchEnd;
 
     /// <summary>The table could not be read.</summary>

@@ -15,7 +15,7 @@ namespace Regatta.Server.Access;
 internal sealed partial class AccessControl(
     TableCatalogue catalogue, ServedTables served, TimeProvider time, ILogger<AccessControl> logger, IdTokens? idTokens = null)
 {
-    /// <summary>The longest that a stream outlives its ID token.</summary>
+    /// <summary>How often to check for expired ID tokens. A stream stays open at most this long after its token expires.</summary>
     private static readonly TimeSpan SweepInterval = TimeSpan.FromSeconds(2);
 
     private readonly Lock _gate = new();
@@ -42,12 +42,13 @@ internal sealed partial class AccessControl(
             : Caller.Refused("the token is unknown to this site: it may have been deleted");
     }
 
-    /// <summary>How to sign in, and who the caller is.</summary>
+    /// <summary>Returns the settings that a client needs to sign in, and the caller's current identity.</summary>
     public SignInInfo Describe(Caller caller) =>
         new(idTokens?.Describe() ?? new()) { Name = caller.Name, Groups = { caller.Groups }, Problem = caller.Problem ?? "" };
 
     /// <summary>
-    /// Why a site may not lead; null: it may. A new follower site has no rules yet, and believes the nodes that its configuration names.
+    /// Returns why the site is not allowed to become the leader site, or null if it is allowed. Also returns null at a new follower site
+    /// that has no rules yet, which trusts the nodes in its configuration.
     /// </summary>
     public ServerError? PromotionObjection(Caller site) => Policy is var policy && policy != AccessPolicy.Pending
         ? policy.Objection(site, RequiredAccess.OfSite(AccessRights.Promote))
@@ -55,7 +56,7 @@ internal sealed partial class AccessControl(
         : null;
 
     /// <summary>Reads the rules; call it once before calls are served.</summary>
-    /// <exception cref="InvalidDataException">They cannot be read.</exception>
+    /// <exception cref="InvalidDataException">The stored rules cannot be read.</exception>
     public void Load()
     {
         // Read under the lock, so that an older policy cannot overwrite a newer one.
@@ -66,7 +67,10 @@ internal sealed partial class AccessControl(
         }
     }
 
-    /// <summary>Follows the catalogue until cancelled. Fails if the rules cannot be read: the former ones may be revoked.</summary>
+    /// <summary>
+    /// Reloads the rules after each catalogue change, until cancelled. Fails if the new rules cannot be read, because the cached rules
+    /// might grant rights that have been revoked.
+    /// </summary>
     public async Task RunAsync(CancellationToken cancellationToken)
     {
         while (await catalogue.TryWaitForChangeAsync(Volatile.Read(ref _policy).Place, cancellationToken))
@@ -79,7 +83,7 @@ internal sealed partial class AccessControl(
         {
             if (idTokens?.Sweep() == true)
             {
-                // Streams notice a change by the policy's instance, and watches by the signal.
+                // Streams check access again when the policy is a new object, so replace it with a copy. Watches wait for the signal.
                 lock (_gate)
                     Volatile.Write(ref _policy, _policy with { });
                 Changed.Raise();
@@ -90,8 +94,8 @@ internal sealed partial class AccessControl(
         SweepInterval, time, logger, cancellationToken);
 
     /// <summary>
-    /// "No rules" holds only for the catalogue's present revision. A restore writes rules and then tables: a node that applies both at once
-    /// must not serve the tables before <see cref="RunAsync"/> has read the rules.
+    /// Returns the cached policy, reloading it first if it has no rules and the catalogue has changed. A restore writes rules and then
+    /// tables, and the node must not serve those tables unprotected until <see cref="RunAsync"/> notices the rules.
     /// </summary>
     private AccessPolicy Current()
     {
@@ -101,7 +105,7 @@ internal sealed partial class AccessControl(
         return TryLoad() ? Volatile.Read(ref _policy) : AccessPolicy.Pending;
     }
 
-    /// <summary>Reads the rules that have arrived meanwhile, before the first call that they decide about.</summary>
+    /// <summary>Loads the rules if this node has received the catalogue by now. Returns whether the rules are loaded.</summary>
     private bool Receive()
     {
         if (served.HasCatalogue && TryLoad())
@@ -118,7 +122,7 @@ internal sealed partial class AccessControl(
         }
         catch (InvalidDataException)
         {
-            // RunAsync reads them again, and stops the node if they are damaged.
+            // Safe to ignore: RunAsync reads the rules again, and stops the node if they are damaged.
             return false;
         }
     }

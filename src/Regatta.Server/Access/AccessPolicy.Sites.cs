@@ -7,15 +7,15 @@ namespace Regatta.Server.Access;
 // Decides which tables a site may have. See docs/design/decisions/0056.
 internal sealed partial record AccessPolicy
 {
-    /// <summary>By <see cref="Placement.Sites"/>.</summary>
+    /// <summary>The placements, which limit sites to certain tables, keyed by <see cref="Placement.Sites"/>.</summary>
     public ImmutableDictionary<string, Placement> Placements { get; init; } = ImmutableDictionary<string, Placement>.Empty;
 
-    /// <summary>There are neither rules nor placements.</summary>
+    /// <summary>Whether there are neither access rules nor placements (limits on the tables that a site can have).</summary>
     public bool AllowsAll => IsOpen && Placements.IsEmpty;
 
     /// <summary>
-    /// The placement that limits a site: the most specific one that matches a group or the name in its certificate. Null: the site may have
-    /// all tables, as it always may with the right <c>promote</c>.
+    /// Returns the placement that limits a site to certain tables: the most specific one that matches the name or a group in the site's
+    /// certificate. Null if the site can have all tables, as a site with the right <c>promote</c> can.
     /// </summary>
     public Placement? LimitOf(Caller site)
     {
@@ -28,7 +28,10 @@ internal sealed partial record AccessPolicy
             : best;
     }
 
-    /// <summary>The placement that limits a call. A site's certificate is limited at every port, whichever token comes with it.</summary>
+    /// <summary>
+    /// Returns the placement that limits which tables a call can use, or null if none does. A caller with a site's certificate is subject
+    /// to that site's placement on every port, even if it also sends a token.
+    /// </summary>
     public Placement? LimitOf(Call call)
     {
         if (Placements.IsEmpty)
@@ -43,7 +46,10 @@ internal sealed partial record AccessPolicy
 
     public bool IsForgotten(string site) => Placements.GetValueOrDefault(site) is { IsForgotten: true };
 
-    /// <summary>Why a site's placement forbids something, whatever the rules say; null: it does not.</summary>
+    /// <summary>
+    /// Returns an error if a site's placement (its list of allowed tables) forbids the access, or null otherwise. Access rules cannot
+    /// override a placement.
+    /// </summary>
     public static ServerError? Objection(Placement? limit, RequiredAccess access)
     {
         bool isOfNoTable = access is { Right: AccessRights.Follow or AccessRights.Forward, Table: AccessRule.AllTables };
@@ -55,8 +61,8 @@ internal sealed partial record AccessPolicy
     }
 
     /// <summary>
-    /// Why a client may not do through these sites what the rules allow it; null: it may. A site can name any client, so the right
-    /// <c>admin</c> counts only if all of them have the right <c>promote</c>.
+    /// Returns an error if the sites that forwarded a call are not trusted with it, or null otherwise. A site can claim to act for any
+    /// client, so the client's <c>admin</c> right counts only if every forwarding site has the right <c>promote</c>.
     /// </summary>
     public ServerError? ObjectionToForwarding(IEnumerable<Caller> sites, Caller client, RequiredAccess access) =>
         !IsOpen && !Rules.Any(rule => access.Right != AccessRights.Admin && rule.Rights.HasFlag(access.Right) && rule.Concerns(client)
@@ -71,16 +77,17 @@ internal sealed partial record AccessPolicy
     /// <summary>Whether a rule gives a site this right.</summary>
     public bool Grants(Caller site, AccessRights right) => Rules.Any(rule => rule.Rights.HasFlag(right) && rule.Concerns(site));
 
-    /// <summary>Names the missing right and what it allows. The suggested command adds only that right.</summary>
+    /// <summary>Builds the error message for a site that lacks a right. The command that it suggests grants only that right.</summary>
     private string SiteLacks(Caller site, AccessRights right)
     {
         string lack = $"the node {site} lacks the right '{AccessRule.Text(right)}'";
-        // No command: a stolen site can provoke this text, and the grant would make its forged history the real one.
+        // Do not suggest a grant command here. A compromised site can trigger this message, and with the right it could replace the real
+        // history with a forged one.
         if (right == AccessRights.Promote)
             return $"{lack}, which is only for sites that are trusted to read and replace all tables and access rules";
         string who = site.Groups.IsEmpty || RightsOf(site.Name) != AccessRights.None ? site.Name : AccessRule.GroupPrefix + site.Groups[0];
         string action = right == AccessRights.Follow ? "copy" : "act as any client but an administrator on";
-        // A grant replaces the rule, so it repeats the rule's rights.
+        // A grant replaces the existing rule, so the suggested command also lists the rights that the rule already has.
         return $"{lack}; to let it {action} {(LimitOf(site) is null ? "all" : "its")} tables, an administrator can run "
             + $"`regatta access grant {who} '*' {AccessRule.Text(RightsOf(who) | right)}` at the leader site";
 

@@ -17,7 +17,7 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
         new(ErrorKind.Unavailable,
             "this node of a new follower site has not received the access rules from the leader site yet; try again, or use another site");
 
-    /// <summary>The site epoch at the revision.</summary>
+    /// <summary>The site epoch (the period of one leader site) at the revision from which this policy was read.</summary>
     public SiteEpoch Epoch { get; init; }
 
     /// <summary>The rules and tokens with <see cref="AccessRecord.IsRevocationPending"/>, as texts for operators.</summary>
@@ -29,12 +29,14 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
 
     public static AccessPolicy Open { get; } = new(0, [], FrozenDictionary<string, string>.Empty);
 
-    /// <summary>A new follower site has not received the rules yet. They could forbid everything.</summary>
+    /// <summary>
+    /// The policy of a new follower site until it receives the rules. Refuses access, because the real rules might forbid it.
+    /// </summary>
     public static AccessPolicy Pending { get; } = Open with { Revision = -1 };
 
     public bool IsOpen => Rules.IsEmpty && this != Pending;
 
-    /// <summary>Why the caller may not do this; null: it may.</summary>
+    /// <summary>Returns the error to report if the caller lacks the required access, or null if access is allowed.</summary>
     public ServerError? Objection(Caller caller, RequiredAccess access)
     {
         if (this == Pending)
@@ -59,8 +61,8 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
     }
 
     /// <summary>
-    /// Why the caller may not see the names, addresses and sizes of tables, nodes and sites; null: it may. Any identity will do, and none
-    /// is needed if a rule gives everybody a right of clients.
+    /// Returns an error if the caller is not allowed to list tables, nodes and sites, or null otherwise. Any authenticated caller is
+    /// allowed. Anonymous callers are allowed if there are no rules, or if a rule grants a client right to everybody.
     /// </summary>
     public ServerError? ObjectionToListing(Caller caller) => Rules.IsEmpty || caller.IsKnown
         || Rules.Any(static rule => rule.Who == AccessRule.Everybody && (rule.Rights & ~AccessRights.OfSites) != 0)
@@ -68,8 +70,8 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
             : Unidentified(caller, "see its tables, nodes and sites");
 
     /// <summary>
-    /// Refuses a user of the OpenID Connect issuer to whom no rule gives a right. Nobody here has chosen the issuer's users, so an account
-    /// alone must not give what "any identity" may do.
+    /// Refuses an OpenID Connect user unless a rule grants that user a right. Administrators here do not control who has an account at the
+    /// issuer, so an account alone must not give the access that other authenticated callers have.
     /// </summary>
     public Caller AdmitSignedIn(Caller user)
     {
@@ -83,8 +85,8 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
     }
 
     /// <summary>
-    /// Refuses new rules under which the caller would not be an administrator, so that a mistyped name locks nobody out. Null: they are
-    /// safe.
+    /// Returns an error if the caller would not be an administrator under the new rules, or null otherwise. This keeps a mistyped name from
+    /// locking everybody out.
     /// </summary>
     public static ServerError? LockOut(ImmutableArray<AccessRule> rules, Caller caller) =>
         rules.Any(rule => rule.IsFullAdmin && rule.Concerns(caller))

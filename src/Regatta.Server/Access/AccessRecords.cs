@@ -17,11 +17,13 @@ namespace Regatta.Server.Access;
 /// <param name="Format">Version of the record; 1.</param>
 internal abstract record AccessRecord([property: JsonPropertyOrder(-1)] int Format, [property: JsonPropertyOrder(-1)] string Who)
 {
-    /// <summary>The revision at which an administrator wrote the record; 0: its mod revision. See <see cref="Revocations"/>.</summary>
+    /// <summary>
+    /// The revision at which an administrator wrote the record, or 0 if that is its mod revision. See <see cref="Revocations"/>.
+    /// </summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
     public long Granted { get; init; }
 
-    /// <summary>A former leader site has revoked it, but it stays valid until an administrator decides.</summary>
+    /// <summary>Whether a former leader site revoked this rule or token, but it stays valid here until an administrator decides.</summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
     public bool IsRevocationPending { get; init; }
 }
@@ -72,40 +74,46 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     private static readonly byte[] InvitationsEnd = "access/invitation0"u8.ToArray();
     private static readonly byte[] Placements = "access/site/"u8.ToArray();
 
-    /// <summary>Written with every change of the rules, so that two changes at the same time cannot lock everybody out together.</summary>
+    /// <summary>
+    /// A key that every rule change writes. It makes concurrent changes conflict, so that they cannot combine to remove the last
+    /// administrator.
+    /// </summary>
     public static byte[] VersionKey { get; } = "access/version"u8.ToArray();
 
     public static byte[] KeyOf(AccessRule rule) =>
         [.. Rules, .. Encoding.ASCII.GetBytes(Hash([.. Encoding.UTF8.GetBytes($"{rule.Who}\0{rule.Tables}\0"), .. rule.Prefix.Span]))];
 
-    /// <param name="tokenHash">As <see cref="HashOf"/>.</param>
+    /// <param name="tokenHash">The token's hash, as returned by <see cref="HashOf"/>.</param>
     public static byte[] KeyOfToken(string tokenHash) => [.. Tokens, .. Encoding.ASCII.GetBytes(tokenHash)];
 
     public static byte[] KeyOfPlacement(string sites) => [.. Placements, .. Encoding.UTF8.GetBytes(sites)];
 
-    /// <summary>The pattern of sites in the key of a placement; null: it is another key.</summary>
+    /// <summary>Returns the site name pattern in a placement's key, or null if the key does not belong to a placement.</summary>
     public static string? SitesIn(ReadOnlySpan<byte> key) =>
         key.StartsWith(Placements) ? Encoding.UTF8.GetString(key[Placements.Length..]) : null;
 
-    /// <summary>Whether one of a backup's rules is a placement. Quotation marks within JSON strings are escaped.</summary>
+    /// <summary>
+    /// Whether an entry in a backup's list of rules is a placement record. A text search is safe: quotes inside JSON strings are escaped,
+    /// so only the property name can match.
+    /// </summary>
     public static bool IsPlacement(string stored) => stored.Contains("\"only\":[", StringComparison.Ordinal);
 
     /// <summary>The write that adds or replaces a rule.</summary>
     public static TxnOp.Put Put(AccessRule rule) => new(KeyOf(rule), Encode(rule), WantPrevious: false);
 
-    /// <summary>The write that sets a placement.</summary>
+    /// <summary>Returns the put that stores a placement, which limits sites to certain tables.</summary>
     public static TxnOp.Put Put(Placement placement) => new(
         KeyOfPlacement(placement.Sites), Encode(new PlacementRecord(CurrentFormat, placement.Sites, placement.Tables)),
         WantPrevious: false);
 
-    /// <exception cref="InvalidDataException">This version cannot read it.</exception>
+    /// <exception cref="InvalidDataException">This version of Regatta cannot decode the record.</exception>
     public static Placement DecodePlacement(ReadOnlySpan<byte> json)
     {
         PlacementRecord record = Decode(json, Default.PlacementRecord);
         return new Placement(record.Who, record.Only);
     }
 
-    /// <exception cref="InvalidDataException">This version cannot read a record.</exception>
+    /// <exception cref="InvalidDataException">This version of Regatta cannot decode a record.</exception>
     public static ImmutableDictionary<string, Placement> ReadPlacements(ITableView view)
     {
         List<Placement> found = [];
@@ -115,10 +123,10 @@ internal sealed partial class AccessRecords : JsonSerializerContext
         return found.ToImmutableDictionary(static placement => placement.Sites);
     }
 
-    /// <param name="secretHash">As <see cref="HashOf"/>.</param>
+    /// <param name="secretHash">The hash of the join token's secret, as returned by <see cref="HashOf"/>.</param>
     public static byte[] KeyOfInvitation(string secretHash) => [.. Invitations, .. Encoding.ASCII.GetBytes(secretHash)];
 
-    /// <summary>Tokens are random and long, so a plain hash protects them.</summary>
+    /// <summary>Hashes a token for storage. Tokens are long and random, so a fast, unsalted hash is enough.</summary>
     public static string HashOf(string token) => Hash(Encoding.UTF8.GetBytes(token));
 
     public static byte[] Encode(AccessRule rule) =>
@@ -131,14 +139,14 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     /// <summary>Whether a key of the catalogue is that of a rule or token.</summary>
     public static bool IsRecord(ReadOnlySpan<byte> key) => key.StartsWith(Rules) || key.StartsWith(Tokens) || key.StartsWith(Invitations);
 
-    /// <param name="key">See <see cref="IsRecord"/>.</param>
-    /// <exception cref="InvalidDataException">This version cannot read it.</exception>
+    /// <param name="key">A catalogue key for which <see cref="IsRecord"/> is true.</param>
+    /// <exception cref="InvalidDataException">This version of Regatta cannot decode the record.</exception>
     public static AccessRecord Decode(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>
         key.StartsWith(Rules) ? Decode(value, Default.RuleRecord)
         : key.StartsWith(Invitations) ? Decode(value, Default.InvitationRecord)
         : Decode(value, Default.TokenRecord);
 
-    /// <exception cref="InvalidDataException">This version cannot read a record. Ignoring it could allow what is forbidden.</exception>
+    /// <exception cref="InvalidDataException">A record cannot be decoded. Skipping it could allow forbidden access.</exception>
     public static AccessPolicy Read(ITableView view)
     {
         ImmutableArray<AccessRule>.Builder rules = ImmutableArray.CreateBuilder<AccessRule>();
@@ -179,7 +187,7 @@ internal sealed partial class AccessRecords : JsonSerializerContext
         }
     }
 
-    /// <summary>The rules and placements after a put or a deletion of one key of the catalogue. Tokens stay as they are.</summary>
+    /// <summary>Returns the policy that results from putting or deleting one catalogue key. Ignores changes to tokens.</summary>
     public static AccessPolicy Apply(AccessPolicy policy, TxnOp change)
     {
         ReadOnlyMemory<byte> key = change.Keys().Start;
@@ -196,19 +204,19 @@ internal sealed partial class AccessRecords : JsonSerializerContext
         return policy with { Rules = put is null ? kept : kept.Add(DecodeRule(put.Value.Span)) };
     }
 
-    /// <summary>The rules and tokens as a backup has them.</summary>
+    /// <summary>Returns the rules and tokens in the format in which backups store them.</summary>
     public static AccessCopy Copy(AccessPolicy policy) => new()
     {
         Rules =
         {
             policy.Rules.Select(static rule => Encoding.UTF8.GetString(Encode(rule))),
-            // Placements are stored with the rules, so that a restore never brings back rights without their limits.
+            // Placements are stored with the rules, so that a restore never brings back a site's rights without its table limits.
             policy.Placements.Values.Where(_ => !policy.IsOpen).Select(static one => Encoding.UTF8.GetString(Put(one).Value.Span)).Order(),
         },
         Tokens = { policy.Tokens },
     };
 
-    /// <exception cref="InvalidDataException">This version cannot read it.</exception>
+    /// <exception cref="InvalidDataException">This version of Regatta cannot decode the record.</exception>
     public static AccessRule DecodeRule(ReadOnlySpan<byte> json) => Decode(json, Default.RuleRecord).Rule;
 
     private static string Hash(ReadOnlySpan<byte> bytes) => Convert.ToHexStringLower(SHA256.HashData(bytes));

@@ -19,7 +19,10 @@ internal enum AccessRights
     /// <summary>For a site: copy its tables and the catalogue. Every call at the replication port needs it.</summary>
     Follow = 8,
 
-    /// <summary>For a site: call in the name of any client, and report for other sites. As an administrator only with Promote.</summary>
+    /// <summary>
+    /// Lets a site make calls on behalf of any client, and report on behalf of other sites. Acting for an administrator also requires
+    /// Promote.
+    /// </summary>
     Forward = 16,
 
     /// <summary>For a site: become the leader site, and tell others which site leads.</summary>
@@ -28,7 +31,7 @@ internal enum AccessRights
     /// <summary>Start, approve, promote, pause, resume, abort and roll back the releases of a staged table.</summary>
     Release = 64,
 
-    /// <summary>Write keys of a staged table to all rings at once.</summary>
+    /// <summary>Write keys of a staged table to all rings (groups of sites) at once, bypassing the gradual release.</summary>
     Hotfix = 128,
 
     /// <summary>Report that an application cannot use a release, which may abort it.</summary>

@@ -26,10 +26,10 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
         (AccessRights.Follow, "follow"), (AccessRights.Forward, "forward"), (AccessRights.Promote, "promote"),
     ];
 
-    /// <summary>Grants admin on all tables. Unless there are no rules, at least one must do so.</summary>
+    /// <summary>Whether this rule grants admin on all tables. A non-empty set of rules must contain at least one such rule.</summary>
     public bool IsFullAdmin => Rights.HasFlag(AccessRights.Admin) && Tables == AllTables && Prefix.IsEmpty;
 
-    /// <summary>Rights as `regatta access grant` takes them.</summary>
+    /// <summary>Formats rights as the comma-separated list that `regatta access grant` accepts.</summary>
     public static string Text(AccessRights rights) =>
         string.Join(',', Names.Where(name => rights.HasFlag(name.Right)).Select(static name => name.Text));
 
@@ -52,7 +52,7 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
         (Rights.HasFlag(access.Right) || (Rights.HasFlag(AccessRights.Admin) && !access.IsOfSite))
         && CoversTable(access.Table) && CoversKeys(access.Keys);
 
-    /// <summary>Why the rule is invalid; null: it is valid.</summary>
+    /// <summary>Returns why the rule is invalid, or null if it is valid.</summary>
     public string? Problem()
     {
         if (Who.Length == 0 || Who == GroupPrefix || Who.Any(char.IsControl))
@@ -73,7 +73,7 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
         return Rights.HasFlag(AccessRights.Admin) && !Prefix.IsEmpty ? "admin applies to whole tables: leave the prefix out" : null;
     }
 
-    /// <summary>For the audit log.</summary>
+    /// <summary>Formats the rule for the audit log.</summary>
     public override string ToString() => $"{Who} {Tables} {Text(Rights)}"
         + (Prefix.IsEmpty ? "" : $" with the prefix {Prefix.ToStringUtf8()}");
 
@@ -88,7 +88,8 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
             return true;
         if (!keys.Start.Span.StartsWith(prefix))
             return false;
-        // An interval may end where the prefix ends: "a" to "b" for the prefix "a". A prefix of only 0xFF bytes has no end.
+        // A range's exclusive end can be the first key after the prefix: ["a", "b") is within the prefix "a". For a prefix of only 0xFF
+        // bytes there is no such key, and `end` is empty.
         ReadOnlySpan<byte> end = KeyRange.WithPrefix(Prefix.Memory).End.Span;
         return keys.Kind switch
         {

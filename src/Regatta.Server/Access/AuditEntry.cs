@@ -6,7 +6,7 @@ namespace Regatta.Server.Access;
 /// <param name="Who">The caller; empty: unknown.</param>
 /// <param name="From">The caller's address.</param>
 /// <param name="Call">Service and method, such as <c>Tables.Delete</c>.</param>
-/// <param name="Table">The table; <c>*</c>: all of them; empty: none.</param>
+/// <param name="Table">The table's name, <c>*</c> for all tables, or empty if the call concerns no table.</param>
 /// <param name="Result">
 /// <c>OK</c>, a general kind of error such as <c>PermissionDenied</c>, or <c>Admitted</c>: a site was allowed to begin the call.
 /// </param>

@@ -38,9 +38,9 @@ internal sealed partial class AuditLog : IAsyncDisposable
     private bool _hasFailed;
 
     /// <param name="path">The file; appended to if it exists.</param>
-    /// <param name="withWrites">Puts, deletes and transactions are recorded, too.</param>
-    /// <exception cref="IOException">It cannot be written.</exception>
-    /// <exception cref="UnauthorizedAccessException">It must not be written.</exception>
+    /// <param name="withWrites">Whether to also record puts, deletes and transactions.</param>
+    /// <exception cref="IOException">The file cannot be opened for writing.</exception>
+    /// <exception cref="UnauthorizedAccessException">The process lacks permission to write the file.</exception>
     public AuditLog(string path, bool withWrites, ILogger<AuditLog> logger)
     {
         (_path, WithWrites, _logger) = (path, withWrites, logger);
@@ -50,7 +50,9 @@ internal sealed partial class AuditLog : IAsyncDisposable
 
     public bool WithWrites { get; }
 
-    /// <summary>Records a refused call. If there are too many, only their number.</summary>
+    /// <summary>
+    /// Records a refused call. Refusals above the rate limit are only counted, and the next logged refusal reports the count.
+    /// </summary>
     public void AddRefused(AuditEntry entry)
     {
         lock (_gate)
@@ -68,8 +70,8 @@ internal sealed partial class AuditLog : IAsyncDisposable
     }
 
     /// <summary>
-    /// Records a call that a site makes all the time. A node's first call of each method gets a line, and then one in ten minutes, with the
-    /// number of the others.
+    /// Records a routine call from another site. Writes at most one line every ten minutes per calling node and method, with the number of
+    /// calls omitted since the previous line.
     /// </summary>
     public void AddRoutine(AuditEntry entry)
     {
@@ -84,7 +86,7 @@ internal sealed partial class AuditLog : IAsyncDisposable
         }
     }
 
-    /// <summary>Completes when the line is written. Callers that do not wait are slowed down when too many lines are waiting.</summary>
+    /// <summary>Queues an entry, waiting if the queue is full. If <c>waits</c> is true, also waits until the line is written.</summary>
     public async Task AddAsync(AuditEntry entry, bool waits)
     {
         TaskCompletionSource? written = waits ? new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously) : null;

@@ -12,7 +12,7 @@ namespace Regatta.Server.Access;
 /// Decides whether the access rules allow a call, and records calls in the audit log. Every operation of the server asks here before it
 /// does anything else. Thread-safe.
 /// </summary>
-/// <param name="audit">Null: there is no audit log.</param>
+/// <param name="audit">The audit log, or null if auditing is off.</param>
 internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerOptions options, TimeProvider time)
 {
     // Hashes have equal length, so the time of the comparison reveals nothing about the token.
@@ -30,11 +30,11 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     /// <summary>The caller's identity, from its token or its certificate. Also works while there are no rules.</summary>
     public Caller CallerOf(Call call) => !call.IsFromSite && call.BearerToken is { } token ? control.OwnerOf(token) : call.Identity;
 
-    /// <summary>How to sign in, and who the caller is. Open to everybody.</summary>
+    /// <summary>Returns the settings that a client needs to sign in, and the caller's current identity. Requires no rights.</summary>
     public Protocol.V1Ext.SignInInfo DescribeSignIn(Call call) => control.Describe(CallerOf(call));
 
     /// <summary>Checks a user name and password, for etcd's clients. The password must be one of that user's tokens.</summary>
-    /// <exception cref="ServerException">They do not match. The refusal is recorded.</exception>
+    /// <exception cref="ServerException">The password is wrong. The refusal is recorded in the audit log.</exception>
     public void Authenticate(Call call, string name, string password)
     {
         if (control.Policy == AccessPolicy.Pending)
@@ -43,15 +43,16 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
             return;
         ServerError refusal =
             new(ErrorKind.WrongPassword, "wrong password: it must be one of that user's tokens; `regatta access token create` makes one");
-        // Without the name: a user may have typed the password there by mistake.
+        // Leave the user name out of the audit log, in case the user typed the password into that field.
         audit?.AddRefused(Entry(call, [], subject: null).With(refusal));
         throw refusal.ToException();
     }
 
     /// <summary>
-    /// Authorizes a call at the port for sites, before its method runs. So a method that asks for nothing else needs the right to follow.
+    /// Authorizes a call on the replication port before its handler runs. This ensures that every such call requires the right
+    /// <c>follow</c>, even if its handler checks nothing.
     /// </summary>
-    /// <exception cref="ServerException">The calling site may not follow this one.</exception>
+    /// <exception cref="ServerException">The calling site is not allowed to follow this site.</exception>
     public void AdmitSite(Call call)
     {
         Authorize(call);
@@ -72,7 +73,9 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
             Authorize(call, RequiredAccess.Of(table.ToStringUtf8(), query));
     }
 
-    /// <param name="required">Empty: the call is open to all clients, or to all sites that may follow.</param>
+    /// <param name="required">
+    /// The rights that the call needs. If empty, any client is allowed, and any site with the right to follow.
+    /// </param>
     /// <exception cref="ServerException">The rules do not allow the call.</exception>
     public void Authorize(Call call, params IEnumerable<RequiredAccess> required) => Authorize(call, required, subject: null);
 
@@ -86,8 +89,8 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
         throw refusal.ToException();
     }
 
-    /// <summary>As <see cref="AuthorizeListing"/>, for an HTTP page. Returns the refusal; null: the page may be shown.</summary>
-    /// <param name="certified">Whom the client's certificate names.</param>
+    /// <summary>Like <see cref="AuthorizeListing"/>, but for an HTTP page. Returns the error, or null if access is allowed.</summary>
+    /// <param name="certified">The identity in the client's certificate.</param>
     public ServerError? ObjectionToListing(string? token, Caller certified) =>
         control.Policy.ObjectionToListing(token is null ? certified : control.OwnerOf(token));
 
@@ -101,20 +104,20 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     }
 
     /// <summary>Authorizes a change of the rules or tokens.</summary>
-    /// <param name="subject">The rule, or whose tokens, for the audit log.</param>
+    /// <param name="subject">The rule being changed or the owner of the tokens, for the audit log.</param>
     public void AuthorizeAccessChange(Call call, string subject) => Authorize(call, [RequiredAccess.SiteAdmin], subject);
 
-    /// <summary>Authorizes a site's call that changes something, and is always recorded.</summary>
-    /// <param name="subject">What it changes, for the audit log.</param>
+    /// <summary>Authorizes a change that another site requests. Such calls are always recorded in the audit log.</summary>
+    /// <param name="subject">What the call changes, for the audit log.</param>
     public void AuthorizeSiteChange(Call call, AccessRights right, string subject) =>
         Authorize(call, [RequiredAccess.OfSite(right)], subject);
 
-    /// <summary>Records the use of a join token, which takes the place of the caller's rights.</summary>
+    /// <summary>Records the use of a join token in the audit log. The token authorizes the call, so no access rules are checked.</summary>
     /// <param name="subject">The site and the key, for the audit log.</param>
-    /// <param name="refusal">Why the token is not valid, which is thrown; null: it is valid.</param>
+    /// <param name="refusal">The error to throw if the token is invalid, or null if it is valid.</param>
     public void AuthorizeJoin(Call call, string subject, ServerError? refusal)
     {
-        // The caller has proven no name.
+        // A joining node is not authenticated by name, so the entry names no caller.
         AuditEntry entry = Entry(call, [], subject) with { Who = "" };
         call.Audit = audit is null || refusal is not null
             ? null
@@ -140,7 +143,7 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
         };
     }
 
-    /// <summary>Why the call may not be made; null: it may. A refusal is recorded.</summary>
+    /// <summary>Returns the error for a forbidden call and records it in the audit log. Returns null if the call is allowed.</summary>
     public ServerError? Refusal(Call call, IEnumerable<RequiredAccess> required, string? subject = null)
     {
         AccessPolicy policy = control.Policy;
@@ -161,7 +164,8 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
         || (Objection(policy, call, CallerOf(call), access) ?? AccessPolicy.Objection(policy.LimitOf(call), access)) is null;
 
     /// <summary>
-    /// Tells which tables the calling site may have as of now, to filter a reply that is about many. Ask again after <see cref="Changed"/>.
+    /// Returns a filter for the tables that the calling site is currently allowed to have, for replies that cover many tables. Get a new
+    /// filter after <see cref="Changed"/> is raised.
     /// </summary>
     public Func<string, bool> TablesOf(Call call)
     {
@@ -183,7 +187,9 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
 
     private static byte[] Hash(string token) => SHA256.HashData(Encoding.UTF8.GetBytes(token));
 
-    /// <summary>A site must be allowed to follow, and to forward if the call needs rights of a client.</summary>
+    /// <summary>
+    /// Adds the rights that the calling site itself needs: always <c>follow</c>, plus <c>forward</c> if it acts for a client.
+    /// </summary>
     private static IEnumerable<RequiredAccess> WithRightsOfSite(IEnumerable<RequiredAccess> required) =>
         (required.All(static access => access.IsOfSite) ? required : required.Prepend(RequiredAccess.OfSite(AccessRights.Forward)))
             .Prepend(RequiredAccess.OfSite(AccessRights.Follow));
@@ -193,7 +199,9 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
         ?? (call.Sites.Count > 1 ? ObjectionToEarlierSites(policy, call, access) : null)
         ?? (call.Sites.Count > 0 && !access.IsOfSite ? policy.ObjectionToForwarding(call.Sites, client, access) : null);
 
-    /// <summary>A call that relays have passed on needs the rights and tables of every site on its way.</summary>
+    /// <summary>
+    /// Checks the earlier sites on a relayed call's path. Each needs the required site rights and must be allowed to have the table.
+    /// </summary>
     private static ServerError? ObjectionToEarlierSites(AccessPolicy policy, Call call, RequiredAccess access) => call.Sites.SkipLast(1)
         .Select(site => (access.IsOfSite ? policy.Objection(site, access) : null) ?? AccessPolicy.Objection(policy.LimitOf(site), access))
         .FirstOrDefault(static objection => objection is not null);

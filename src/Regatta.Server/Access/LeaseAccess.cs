@@ -22,8 +22,10 @@ internal sealed class LeaseAccess(Authorizer access)
         await AuthorizeAsync(call, table, AccessRights.Write, leases, deadline);
     }
 
-    /// <summary>The leases up to the first one that has keys which the caller may not write.</summary>
-    /// <exception cref="ServerException">The first one is forbidden.</exception>
+    /// <summary>
+    /// Returns the leading leases that the caller can renew, stopping at the first with a key that the caller cannot write.
+    /// </summary>
+    /// <exception cref="ServerException">The caller is not allowed to renew the first lease.</exception>
     public async ValueTask<IReadOnlyList<long>> RenewableAsync(
         Call call, ServedTable table, IReadOnlyList<long> leases, CallDeadline deadline)
     {
@@ -41,14 +43,16 @@ internal sealed class LeaseAccess(Authorizer access)
     {
         if (leases.Count == 0 || CoversTable(call, table, right))
             return;
-        // On a node that lags, another client's lease may have no keys yet.
+        // Catch up first: a lagging node might not see the keys of another client's lease yet, and would wrongly allow the call.
         await table.Group.BarrierBeforeWriteAsync(deadline);
         foreach (long lease in leases)
             Authorize(call, table, right, lease, table.Group.Reader.ReadLeaseKeys(lease));
     }
 
-    /// <summary>The keys of a lease, which may have got more since the call was authorized.</summary>
-    /// <exception cref="ServerException">The caller may not read all of them.</exception>
+    /// <summary>
+    /// Returns a lease's keys after checking read access again, because keys might have been attached since the first check.
+    /// </summary>
+    /// <exception cref="ServerException">The caller is not allowed to read all of the keys.</exception>
     public IReadOnlyList<ReadOnlyMemory<byte>> Readable(Call call, ServedTable table, TableLease lease)
     {
         Authorize(call, table, AccessRights.Read, lease.Id, lease.Keys);

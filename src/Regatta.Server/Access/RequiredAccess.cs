@@ -10,27 +10,27 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
 {
     public static readonly KeyRange AllKeys = KeyRange.From(new byte[1]);
 
-    /// <summary>To administer the whole site.</summary>
+    /// <summary>The access needed to administer the whole site: admin on all tables.</summary>
     public static readonly RequiredAccess SiteAdmin = new(AccessRights.Admin, AccessRule.AllTables, AllKeys);
 
-    /// <summary>The lease that has these keys, for the error message; 0: the call names the keys itself.</summary>
+    /// <summary>The id of the lease that the keys are attached to, for the error message. 0 if the call names the keys directly.</summary>
     public long Lease { get; init; }
 
-    /// <summary>The calling site needs it, not the client that it calls for.</summary>
+    /// <summary>Whether this right is required of the calling site, rather than of the client on whose behalf the site calls.</summary>
     public bool IsOfSite => (Right & AccessRights.OfSites) != 0;
 
     /// <param name="right">One of <see cref="AccessRights.OfSites"/>.</param>
     public static RequiredAccess OfSite(AccessRights right) => new(right, AccessRule.AllTables, AllKeys);
 
-    /// <summary>For a site: to get anything of a table.</summary>
+    /// <summary>The access that a site needs to replicate any data of a table.</summary>
     public static RequiredAccess Replicate(string table) => new(AccessRights.Follow, table, AllKeys);
 
     public static RequiredAccess Admin(string table) => new(AccessRights.Admin, table, AllKeys);
 
-    /// <summary>To read a whole table, or all tables.</summary>
+    /// <summary>The access needed to read a whole table, or all tables.</summary>
     public static RequiredAccess ReadAll(string table) => new(AccessRights.Read, table, AllKeys);
 
-    /// <summary>To have a right on at least some keys of a table: every rule covers an empty range.</summary>
+    /// <summary>Requires the right on at least some keys of a table. Uses an empty key range, which every rule's prefix covers.</summary>
     public static RequiredAccess Any(AccessRights right, string table) => new(right, table, KeyRange.Interval(default, default));
 
     /// <summary>The rights that a command needs, including the right to read whatever its reply can reveal.</summary>
@@ -41,7 +41,7 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
         TxnCommand txn => txn.AllCompares.Select(compare => new RequiredAccess(AccessRights.Read, table, compare.Keys))
             .Concat(txn.Operations.SelectMany(operation => Of(table, operation, txn.IsEtcd)))
             .DefaultIfEmpty(Any(AccessRights.Read, table)),
-        // Only the leader site knows the keys of a lease: see LeaseAccess.
+        // Access to a lease's keys is checked later by LeaseAccess, because only the leader site knows all of those keys.
         GrantLeaseCommand or RevokeLeaseCommand => [Any(AccessRights.Write, table)],
         _ => [Admin(table)],
     };
@@ -74,7 +74,7 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
             : $"{right} these keys of table '{table}'";
     }
 
-    // Under etcd's rules every delete returns its count, so the count cannot require the right to read.
+    // With etcd semantics every delete returns the number of deleted keys, so that count must not require read access.
     private static RequiredAccess[] Of(string table, TxnOp operation, bool isEtcd) => operation switch
     {
         TxnOp.Put put => Write(table, put.Keys(), put.WantPrevious),

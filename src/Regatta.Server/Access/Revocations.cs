@@ -6,13 +6,14 @@ using Regatta.Replication.Watch;
 namespace Regatta.Server.Access;
 
 /// <summary>
-/// Carries revocations of tokens and rights over a forced promotion. A site that has to give up changes of its catalogue lists the versions
-/// of records that it has replaced or deleted. The leader site repeats that for the versions that it still has. A record that was granted
-/// again is another version, and stays. No side effects.
+/// Preserves revocations of tokens and rights across a forced promotion. A site that must discard catalogue changes lists the record
+/// versions that it had replaced or deleted, and the new leader site revokes the ones that it still has. A record that was granted again
+/// has a different version, and is kept. No side effects.
 /// </summary>
 internal static class Revocations
 {
-    // Maximum number of revocations, so that they fit into one request. The leader site is most likely to lack the newest ones.
+    // Maximum number of revocations, so that they fit into one request. The newest are sent, because the leader site is most likely to have
+    // missed them.
     private const int Most = 10_000;
 
     /// <summary>The revocations in a catalogue's changelog, whether or not the leader site has them.</summary>
@@ -23,11 +24,13 @@ internal static class Revocations
         .Select(change => Of(catalogue, change))
         .OfType<Revocation>();
 
-    /// <summary>At the leader site: the changes of the catalogue that repeat another site's revocations. Empty the second time.</summary>
+    /// <summary>
+    /// Returns the catalogue writes that apply another site's revocations at the leader site. Skips revocations that are already applied.
+    /// </summary>
     public static TxnOp[] Repeat(IEnumerable<Revocation> revocations, ITableReader catalogue, AccessPolicy policy)
     {
         Revoked[] open = [.. revocations.Select(one => Find(one, catalogue)).OfType<Revoked>().DistinctBy(static one => one.Key)];
-        // If no administrator would remain, mark all their revocations as pending: an operator must decide who stays.
+        // If no administrator would remain, only mark the revocations of administrators as pending, for an operator to decide.
         bool locksOut = LocksOut(open, policy);
         bool Waits(Revoked one) => locksOut && IsOfAdministrator(one.Record, policy);
         return [.. open.Where(one => !(Waits(one) && one.Record.IsRevocationPending)).Select(one => Waits(one) ? one.Mark() : one.Apply())];
@@ -49,7 +52,7 @@ internal static class Revocations
     private static ByteString Chain(ITableReader catalogue, long revision) =>
         WireBytes.Hash(catalogue.ReadChain(revision) is { Found: true } read ? read.Chain : null);
 
-    /// <returns>Null: this site does not have that version, or the revocation takes nothing from it.</returns>
+    /// <returns>Null if this site does not have the revoked version of the record, or if the revocation removes no rights.</returns>
     private static Revoked? Find(Revocation revocation, ITableReader catalogue)
     {
         if (!AccessRecords.IsRecord(revocation.Key.Span) || catalogue.Get(revocation.Key.Span, withValue: true) is not { Found: true } read)
@@ -58,13 +61,13 @@ internal static class Revocations
         long revision = (long)revocation.Revision;
         if (revision == 0 || (revision != read.Header.ModRevision && revision != record.Granted))
             return null;
-        // Both sites may have granted the same rule at the same revision, after their histories parted.
+        // Compare chain hashes too: after diverging, both sites might have granted the same rule at the same revision.
         if (!revocation.ChainHash.IsEmpty && Chain(catalogue, revision) is { IsEmpty: false } chain && chain != revocation.ChainHash)
             return null;
         AccessRights remaining = (AccessRights)revocation.RemainingRights;
         if (record is RuleRecord rule && Implied(rule.Rights) == (Implied(rule.Rights) & Implied(remaining)))
             return null;
-        // A third site may know of a later revocation of the same version.
+        // Keep the revision of the original grant, so that a later revocation of the same grant from a third site still matches.
         return new Revoked(
             revocation.Key, record with { Granted = record.Granted != 0 ? record.Granted : revision },
             record is RuleRecord reduced ? Implied(reduced.Rights) & Implied(remaining) : AccessRights.None);
@@ -86,7 +89,7 @@ internal static class Revocations
         record is RuleRecord rule ? rule.Rule.IsFullAdmin : policy.Rules.Any(other => other.IsFullAdmin && other.Who == record.Who);
 
     /// <summary>A record of this site that another site has revoked.</summary>
-    /// <param name="Remaining">The rights that a rule keeps; none: the record is to be deleted.</param>
+    /// <param name="Remaining">The rights that a rule keeps. If there are none, the record is deleted.</param>
     private sealed record Revoked(ByteString Key, AccessRecord Record, AccessRights Remaining)
     {
         public TxnOp Apply() => Record is RuleRecord rule && Remaining != AccessRights.None

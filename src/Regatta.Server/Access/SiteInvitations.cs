@@ -4,8 +4,8 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Access;
 
-/// <summary>The invitations of all sites at one revision of the catalogue. Immutable and thread-safe.</summary>
-/// <param name="stored">With their keys in the catalogue.</param>
+/// <summary>The invitations (join token records) of all sites at one revision of the catalogue. Immutable and thread-safe.</summary>
+/// <param name="stored">The invitation records, each with its catalogue key.</param>
 internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord Record)> stored)
 {
     private readonly ILookup<string, (byte[] Key, InvitationRecord Record)> _bySite = stored.ToLookup(static one => one.Record.Who);
@@ -21,8 +21,8 @@ internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord 
     public IEnumerable<TxnOp> Revoke(string site) => _bySite[site].Select(static one => TableCatalogue.Delete(one.Key));
 
     /// <summary>
-    /// Why a site's certificate does not count; null: it does. An invited name belongs to the keys that have redeemed its tokens, and not
-    /// to a former site of that name, whichever CA has certified that one.
+    /// Returns why a site's certificate is rejected, or null if it is accepted. Once a site name has been invited, only keys that redeemed
+    /// its join tokens can use the name. A former site of that name is rejected, whichever CA certified it.
     /// </summary>
     /// <param name="site">See <see cref="Call.Site"/>.</param>
     public ServerError? Objection(Caller? site) => site is null || Admits(site)

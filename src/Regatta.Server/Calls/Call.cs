@@ -14,7 +14,7 @@ internal abstract class Call
     /// <summary>The caller's address.</summary>
     public abstract string Peer { get; }
 
-    /// <summary>In UTC; <see cref="DateTime.MaxValue"/>: the node's default applies.</summary>
+    /// <summary>The caller's deadline in UTC, or <see cref="DateTime.MaxValue"/> to use the node's default.</summary>
     public abstract DateTime Deadline { get; }
 
     /// <summary>Cancelled when the caller is gone.</summary>
@@ -23,34 +23,38 @@ internal abstract class Call
     /// <summary>The token that the caller has sent; null: none.</summary>
     public abstract string? BearerToken { get; }
 
-    /// <summary>Whom the client's certificate names; for a call of another site, the client that the site names.</summary>
+    /// <summary>
+    /// The identity in the client's certificate. For a call from another site, the client on whose behalf that site calls.
+    /// </summary>
     public abstract Caller Identity { get; }
 
-    /// <summary>The call came to the port for other sites.</summary>
+    /// <summary>Whether the call arrived on the replication port, which serves other sites.</summary>
     public abstract bool IsFromSite { get; }
 
     /// <summary>
-    /// The calling site, as its node's certificate names it. Null: the call is a client's, or the port for sites has no TLS and the network
-    /// decides who is a site.
+    /// The calling site, as named in its node's certificate. Null for a client's call, or if the replication port has no TLS, in which case
+    /// anyone who can connect is treated as a site.
     /// </summary>
     public abstract Caller? Site { get; }
 
     /// <summary>
-    /// The site where the call began, then the relays that have passed it on. Only the last one, <see cref="Site"/>, is proven. So the call
-    /// gets no more than each of them may have.
+    /// The site where the call originated, followed by the relays that forwarded it. Only the last one, <see cref="Site"/>, is
+    /// authenticated, so the call gets only the access that all of these sites have.
     /// </summary>
     public abstract IReadOnlyList<Caller> Sites { get; }
 
     /// <summary>The state of the table at the site that has forwarded the call; null: not sent.</summary>
     public abstract FollowedState? FollowedState { get; }
 
-    /// <summary>A read may go to the leader site if this site is too stale for it.</summary>
+    /// <summary>Whether the caller allows a read to be forwarded to the leader site if this site's data is too stale.</summary>
     public abstract bool AllowsForwarding { get; }
 
-    /// <summary>The caller wants an error, not a silent stream, at a node without a leader.</summary>
+    /// <summary>Whether the caller wants the call or stream to fail, rather than wait, while this node has no Raft leader.</summary>
     public abstract bool RequiresLeader { get; }
 
-    /// <summary>The caller is a tool, such as a dashboard. Its reads and watches are no evidence about a release.</summary>
+    /// <summary>
+    /// Whether the caller is a tool, such as a dashboard. Its reads and watches are ignored when a release's health is judged.
+    /// </summary>
     public abstract bool IsObserver { get; }
 
     /// <summary>The name under which the caller accepts and rejects releases; empty if it has sent none.</summary>
@@ -66,7 +70,8 @@ internal abstract class Call
     public bool IsLongPoll { get; set; }
 
     /// <summary>
-    /// What the caller has seen; null: it has no session. Once this was read, the caller gets its last value with the reply.
+    /// The session token, which records the revisions that the caller has seen. Null if the caller has no session. If the handler reads
+    /// this property, its final value is sent back with the reply.
     /// </summary>
     public abstract SessionToken? Session { get; set; }
 
@@ -84,17 +89,23 @@ internal abstract class Call
     /// <summary>The call was authorized as a whole, so the reads and writes that are its steps need no rights of their own.</summary>
     public bool CoversSteps { get; set; }
 
-    /// <summary>The server cleans up after the call has failed: the caller's deadline and cancellation no longer apply.</summary>
+    /// <summary>
+    /// Whether the server is cleaning up after the call failed. The caller's deadline and cancellation then no longer apply.
+    /// </summary>
     public bool IsCleaningUp { get; set; }
 
-    /// <summary>Writes the call's line of the audit log, given its error; null: it needs none.</summary>
+    /// <summary>
+    /// A callback that writes the call's audit log entry, given the call's error if any. Null if the call is not audited.
+    /// </summary>
     public Func<ServerError?, Task>? Audit { get; set; }
 
     /// <summary>What the call changes, for its line of the audit log. Must not contain keys or values.</summary>
     public string? AuditDetail { get; set; }
 
-    /// <summary>Call this before the caller learns the result. Idempotent.</summary>
-    /// <param name="error">Null: the call has succeeded.</param>
+    /// <summary>
+    /// Writes the call's audit log entry, if it needs one. Call this before sending the result to the client. Idempotent.
+    /// </summary>
+    /// <param name="error">The call's error, or null if it succeeded.</param>
     public Task EndAsync(ServerError? error)
     {
         Func<ServerError?, Task>? audit = Audit;
@@ -112,7 +123,7 @@ internal interface IReplyMemory
     /// <summary>Reserves memory for the next reply; false: there is not enough.</summary>
     bool TryTakeReply(long bytes);
 
-    /// <summary>Waits for memory for the next reply. The caller must not hold the reply meanwhile.</summary>
+    /// <summary>Waits until memory for the next reply is reserved. The caller must not keep the reply in memory while it waits.</summary>
     ValueTask TakeReplyAsync(long bytes, CancellationToken cancellationToken);
 
     /// <summary>Waits for memory to read a reply whose size is not known yet.</summary>

@@ -9,9 +9,9 @@ namespace Regatta.Server.Calls;
 /// </summary>
 internal sealed class CallDeadline : IDisposable
 {
-    // The margin before the client's deadline. The client counts from sending the request, the node from receiving it, and the answer needs
-    // time, too: the client gets the answer if a round trip takes less than the margin. With short deadlines a fifth of the time leaves the
-    // most for the work.
+    // A call expires early, by a margin, so that its error reaches the client before the client's own deadline. This works if a network
+    // round trip takes less than the margin. The margin is a fifth of the remaining time, up to LargestMargin, so that even a short
+    // deadline leaves most of the time for the work.
     private const int MarginDivisor = 5;
     private static readonly TimeSpan LargestMargin = TimeSpan.FromMilliseconds(500);
     private static readonly TimeSpan LongestTimer = TimeSpan.FromMilliseconds(uint.MaxValue - 1);
@@ -21,7 +21,7 @@ internal sealed class CallDeadline : IDisposable
 
     private readonly CallDeadlines _pool;
 
-    // Without a timer of its own: TryReset fails with the timers of any clock but the system's.
+    // A separate timer cancels this source. With a built-in timer, TryReset would fail for any TimeProvider but the system's.
     [SuppressMessage("Usage", "CA2213", Justification = "It owns nothing, and a late timer may still cancel it.")]
     private readonly CancellationTokenSource _source = new();
     private readonly ITimer _timer;
@@ -38,30 +38,33 @@ internal sealed class CallDeadline : IDisposable
 
     public CancellationToken Token => _source.Token;
 
-    /// <summary>When the token is cancelled. Requests to other nodes for this call must be answered before.</summary>
+    /// <summary>The time at which the token is cancelled. Requests to other nodes for this call must complete before then.</summary>
     public DateTime Until { get; private set; } = DateTime.MaxValue;
 
     /// <summary>The client cancelled or its connection broke, before the deadline.</summary>
     public bool CallerIsGone => _callerIsGone;
 
-    /// <summary>The error of a call that was cut short.</summary>
+    /// <summary>Creates the error for a call that was cancelled or ran past its deadline.</summary>
     /// <param name="fate">The outcome of the request, as a message.</param>
-    /// <param name="outcome">The same for programs.</param>
+    /// <param name="outcome">The outcome of the request in machine-readable form.</param>
     public ServerException Expired(string fate, WriteOutcome outcome = WriteOutcome.Unknown) => _callerIsGone
         ? new ServerException(ErrorKind.Cancelled, "the call was cancelled: " + fate, outcome)
         : new ServerException(ErrorKind.DeadlineExceeded, "the deadline passed: " + fate, outcome);
 
-    /// <summary>The error of a call that has waited in vain for a state of this node. Another node may have it.</summary>
+    /// <summary>
+    /// Creates the error for a call that timed out waiting for data to reach this node. The kind is Unavailable, because another node might
+    /// have the data.
+    /// </summary>
     public ServerException NotArrived(string missing) =>
         _callerIsGone ? Expired(missing) : new ServerException(ErrorKind.Unavailable, missing + "; it did not arrive within the deadline");
 
     public void Dispose()
     {
-        // Waits for running callbacks, so that none affects the next owner.
+        // Dispose waits for a running cancellation callback, so that the callback cannot affect the next call to reuse this object.
         _caller.Dispose();
         _caller = default;
         _timer.Change(Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
-        // A timer that was due may still have its callback queued.
+        // Do not return this object to the pool if its timer was due: the timer's callback might still be queued.
         if (_pool.Time.GetElapsedTime(_started.Timestamp) + TimerError >= _started.Allowed || !_source.TryReset() || !_pool.TryReturn(this))
             _timer.Dispose();
     }

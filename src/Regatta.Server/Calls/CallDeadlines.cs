@@ -5,7 +5,7 @@ namespace Regatta.Server.Calls;
 /// <summary>A pool of <see cref="CallDeadline"/>s. Saves a timer and a token source per call. Thread-safe.</summary>
 internal sealed class CallDeadlines(TimeSpan defaultDeadline, TimeProvider time)
 {
-    // More than the usual number of concurrent calls; the rest is left to the garbage collector.
+    // Maximum pool size, chosen above the usual number of concurrent calls. Extra deadlines are left to the garbage collector.
     private const int Kept = 1024;
 
     private readonly ConcurrentQueue<CallDeadline> _free = new();
@@ -26,7 +26,9 @@ internal sealed class CallDeadlines(TimeSpan defaultDeadline, TimeProvider time)
         return deadline;
     }
 
-    /// <summary>For work that the node begins itself: it has no time limit, and ends when the node stops.</summary>
+    /// <summary>
+    /// Creates a deadline for the node's own background work. It has no time limit, and is cancelled when the node stops.
+    /// </summary>
     public CallDeadline StartUnlimited(CancellationToken stopping)
     {
         CallDeadline deadline = new(this);

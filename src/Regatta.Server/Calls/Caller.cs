@@ -11,24 +11,24 @@ namespace Regatta.Server.Calls;
 /// <param name="Groups">The organizations in the client's certificate, or the groups in its ID token.</param>
 internal sealed record Caller(string Name, ImmutableArray<string> Groups)
 {
-    /// <summary>Neither a certificate nor a token was sent.</summary>
+    /// <summary>An anonymous caller, which sent neither a certificate nor a token.</summary>
     public static Caller Unknown { get; } = new("", []);
 
-    /// <summary>Has connected to the port for sites with TLS, but without a certificate.</summary>
+    /// <summary>A caller that connected to the replication port over TLS without presenting a certificate.</summary>
     public static Caller UncertifiedSite { get; } = Refused("the nodes of a site need a certificate: set tls.cert, or use a join token");
 
     /// <summary>For a node that has joined with a token: the hash of its key. Otherwise null.</summary>
     public string? JoinedKey { get; private init; }
 
-    /// <summary>Why a token or certificate does not identify the caller; null: none was sent, or it does.</summary>
+    /// <summary>Why the caller's token or certificate was rejected. Null if it was accepted, or if none was sent.</summary>
     public string? Problem { get; private init; }
 
-    /// <summary>Its certificate also allows server authentication, as the certificates of nodes do.</summary>
+    /// <summary>Whether the caller's certificate is also valid for server authentication, as node certificates are.</summary>
     public bool IsServer { get; private init; }
 
     public bool IsKnown => Name.Length > 0 || !Groups.IsEmpty;
 
-    /// <summary>Sent a token that identifies nobody.</summary>
+    /// <summary>Creates an unidentified caller whose credentials were rejected for the given reason.</summary>
     public static Caller Refused(string problem) => Unknown with { Problem = problem };
 
     /// <summary>An authenticated caller. The names come from a CA or an identity provider, so control characters are refused.</summary>
@@ -37,7 +37,7 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
             ? Refused("your name or a group of yours has control characters: use another certificate or token")
             : new Caller(name, groups);
 
-    /// <summary>Whom a valid certificate names.</summary>
+    /// <summary>Returns the identity in a certificate that has already been validated.</summary>
     public static Caller Of(X509Certificate2 certificate) =>
         Of(CertificateNames.CommonName(certificate), CertificateNames.Organizations(certificate)) with
         {
@@ -47,7 +47,7 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
     /// <summary>A site of which only the name is known.</summary>
     public static Caller OfSiteName(string name) => new(name, [name]);
 
-    /// <summary>The site whose node has this valid certificate. A client's certificate names no site.</summary>
+    /// <summary>Returns the site identity in a node's validated certificate. A client certificate is refused.</summary>
     public static Caller OfSite(X509Certificate2? certificate) => certificate switch
     {
         null => UncertifiedSite,

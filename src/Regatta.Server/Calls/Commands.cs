@@ -5,7 +5,9 @@ namespace Regatta.Server.Calls;
 /// <summary>Helpers that build and classify the write commands and queries of clients. No side effects.</summary>
 internal static class Commands
 {
-    /// <summary>A put as a command. Only a transaction can give a key a lease, or keep a part of it.</summary>
+    /// <summary>
+    /// Wraps a put in a command. A put that sets a lease, or keeps the key's current value or lease, has to run as a transaction.
+    /// </summary>
     public static TableCommand Put(TxnOp.Put put) =>
         put is { Lease: 0, KeepsValue: false, KeepsLease: false } ? new PutCommand(put.Key, put.Value, put.WantPrevious) : Alone(put);
 
@@ -13,20 +15,20 @@ internal static class Commands
     public static TxnCommand If(Compare condition, TxnOp operation) =>
         new([condition], [operation], []) { IsEtcd = operation is TxnOp.Put { Lease: not 0 } };
 
-    /// <summary>One operation under etcd's rules: it takes a revision only if it changes something.</summary>
+    /// <summary>Wraps one operation in a transaction with etcd semantics, which creates a revision only if it changes something.</summary>
     public static TxnCommand Alone(TxnOp operation) => new([], [operation], []) { IsEtcd = true };
 
     /// <summary>The record that a command of <see cref="Put"/> has replaced, if it was requested and existed.</summary>
     public static KeyRecord? Replaced(CommandResult put) =>
         put is PutResult plain ? plain.Previous : ((TxnOpResult.Put)((TxnResult)put).Responses[0]).Previous;
 
-    /// <summary>Whether Go Regatta knows the command. The others have etcd's rules.</summary>
+    /// <summary>Whether the request also exists in Go Regatta (jamf/regatta). All other requests follow etcd semantics.</summary>
     public static bool IsBasic(this TableCommand command) => command is PutCommand or DeleteRangeCommand or TxnCommand { IsEtcd: false };
 
     /// <inheritdoc cref="IsBasic(TableCommand)"/>
     public static bool IsBasic(this Query query) => query is Query.Paged or Query.Transaction { Command.IsEtcd: false };
 
-    /// <summary>The keys of an operation; of an inner transaction, none.</summary>
+    /// <summary>Returns the key range of an operation, or an empty range for a nested transaction.</summary>
     public static KeyRange Keys(this TxnOp operation) => operation switch
     {
         TxnOp.Put put => KeyRange.Single(put.Key),

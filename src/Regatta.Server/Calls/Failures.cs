@@ -13,10 +13,12 @@ internal static class Failures
     public const string FateUnknown =
         "the write was accepted and may or may not have been applied, now or later; check with a read before you retry";
 
-    /// <summary>A write that was abandoned before it had any effect: its deadline passed or its client disconnected.</summary>
+    /// <summary>
+    /// Creates the error for a write that was abandoned before it had any effect, because of its deadline or a disconnect.
+    /// </summary>
     public static ServerException GivenUp(CallDeadline deadline) => deadline.Expired(NothingHappened, WriteOutcome.NotApplied);
 
-    /// <summary>Why a proposal has no result for its caller.</summary>
+    /// <summary>Converts a failed or refused Raft proposal to the error that the client receives.</summary>
     public static ServerException Proposal(in ProposalOutcome outcome, CallDeadline deadline) => outcome switch
     {
         { Result: NotLeadingResult } => ServerError.NotLeaderSite.ToException(),

@@ -39,16 +39,21 @@ internal abstract record Query
 /// <param name="MaxStalenessMs">The read must see every write acknowledged more than this many milliseconds ago; 0: no limit.</param>
 internal readonly record struct Recency(ReadConsistency Consistency, long MinRevision = 0, ulong MaxStalenessMs = 0)
 {
-    /// <summary>The group of the table that answers the read although a restore has replaced it; 0: the present table answers.</summary>
+    /// <summary>
+    /// The Raft group id of a table that a restore has replaced, but that still serves this read. 0 if the current table serves it.
+    /// </summary>
     public long ReplacedGroup { get; init; }
 
-    /// <summary>The caller's <c>min_revision</c>, once <see cref="MinRevision"/> also covers the session; 0: none.</summary>
+    /// <summary>
+    /// The <c>min_revision</c> that the caller sent, or 0. Kept separately because <see cref="MinRevision"/> is raised to the session's
+    /// revision.
+    /// </summary>
     public long NamedRevision { get; init; }
 
     /// <summary>The revision that the caller's session has seen; 0: none.</summary>
     public long SeenRevision { get; init; }
 
-    /// <summary>A global read fails if this site's table has diverged from that of the leader site.</summary>
+    /// <summary>Whether a global read should fail if this site's copy of the table has diverged from the leader site's.</summary>
     public bool ComparesHistory { get; init; }
 }
 
@@ -57,12 +62,12 @@ internal readonly record struct Recency(ReadConsistency Consistency, long MinRev
 /// </summary>
 internal enum ReadConsistency
 {
-    /// <summary>Those that this node has applied (serializable).</summary>
+    /// <summary>The read sees the writes that this node has applied (serializable).</summary>
     Local = 0,
 
-    /// <summary>All that this site has committed.</summary>
+    /// <summary>The read sees all writes that this site has committed.</summary>
     Site = 1,
 
-    /// <summary>All that were acknowledged at any site (linearizable).</summary>
+    /// <summary>The read sees all writes that were acknowledged at any site (linearizable).</summary>
     Global = 2,
 }

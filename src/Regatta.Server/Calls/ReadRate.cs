@@ -1,12 +1,12 @@
 namespace Regatta.Server.Calls;
 
-/// <summary>Counts reads per second. Concurrent callers may lose a count.</summary>
+/// <summary>Counts reads per second. Not synchronized, so concurrent reads can be undercounted.</summary>
 internal sealed class ReadRate
 {
     private long _second;
     private int _count;
 
-    /// <param name="now">Monotonic.</param>
+    /// <param name="now">The current time on a monotonic clock.</param>
     /// <returns>The number of reads in this second, including this one.</returns>
     public int Add(TimeSpan now)
     {

@@ -14,7 +14,7 @@ internal static class RecordTag
 
     public static string Of(KeyRecord record) => Of(record.Header.ModRevision, record.Value.Span);
 
-    /// <summary>Changes when a key of the page is written, added or deleted, but not with the table's revision.</summary>
+    /// <summary>Returns a tag that changes when a key in the page is written, added or deleted, but not when other keys change.</summary>
     public static string Of(RangePage page)
     {
         XxHash3 hash = new(seed: page.More ? 1 : 0);

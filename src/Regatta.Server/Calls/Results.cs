@@ -20,7 +20,7 @@ internal readonly record struct ReadResult(ReplyHeader Header, RangePage? Page, 
 
 /// <summary>The staleness of a read's result, and the site that served the read.</summary>
 /// <param name="Staleness">Upper bound of the data's age at the time of the read; null: unknown.</param>
-/// <param name="Site">The name of the site that has answered; null: this one; empty: unknown.</param>
+/// <param name="Site">The name of the site that served the read. Null if it was this site, empty if the name is unknown.</param>
 internal readonly record struct ReadOrigin(TimeSpan? Staleness, string? Site = null);
 
 /// <summary>The answer to a request that inspects a lease: its TTL, remaining time and keys.</summary>
@@ -31,8 +31,8 @@ internal sealed record LeaseResult(ReplyHeader Header, long Ttl, long Left, IRea
 
 /// <summary>The answer to a request that renews leases.</summary>
 /// <param name="Ttls">
-/// Seconds that the leases last, in the order of the request; 0: there is no such lease. There may be fewer than were asked for, and
-/// at least one: renewal stops at a forbidden lease.
+/// The TTL of each lease in seconds, in request order, or 0 for a lease that does not exist. The list is never empty, but it ends early at
+/// the first lease that the caller is not allowed to renew.
 /// </param>
 internal sealed record LeaseRenewals(ReplyHeader Header, IReadOnlyList<long> Ttls);
 

@@ -27,7 +27,7 @@ internal static class Validation
         ThrowOn(CommandValidation.CheckPresence(query));
     }
 
-    /// <summary>Returns the message of a write unless it is too long.</summary>
+    /// <summary>Returns the description that a client attached to a write, or throws if it is too long.</summary>
     public static string Message(string message) => Encoding.UTF8.GetByteCount(message) <= MaxMessageBytes
         ? message
         : throw ServerError.Invalid($"the message of a write can have at most {MaxMessageBytes} bytes; shorten it").ToException();

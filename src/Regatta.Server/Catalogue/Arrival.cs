@@ -1,18 +1,21 @@
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// The revision from which a table, or the catalogue, is complete on this node: one that the leader site had when the fetch began. An
-/// earlier state lacks data, and no client may see it. Thread-safe.
+/// The revision that this node's copy of a table (or of the catalogue) must reach before clients can read it. It is a revision that the
+/// leader site had when copying began; earlier states are missing data. Thread-safe.
 /// </summary>
 /// <param name="revision">The first value of <see cref="Revision"/>.</param>
 internal sealed class Arrival(long revision)
 {
-    /// <summary>The node has not heard the leader site's revision yet.</summary>
+    /// <summary>The value used until this node learns the leader site's revision.</summary>
     public const long Unknown = long.MaxValue;
 
     private long _revision = revision;
 
-    /// <summary>0 for a table that this site has created. Only decreases; <see cref="ArrivalStore"/> stores it first.</summary>
+    /// <summary>
+    /// The revision that the table must reach before it is served, or 0 if this site created the table. It only decreases, and
+    /// <see cref="ArrivalStore"/> persists a new value before setting it.
+    /// </summary>
     public long Revision
     {
         get => Volatile.Read(ref _revision);

@@ -6,10 +6,11 @@ using Regatta.Storage.Files;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// Stores the <see cref="Arrival"/> of each Raft group that this node fetches from another site. A group is recorded before it has files.
-/// So a group without a record is complete: this site has created it. Changes are durable before they are visible. Thread-safe.
+/// Persists the <see cref="Arrival"/> (the revision that ends the initial sync) of each Raft group that this node fetches from another
+/// site. The record is written before the group's files, so a group without one was created by this site and needs no sync. Changes are
+/// durable before they are visible. Thread-safe.
 /// </summary>
-/// <remarks>A record stays when its table has arrived: after a crash the table's state may be older than before.</remarks>
+/// <remarks>A record is kept after the initial sync, because a crash can roll the table back to an earlier revision.</remarks>
 internal sealed class ArrivalStore
 {
     private readonly Lock _gate = new();
@@ -26,7 +27,7 @@ internal sealed class ArrivalStore
         _groups = stored.Groups.ToDictionary(static group => group.Key, static group => new Arrival(group.Value));
     }
 
-    /// <summary>The node has not had the catalogue and all tables at the same time yet.</summary>
+    /// <summary>True until this node, for the first time, has finished the initial sync of the catalogue and of all tables.</summary>
     public bool IsNew => _isNew;
 
     public Arrival Of(long groupId)
@@ -45,8 +46,11 @@ internal sealed class ArrivalStore
         }
     }
 
-    /// <summary>Call this before groups are created. Also forgets deleted groups, whose ids may be used again.</summary>
-    /// <param name="fetched">Those of them whose content comes from another site.</param>
+    /// <summary>
+    /// Records that Raft groups need an initial sync; call this before creating them. Also forgets deleted groups, because their ids can be
+    /// reused.
+    /// </summary>
+    /// <param name="fetched">The new groups whose content comes from another site.</param>
     /// <param name="onDisk">The groups that exist.</param>
     public void Expect(IReadOnlyCollection<long> fetched, IReadOnlyCollection<long> onDisk)
     {
@@ -63,7 +67,9 @@ internal sealed class ArrivalStore
         }
     }
 
-    /// <summary>Records revisions at which groups are complete. The lowest one of a group counts.</summary>
+    /// <summary>
+    /// Records the revision that each group must reach to finish its initial sync. Keeps the lowest one reported for a group.
+    /// </summary>
     public void Hear(IEnumerable<(long GroupId, long Revision)> heard)
     {
         lock (_gate)
@@ -80,7 +86,7 @@ internal sealed class ArrivalStore
         }
     }
 
-    /// <summary>Ends <see cref="IsNew"/>.</summary>
+    /// <summary>Records that the initial sync of all tables has finished, which clears <see cref="IsNew"/>.</summary>
     public void NoteAllArrived()
     {
         lock (_gate)

@@ -20,7 +20,7 @@ internal static class CatalogueKeys
     /// <summary>The catalogue's own Raft group.</summary>
     public const long CatalogueGroup = SiteMembership.CatalogueGroup;
 
-    /// <summary>The catalogue's incarnation; it never gets another one.</summary>
+    /// <summary>The catalogue's incarnation number. It is constant, because the catalogue is never deleted and recreated.</summary>
     public const long CatalogueIncarnation = 0;
 
     // Lower numbers are reserved for system groups. Go Regatta counts its tables from 10001, too.
@@ -67,8 +67,8 @@ internal static class CatalogueKeys
         Utf8Parser.TryParse(tombstone[Tombstones.Length..], out groupId, out int read) && read == tombstone.Length - Tombstones.Length;
 
     /// <summary>
-    /// The number of a table's incarnation. A catalogue revision creates at most one table, so numbers are never reused. After the loss of
-    /// a leader site the new one may use revisions again that the lost one had used, but in another epoch.
+    /// Computes a table's unique incarnation number. Each catalogue revision creates at most one table. The epoch is included because a new
+    /// leader site can reuse catalogue revisions of a lost one.
     /// </summary>
     /// <param name="epoch">Number of the site epoch in which the table was created.</param>
     public static long NumberOf(long epoch, long createRevision) => (epoch << RevisionBits) | createRevision;

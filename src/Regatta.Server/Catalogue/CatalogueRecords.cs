@@ -15,7 +15,7 @@ namespace Regatta.Server.Catalogue;
 /// <param name="Epoch">The epoch (the numbered period of one leader site) in which the table was created.</param>
 /// <param name="First">See <see cref="CatalogueTable.First"/>.</param>
 /// <param name="GoShard">See <see cref="CatalogueTable.GoShard"/>.</param>
-/// <param name="Import">Null: the table does not come from an import.</param>
+/// <param name="Import">The state of the table's import, or null if the table was not imported.</param>
 internal sealed record TableRecord(
     int Format, string Name, DateTimeOffset Created,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Incarnation = 0,
@@ -25,11 +25,13 @@ internal sealed record TableRecord(
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] TableImport? Import = null);
 
 /// <summary>Where an imported table comes from, and whether its import is finished.</summary>
-/// <param name="Source">Identifies the other store.</param>
-/// <param name="Finished">The last revision that came from there; 0: the import goes on, and clients cannot write.</param>
+/// <param name="Source">Identifies the store that the table is imported from.</param>
+/// <param name="Finished">The last imported revision. 0 while the import is still running, during which clients cannot write.</param>
 internal sealed record TableImport(string Source, long Finished);
 
-/// <summary>What the catalogue keeps at <c>deleted/NAME</c>, so that the next table of that name continues above the deleted one.</summary>
+/// <summary>
+/// The catalogue record at <c>deleted/NAME</c>. It lets the next table of that name start at a revision above the deleted table's.
+/// </summary>
 /// <param name="Format">Version of this record; 1.</param>
 /// <param name="Revision">The last revision that the deleting node knew.</param>
 internal sealed record DeletedRecord(int Format, long Revision);
@@ -37,7 +39,7 @@ internal sealed record DeletedRecord(int Format, long Revision);
 /// <summary>Records in the catalogue that a leader site was lost. It may have had tables and revisions that this site never saw.</summary>
 /// <param name="Format">Version of this record; 1.</param>
 /// <param name="ClockOffset">The sum of the operators' <c>--bump-revision</c>; see <see cref="Core.HistoryBreak.Above"/>.</param>
-/// <param name="Bump">That of the latest recovery alone.</param>
+/// <param name="Bump">The <c>--bump-revision</c> of the latest recovery only.</param>
 internal sealed record RecoveryRecord(int Format, long ClockOffset, long Bump);
 
 /// <summary>
@@ -47,7 +49,7 @@ internal sealed record RecoveryRecord(int Format, long ClockOffset, long Bump);
 /// <param name="NodeId">The node that runs the restore. If that node restarts, it aborts the restore.</param>
 /// <param name="Epoch">The epoch (the numbered period of one leader site) in which the restore began.</param>
 /// <param name="First">See <see cref="CatalogueTable.First"/>.</param>
-/// <param name="Import">Null: the table comes from a backup.</param>
+/// <param name="Import">The import that fills the table, or null if the table is restored from a backup.</param>
 internal sealed record RestoreRecord(
     int Format, string Name, long NodeId, DateTimeOffset Begun,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Epoch = 0, long First = 0,
@@ -119,7 +121,7 @@ internal sealed partial class CatalogueRecords : JsonSerializerContext
 
     public static byte[] Encode(SiteNodeRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, Default.SiteNodeRecord);
 
-    /// <returns>Null: it is garbled.</returns>
+    /// <returns>Null if the record is corrupt or has an unknown format.</returns>
     public static SiteNodeRecord? TryDecodeSiteNode(ReadOnlySpan<byte> json)
     {
         try
@@ -132,22 +134,22 @@ internal sealed partial class CatalogueRecords : JsonSerializerContext
         }
     }
 
-    /// <exception cref="InvalidDataException">Garbled.</exception>
+    /// <exception cref="InvalidDataException">The record is corrupt or has an unknown format.</exception>
     public static TableRecord DecodeTable(ReadOnlySpan<byte> json) => Decode(json, Default.TableRecord, static record => record.Format);
 
-    /// <exception cref="InvalidDataException">Garbled.</exception>
+    /// <exception cref="InvalidDataException">The record is corrupt or has an unknown format.</exception>
     public static RestoreRecord DecodeRestore(ReadOnlySpan<byte> json) =>
         Decode(json, Default.RestoreRecord, static record => record.Format);
 
-    /// <exception cref="InvalidDataException">Garbled.</exception>
+    /// <exception cref="InvalidDataException">The record is corrupt or has an unknown format.</exception>
     public static DeletedRecord DecodeDeleted(ReadOnlySpan<byte> json) =>
         Decode(json, Default.DeletedRecord, static record => record.Format);
 
-    /// <exception cref="InvalidDataException">Garbled.</exception>
+    /// <exception cref="InvalidDataException">The record is corrupt or has an unknown format.</exception>
     public static RecoveryRecord DecodeRecovery(ReadOnlySpan<byte> json) =>
         Decode(json, Default.RecoveryRecord, static record => record.Format);
 
-    /// <exception cref="InvalidDataException">Garbled.</exception>
+    /// <exception cref="InvalidDataException">The record is corrupt or has an unknown format.</exception>
     public static TombstoneRecord DecodeTombstone(ReadOnlySpan<byte> json) =>
         Decode(json, Default.TombstoneRecord, static record => record.Format);
 

@@ -17,18 +17,17 @@ internal sealed record CatalogueTable(string Name, long Number, long Written, Da
     private const string Restored = "restore/";
 
     /// <summary>
-    /// The revision of the history break with which a restored or recreated table begins, or of an imported table's first state; 0: the
-    /// table begins empty, at revision 0.
+    /// The revision at which a restored, recreated or imported table starts. 0 for an ordinary new table, which starts empty at revision 0.
     /// </summary>
     public long First { get; init; }
 
     /// <summary>
-    /// The id of the Raft shard that has the table at Go Regatta; 0: the table is not from there. A table gets a higher one there when it
-    /// is created again or restored.
+    /// The id of the table's Raft shard in Go Regatta (jamf/regatta), or 0 if the table is not replicated from there. Go Regatta assigns a
+    /// higher id when a table is recreated or restored.
     /// </summary>
     public long GoShard { get; init; }
 
-    /// <summary>Null: the table does not come from an import.</summary>
+    /// <summary>The state of the table's import, or null if the table was not imported.</summary>
     public TableImport? Import { get; init; }
 
     public bool IsImporting => Import is { Finished: 0 };
@@ -38,7 +37,9 @@ internal sealed record CatalogueTable(string Name, long Number, long Written, Da
     /// <summary>The name that clients use; while the table is being restored, the one that it will get.</summary>
     public string FinalName => Name.StartsWith(Restored, StringComparison.Ordinal) ? Name[Restored.Length..] : Name;
 
-    /// <summary>A table that is being restored has a name that no table can have.</summary>
+    /// <summary>
+    /// Describes a table that is being restored, under the temporary name <c>restore/NAME</c>, which no real table can have.
+    /// </summary>
     public static CatalogueTable Of(CatalogueRestore restore) => new(Restored + restore.Name, restore.Number, restore.Revision, default);
 
     public static CatalogueTable Of(string name, in RecordHeader header, ReadOnlySpan<byte> value)
@@ -58,10 +59,10 @@ internal sealed record CatalogueTable(string Name, long Number, long Written, Da
 /// <param name="First">See <see cref="CatalogueTable.First"/>.</param>
 internal sealed record CatalogueRestore(string Name, long Number, long NodeId, long First)
 {
-    /// <summary>Null: the table comes from a backup.</summary>
+    /// <summary>The import that fills the table, or null if the table is restored from a backup.</summary>
     public TableImport? Import { get; init; }
 
-    /// <summary>The catalogue revision that has begun it.</summary>
+    /// <summary>The catalogue revision at which the restore began.</summary>
     public long Revision => CatalogueKeys.RevisionOf(Number);
 
     public CatalogueTable Table => CatalogueTable.Of(this);
@@ -76,7 +77,7 @@ internal sealed record CatalogueRestore(string Name, long Number, long NodeId, l
 internal sealed record CatalogueState(
     long Revision, ImmutableArray<CatalogueTable> Tables, ImmutableArray<CatalogueRestore> Restores, ImmutableHashSet<long> Dropped)
 {
-    /// <summary>Everything that has a group on each node.</summary>
+    /// <summary>All tables that need a Raft group on each node: the existing tables and those being restored.</summary>
     public ImmutableArray<CatalogueTable> Groups => [.. Tables, .. Restores.Select(static restore => restore.Table)];
 
     /// <summary>Whether clients must not write to a table: it is being imported, or an import is about to replace it.</summary>

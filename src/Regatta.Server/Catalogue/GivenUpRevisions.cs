@@ -2,24 +2,26 @@ using Regatta.Core;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>Tells which revisions a table has given up in recoveries. Thread-safe.</summary>
+/// <summary>Finds out which revisions a table discarded or skipped in a recovery, such as a forced promotion. Thread-safe.</summary>
 internal static class GivenUpRevisions
 {
     /// <summary>
-    /// Whether any history break has skipped the revision, or the changelog is too short to rule that out. The latest break is not
-    /// enough: one recovery can make several. Reads the changelog only for revisions before the last two breaks.
+    /// Whether a history break (a jump in revisions after a recovery) skipped the revision, or the changelog is too short to rule that out.
+    /// Checks all breaks, because one recovery can cause several. Reads the changelog only for revisions before the last two breaks.
     /// </summary>
     /// <exception cref="TableClosedException">The changelog is needed, and the table is closed.</exception>
     public static bool MayHaveGivenUp(this ITableReader table, long revision) => table.HasGivenUp(revision) != false;
 
-    /// <summary>The same, but null if the changelog is too short to tell.</summary>
+    /// <summary>
+    /// Whether a recovery discarded or skipped the revision. Null if the changelog does not reach back far enough to tell.
+    /// </summary>
     public static bool? HasGivenUp(this ITableReader table, long revision)
     {
         HistoryBreak latest = table.Break;
         if (latest.Skips(revision) || !latest.MaySkip(revision))
             return latest.Skips(revision);
 
-        // A skipped revision has the chain hash of its break, and so has the revision after it.
+        // All revisions that a history break skips share the break's chain hash, so equal consecutive hashes reveal a skipped revision.
         return table.ReadChain(revision) is { Found: true } at && table.ReadChain(revision + 1) is { Found: true } next
             ? at.Chain == next.Chain
             : null;

@@ -2,11 +2,11 @@ using Regatta.Tables.Hosting;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>Wakes the work that only a table's Raft leader does. Thread-safe.</summary>
+/// <summary>Signals Raft leader changes, to wake background tasks that run only on a table's leader. Thread-safe.</summary>
 internal sealed class GroupLeaders
 {
     public GroupLeaders(IGroupHost groups) => groups.LeaderChanged += _ => Changed.Raise();
 
-    /// <summary>Raised when any group may have another leader, or was restarted.</summary>
+    /// <summary>Raised when the leader of any Raft group might have changed, or when a group has restarted.</summary>
     public Signal Changed { get; } = new();
 }

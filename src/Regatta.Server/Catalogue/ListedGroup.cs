@@ -6,12 +6,12 @@ using Regatta.Tables;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// A table's Raft group that confirms no write, read barrier or watermark after the table was deleted or replaced, even if this node's
-/// catalogue lags. Thread-safe.
+/// Wraps a table's Raft group so that writes, read barriers and leadership checks fail once the table has been deleted or replaced, even if
+/// this node's copy of the catalogue lags. Thread-safe.
 /// </summary>
 /// <remarks>
-/// A <see cref="RetireCommand"/> is committed before the catalogue drops a table. So a call that begins after the drop has applied that
-/// command when it completes. Only then does it need a read barrier on the catalogue. See decision 0061.
+/// A <see cref="RetireCommand"/> is committed to the table before the catalogue drops it, so any call that starts after the drop sees that
+/// command by the time it completes. Only calls that see it need a read barrier on the catalogue. See decision 0061.
 /// </remarks>
 internal sealed class ListedGroup(ITableGroup group, TableCatalogue catalogue) : ITableGroup
 {

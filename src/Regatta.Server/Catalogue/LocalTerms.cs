@@ -5,17 +5,17 @@ using Google.Protobuf;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// Gives this node's Raft term of a table, with an id that says which other terms it can be compared with. Clients take a node for stale if
-/// it has a lower term under the same id. Thread-safe.
+/// Provides a table's Raft term on this node, and a cluster id within which terms are comparable. Clients consider a node stale if it
+/// reports a lower term than they have seen for the same cluster id. Thread-safe.
 /// </summary>
 /// <param name="site">Id of this site.</param>
 internal sealed class LocalTerms(Guid site, ServedTables tables)
 {
     /// <summary>
-    /// The id covers everything that counts terms separately: each site holds its own elections, each incarnation has its own Raft group,
-    /// and a site that continues from copied data directories uses terms again after its history break.
+    /// Returns a table's cluster id and Raft term. The id differs wherever terms are counted independently: between sites, between
+    /// incarnations of a table, and across a history break, because a site recovered from copied data directories reuses terms.
     /// </summary>
-    /// <returns>Zeros: this node does not have the table.</returns>
+    /// <returns>Zeros if this node does not have the table.</returns>
     public (ulong ClusterId, long Term) Of(ByteString name)
     {
         if ((tables.FindReplaced(name) ?? tables.Find(name)) is not { } table)

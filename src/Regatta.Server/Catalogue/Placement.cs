@@ -4,7 +4,9 @@ namespace Regatta.Server.Catalogue;
 
 /// <summary>Limits some sites to some tables. A pattern is a name, or a prefix followed by *. Immutable.</summary>
 /// <param name="Sites">A pattern for the names of sites.</param>
-/// <param name="Tables">Patterns for tables. A staged table includes its draft and rings. Empty: the site was forgotten.</param>
+/// <param name="Tables">
+/// Patterns for the allowed tables. A staged table includes its draft and rings. Empty if an operator has removed (forgotten) the site.
+/// </param>
 internal sealed record Placement(string Sites, ImmutableArray<string> Tables)
 {
     private const int MostPatterns = 100;
@@ -22,13 +24,13 @@ internal sealed record Placement(string Sites, ImmutableArray<string> Tables)
     /// <summary>Whether this covers every table that another placement does.</summary>
     public bool Includes(Placement other) => other.Tables.All(Covers);
 
-    /// <summary>The error that a limited site gives for a table; null: it has the table.</summary>
+    /// <summary>Returns the error for a request to a table that this placement excludes, or null if the table is allowed.</summary>
     public ServerError? Exclusion(string table) => Covers(table) ? null : new ServerError(
         ErrorKind.PermissionDenied,
         $"table '{table[..Math.Min(table.Length, TableName.MaxLength)]}' is not at this site: {this}; use another site, "
         + "or change that with `regatta limit set site-tables` at the leader site");
 
-    /// <summary>Why an operator cannot set this; null: it is valid.</summary>
+    /// <summary>Returns why the placement is invalid, or null if it is valid.</summary>
     public string? Problem()
     {
         if (Sites.Length is 0 or > TableName.MaxLength || Sites[..^1].Contains('*', StringComparison.Ordinal)
@@ -45,7 +47,7 @@ internal sealed record Placement(string Sites, ImmutableArray<string> Tables)
 
     public override int GetHashCode() => Sites.GetHashCode(StringComparison.Ordinal);
 
-    /// <summary>For error messages and the audit log.</summary>
+    /// <summary>Formats the placement for error messages and the audit log.</summary>
     public override string ToString() => IsForgotten
         ? $"site '{Sites}' was forgotten"
         : $"'{Sites}' has only {string.Join(',', Tables.Take(MostShown))}{(Tables.Length > MostShown ? ",..." : "")}";

@@ -8,7 +8,7 @@ namespace Regatta.Server.Catalogue;
 /// <summary>Queries on the protobuf messages of releases. A value of null stands for a key that does not exist.</summary>
 internal static class ReleaseMessages
 {
-    // Time enough for applications to answer.
+    // The longest that a rollback is observed in one ring before it moves on. Long enough for applications to respond.
     private const long LongestRollbackBakeMs = 30_000;
 
     public static ByteString? OldValue(this ValueChange change) => change.HasBefore ? change.Before : null;
@@ -17,7 +17,7 @@ internal static class ReleaseMessages
 
     public static ByteString? NewValue(this Hotfix hotfix) => hotfix.HasValue ? hotfix.Value : null;
 
-    /// <returns>0 if there are none.</returns>
+    /// <returns>The highest hotfix id, or 0 if there are no hotfixes.</returns>
     public static long LatestId(this IEnumerable<Hotfix> hotfixes) => hotfixes.Select(static fix => fix.Id).DefaultIfEmpty().Max();
 
     public static ValueChange Change(ByteString key, ByteString? before, ByteString? after)
@@ -43,7 +43,10 @@ internal static class ReleaseMessages
     /// <returns>Null if the release is unknown, or no longer kept.</returns>
     public static Release? Find(this Decision decision, long release) => decision.Releases.FirstOrDefault(kept => kept.Id == release);
 
-    /// <summary>Whether the table has had a history break since the decision, or a new leader site during its release.</summary>
+    /// <summary>
+    /// Whether the release state needs recovery: the table has had a history break since the state was written, or the leader site has
+    /// changed while a release is in progress.
+    /// </summary>
     public static bool NeedsRecovery(this Decision decision, long historyBreak, SiteEpoch epoch) => decision.Phase != ReleasePhase.Removing
         && (decision.HistoryBreak != historyBreak || (decision.Release != 0 && decision.Epoch != epoch.Number));
 
@@ -61,18 +64,18 @@ internal static class ReleaseMessages
         return table.ReadChanges(release).Where(change => !overridden.Contains(change.Key));
     }
 
-    /// <summary>The keys that releases leave out.</summary>
+    /// <summary>The keys with an active hotfix. Releases do not change these keys.</summary>
     public static HashSet<ByteString> HotfixedKeys(this Decision decision) =>
         [.. decision.Hotfixes.Where(static fix => !fix.IsLifted).Select(static fix => fix.Key)];
 
     public static bool IsRollingBack(this Decision decision) => decision.Find(decision.Release) is { RollbackTo: > 0 };
 
-    /// <summary>The position of the ring that is being judged; -1: none.</summary>
+    /// <summary>The index of the ring in which the current release is being evaluated, or -1 if there is none.</summary>
     public static int RingIndex(this Decision decision) => decision.Rings.Select(static ring => ring.Name).ToList().IndexOf(decision.Ring);
 
     public static bool IsInLastRing(this Decision decision) => decision.Ring == decision.Rings[^1].Name;
 
-    /// <summary>How long the verdict must be a pass before the release leaves its ring.</summary>
+    /// <summary>How long the release must stay healthy in its current ring (group of sites) before it moves on.</summary>
     public static TimeSpan BakeTime(this Decision decision)
     {
         if (decision.Phase == ReleasePhase.AwaitingApproval || (decision.IsRollingBack() && decision.IsInLastRing()))
@@ -84,7 +87,10 @@ internal static class ReleaseMessages
     public static bool IsOverdue(this Decision decision, DateTimeOffset now) =>
         decision.DeadlineMs > 0 && now.ToUnixTimeMilliseconds() >= decision.DeadlineMs;
 
-    /// <summary>A copy of what is kept about the release in progress. After a recovery, the decision may have that of another.</summary>
+    /// <summary>
+    /// Returns a copy of the stored health evidence for the current release. Returns empty evidence if the stored evidence belongs to
+    /// another release, which can happen after a recovery.
+    /// </summary>
     public static KeptEvidence CopyKept(this Decision decision) =>
         decision.Kept?.Release == decision.Release ? decision.Kept.Clone() : new KeptEvidence { Release = decision.Release };
 

@@ -9,8 +9,9 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// Resolves a staged table to the ring of this site. Until the node has that ring, the staged table serves its readers itself. Lookups
-/// never wait, and allocate only after a change or while the ring is missing. Thread-safe.
+/// Redirects reads of a staged table to this site's ring table, which holds the content released to this site. Until the node has the ring
+/// table, reads use the staged table itself. Lookups never wait, and allocate only after a change or while the ring table is missing.
+/// Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0051-appendix.md.</remarks>
 internal sealed class RingAlias(
@@ -18,23 +19,25 @@ internal sealed class RingAlias(
 {
     private (ServedTable Source, long Planned)[] _announced = [];
 
-    /// <summary>Raised soon after the source of any staged table has changed.</summary>
+    /// <summary>Raised shortly after the reads of any staged table have been redirected to a different table.</summary>
     public Signal Changed { get; } = new();
 
-    /// <summary>This node's ring of a staged table; otherwise the table itself.</summary>
+    /// <summary>
+    /// Returns the table to read from: this site's ring table if the table is staged and the node has it, else the table itself.
+    /// </summary>
     public ServedTable Serving(ServedTable table) => Resolve(table)?.Ring ?? table;
 
-    /// <summary>False once the table has been deleted or replaced.</summary>
+    /// <summary>Whether the table's reads could still be redirected to a ring table. False once it has been deleted or replaced.</summary>
     public bool MayGetRing(ServedTable table) => served.Snapshot.Find(table.Name) == table;
 
-    /// <summary>Staged releases are being removed from the table, and with them the names of its draft and rings.</summary>
+    /// <summary>Whether staged releases are being turned off for the table, which also removes its draft and ring tables.</summary>
     public bool IsEnding(ServedTable table) => staged.DecisionOf(table)?.Phase == ReleasePhase.Removing;
 
     /// <summary>The header with the newest revision that the table's readers see.</summary>
     public ReplyHeader Newest(ServedTable table) =>
         Resolve(table) is { } choice ? table.Header(choice.Shown(choice.Source.Group.Reader.Revision)) : table.Header();
 
-    /// <returns>Null unless this is a staged table that has arrived.</returns>
+    /// <returns>Null if the table is not staged, or if this node has not finished its initial sync of the table.</returns>
     public RingChoice? Resolve(ServedTable? table)
     {
         if (table?.Group.Reader.Staging is not { IsStaged: true, IsRing: false })
@@ -54,12 +57,12 @@ internal sealed class RingAlias(
         }
     }
 
-    /// <summary>Runs until it is cancelled.</summary>
+    /// <summary>Raises <c>Changed</c> whenever the reads of a staged table move to a different table. Runs until cancelled.</summary>
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(AnnounceAsync, [served.Published], time, logger, stopping);
 
     private RingChoice? Choose(ServedTable table, (TableSnapshot Tables, long Revision) now)
     {
-        // A backup that is restored under another name gets no rings.
+        // A staged table that was restored from a backup under another name has no ring tables.
         if (staged.DecisionOf(table) is not { } decision || decision.Table != table.Name)
             return null;
         string name = decision.Plan.RingOf(options.ClusterName).Name;
@@ -69,14 +72,14 @@ internal sealed class RingAlias(
         ServedTable? current = now.Tables.Find(table.Name);
         if (current == table)
             return choice with { MadeAt = now };
-        // After a restore, the former table keeps its own ring until the new table arrives.
+        // A restore has replaced this table. Keep reading from its old ring table until this node has synced the new table.
         return current is { HasArrived: false } && ring?.Group.Reader.Staging.Fork < current.First ? choice : choice with { Ring = null };
     }
 
     private Task<TimeSpan> AnnounceAsync(NextChange next, CancellationToken stopping)
     {
         IReadOnlyList<ServedTable> tables = served.Snapshot.Tables;
-        // A source changes with the table's plan, and when a ring arrives.
+        // Watch for the two events that redirect reads: a staged table's plan changes, or a ring table finishes its initial sync.
         HashSet<string> names = [.. tables.Select(static table => table.Name).Where(StagedName.IsCompanion).Select(StagedName.TableOf)];
         ServedTable[] watched = [.. tables.Where(table =>
             StagedName.IsRing(table.Name) ? !table.HasArrived : names.Contains(table.Name) || table.Group.Reader.Staging.IsStaged)];

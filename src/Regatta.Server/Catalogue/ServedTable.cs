@@ -29,10 +29,13 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     /// <summary>The size limits of requests to this table.</summary>
     public Limits Limits { get; init; } = Limits.Default;
 
-    /// <summary>See <see cref="CatalogueState.IsReadOnly"/>; as of the reconciler's last pass. No lease expires while it is set.</summary>
+    /// <summary>
+    /// Whether an import blocks writes (<see cref="CatalogueState.IsReadOnly"/>), as last read from the catalogue. Leases do not expire
+    /// while this is true.
+    /// </summary>
     public bool IsReadOnly { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
-    /// <summary>The cache of <see cref="RingAlias"/>.</summary>
+    /// <summary>The cached result of the last <see cref="RingAlias"/> lookup for this table.</summary>
     public RingChoice? LastChoice { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     public TableFreshness Freshness { get; } = new(group);
@@ -42,11 +45,13 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     /// <summary>Timestamp of when this node opened the table.</summary>
     public long Opened { get; init; }
 
-    /// <summary>Whether this node has a complete state of the table. An incomplete one would show missing keys as deleted.</summary>
+    /// <summary>
+    /// Whether this node has finished its initial sync of the table. Before that, keys not yet copied would appear deleted.
+    /// </summary>
     public bool HasArrived => (CompleteAt == 0 || CompleteAt <= Group.Reader.Revision) && !Group.Reader.IsErased;
 
     /// <summary>
-    /// The table that had this name before a restore. It changes no more, and is kept until this one has arrived. Null: there is none.
+    /// The table that had this name before a restore, or null. It no longer changes, and is kept until this node has synced the new table.
     /// </summary>
     public ServedTable? Replaced
     {
@@ -54,18 +59,18 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
         set => _replaced = value;
     }
 
-    /// <summary>Why the table is not served while it has not arrived.</summary>
+    /// <summary>The error message for requests that come before this node has finished its initial sync of the table.</summary>
     public string NotArrived => $"table '{Name}' has not arrived at this node yet: " + (CompleteAt < Arrival.Unknown
         ? $"it has revision {Group.Reader.Revision} of {CompleteAt}"
         : "it waits for the leader site's first answer");
 
     private long CompleteAt => Math.Max(First, Arrival.Revision);
 
-    /// <summary>Completes when the table has arrived, or when the wait is cancelled.</summary>
+    /// <summary>Completes when this node has finished its initial sync of the table, or when the wait is cancelled.</summary>
     public Task WaitForArrivalAsync(TimeProvider time, CancellationToken cancellationToken) =>
         HasArrived ? Task.CompletedTask : NextChange.TryUntilAsync(next => WatchedBy(next).HasArrived, time, cancellationToken);
 
-    /// <summary>Ends a wait when this table may have arrived, or has changed after its arrival.</summary>
+    /// <summary>Makes <c>next</c> wake up when this table might have finished its initial sync, or when it changes after that.</summary>
     public ServedTable WatchedBy(NextChange next)
     {
         next.Of(Arrival.Changed);

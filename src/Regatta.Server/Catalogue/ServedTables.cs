@@ -15,43 +15,44 @@ internal sealed class ServedTables
 
     public TableSnapshot Snapshot => _snapshot;
 
-    /// <summary>The arrival of the catalogue.</summary>
+    /// <summary>The revision that this node's copy of the catalogue must reach to finish its initial sync.</summary>
     public Arrival CatalogueArrival { get; init; } = new(0);
 
     /// <summary>
-    /// Whether the catalogue has arrived, and its tables are open. Until then this node knows neither all tables nor the access rules.
+    /// Whether this node has finished its initial sync of the catalogue and opened the listed tables. Until then it knows neither all
+    /// tables nor the access rules.
     /// </summary>
     public bool HasCatalogue => _snapshot.Revision >= CatalogueArrival.Revision;
 
-    /// <summary>Why nothing is served; null while tables are.</summary>
+    /// <summary>The error that all calls get once the node has stopped or failed. Null while the node is serving.</summary>
     public ServerError? Closed => _closed;
 
     /// <summary>
-    /// The node has started without a majority, and serves what its own disk has. It completes its start when there is a majority.
+    /// Whether the node started without a quorum and is serving the data on its own disk. Startup completes once a quorum is reachable.
     /// </summary>
     public bool IsProvisional { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     /// <summary>Raised when a snapshot is published: after every change of the catalogue.</summary>
     public Signal Published { get; } = new();
 
-    /// <summary>Raised when this site gets another placement.</summary>
+    /// <summary>Raised when this site's placement (the set of tables that it is allowed to have) changes.</summary>
     public Signal PlacementChanged { get; } = new();
 
-    /// <exception cref="ServerException">This site may not have the table.</exception>
+    /// <exception cref="ServerException">This site is not allowed to have the table.</exception>
     public void ThrowIfExcluded(ByteString name)
     {
         if (_snapshot.Exclusion(name.Span) is { } exclusion)
             throw exclusion.ToException();
     }
 
-    /// <exception cref="ServerException">The node does not serve.</exception>
+    /// <exception cref="ServerException">The node is stopping or has failed.</exception>
     public void ThrowIfClosed()
     {
         if (_closed is { } closed)
             throw closed.ToException();
     }
 
-    /// <exception cref="ServerException">A list of the tables would be incomplete, or the node does not serve.</exception>
+    /// <exception cref="ServerException">The node has not received the list of tables yet, is stopping, or has failed.</exception>
     public void ThrowUnlessListed()
     {
         ThrowIfClosed();
@@ -59,12 +60,16 @@ internal sealed class ServedTables
             throw ServerError.Unavailable($"the list of tables has not arrived at this node yet; {Elsewhere}").ToException();
     }
 
-    /// <exception cref="ServerException">The table does not exist, has not arrived or is damaged, or the node does not serve.</exception>
+    /// <exception cref="ServerException">
+    /// The table does not exist, is still in its initial sync or is damaged, or the node is stopping or has failed.
+    /// </exception>
     public ServedTable Get(ByteString name) => GetOpen(name) is var table && table.HasArrived
         ? table
         : throw ServerError.Unavailable($"{table.NotArrived}; {Elsewhere}").ToException();
 
-    /// <summary>As <see cref="Get"/>, but also a table that has not arrived: for calls that do not show its content.</summary>
+    /// <summary>
+    /// Like <see cref="Get"/>, but also returns a table that is still in its initial sync. For calls that do not expose its content.
+    /// </summary>
     public ServedTable GetOpen(ByteString name)
     {
         if (_snapshot.TryGet(name.Span, out ServedTable? table) && _closed is null)
@@ -76,13 +81,13 @@ internal sealed class ServedTables
     }
 
     /// <summary>
-    /// The last complete state under this name, while the table that replaces it has not arrived; otherwise null. Only for calls that
-    /// accept stale data.
+    /// Returns the previous table of this name while this node is still syncing the table that replaces it, or null otherwise. Only for
+    /// calls that accept stale data.
     /// </summary>
     public ServedTable? FindReplaced(ByteString name) =>
         _closed is null && Find(name) is { Replaced: { Group.Withheld: null } replaced, HasArrived: false } ? replaced : null;
 
-    /// <summary>The table, also if it is not served now; null: this node does not have it.</summary>
+    /// <summary>Returns the table even if it cannot currently be served, or null if this node does not have it.</summary>
     public ServedTable? Find(ByteString name) => _snapshot.TryGet(name.Span, out ServedTable? table) ? table : null;
 
     public void Publish(TableSnapshot snapshot)
@@ -94,6 +99,6 @@ internal sealed class ServedTables
             PlacementChanged.Raise();
     }
 
-    /// <summary>The first reason is kept.</summary>
+    /// <summary>Makes all further calls fail with the given reason. If called more than once, the first reason is kept.</summary>
     public void Close(string reason) => _closed ??= new ServerError(ErrorKind.Unavailable, reason);
 }

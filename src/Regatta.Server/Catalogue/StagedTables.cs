@@ -3,12 +3,12 @@ using Regatta.Protocol.Peer;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>Finds this node's staged tables and their rings, and reads their hidden records. Thread-safe.</summary>
+/// <summary>Finds this node's staged tables and their ring tables, and reads the release state stored in them. Thread-safe.</summary>
 internal sealed class StagedTables(ServedTables served)
 {
     private readonly ConditionalWeakTable<ServedTable, Tuple<long, Decision?>> _decisions = [];
 
-    /// <summary>Without their rings.</summary>
+    /// <summary>All staged tables that this node has finished syncing, excluding their ring tables.</summary>
     public IEnumerable<ServedTable> All =>
         served.Snapshot.Tables.Where(static table => table.Group.Reader.Staging is { IsStaged: true, IsRing: false } && table.HasArrived);
 
@@ -18,14 +18,17 @@ internal sealed class StagedTables(ServedTables served)
         ? $"'{name}' is a draft or a ring; use the name '{StagedName.TableOf(name)}'"
         : $"table '{name}' does not use staged releases; set them up with `regatta release init {name} --plan FILE`");
 
-    /// <param name="ring">Must have arrived.</param>
+    /// <param name="ring">A ring table that has finished its initial sync on this node.</param>
     public static RingState StateOf(ServedTable ring)
     {
         using StagedView view = Open(ring);
         return view.ReadRingState();
     }
 
-    /// <summary>The table's latest decision; null if it is not staged. The result is shared and must not be changed.</summary>
+    /// <summary>
+    /// Returns the table's latest decision (the record of what each ring should contain), or null if the table is not staged. The result is
+    /// shared and must not be modified.
+    /// </summary>
     public Decision? DecisionOf(ServedTable table)
     {
         if (!_decisions.TryGetValue(table, out Tuple<long, Decision?>? cached) || cached.Item1 != table.Group.Reader.Revision)
@@ -38,7 +41,7 @@ internal sealed class StagedTables(ServedTables served)
     }
 
     /// <summary>Waits for a condition on a table, its draft and its rings.</summary>
-    /// <returns>False: the wait was cancelled.</returns>
+    /// <returns>False if the wait was cancelled.</returns>
     public Task<bool> TryUntilAsync(string name, Func<bool> holds, TimeProvider time, CancellationToken token) => NextChange.TryUntilAsync(
         next =>
         {
@@ -49,11 +52,13 @@ internal sealed class StagedTables(ServedTables served)
         },
         time, token);
 
-    /// <summary>All tables that are named like rings of this one, including obsolete ones.</summary>
+    /// <summary>Returns all tables named <c>TABLE@RING</c> for the given table, including those of obsolete rings.</summary>
     public IEnumerable<ServedTable> NamedAfter(ServedTable table) =>
         served.Snapshot.Tables.Where(ring => StagedName.IsRing(ring.Name) && StagedName.TableOf(ring.Name) == table.Name);
 
-    /// <summary>Whether a table is a complete copy for this ring, not one left from an earlier plan or from before a restore.</summary>
+    /// <summary>
+    /// Whether a ring table is fully synced and current, rather than left over from an earlier plan or from before a restore.
+    /// </summary>
     public static bool Serves(ServedTable ring, ServedTable table, RingTarget target) =>
         ring.HasArrived && ring.Group.Reader.Staging is var staging && staging.Slot == target.Slot
             && staging.Since == table.Group.Reader.Staging.Since && staging.Fork >= table.First;

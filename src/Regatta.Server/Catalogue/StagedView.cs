@@ -7,12 +7,12 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// The keys and hidden records of a staged table or a ring, at one revision. A command made from it applies only at that revision.
-/// Not thread-safe.
+/// A read snapshot of a staged table or ring table: its keys, and its hidden records (metadata that clients do not see). A command built
+/// from the view applies only if the table is still at the view's revision. Not thread-safe.
 /// </summary>
 /// <remarks>
-/// Hidden record 0 is the <see cref="Decision"/> of a staged table, or the <see cref="RingState"/> of a ring. The record with a release's
-/// id has its changes, and the next one their hashes, if the release has failed.
+/// Hidden record 0 holds the <see cref="Decision"/> of a staged table, or the <see cref="RingState"/> of a ring. For a release with id N,
+/// record N holds its changes, and record N + 1 holds their hashes if the release has failed.
 /// </remarks>
 internal sealed class StagedView(ITableReader table, Incarnation incarnation) : IDisposable
 {
@@ -20,7 +20,7 @@ internal sealed class StagedView(ITableReader table, Incarnation incarnation) : 
 
     public ITableView Keys { get; } = table.OpenView();
 
-    // These are read after the view, in this order. If a forced promotion comes in between, it shows in the break.
+    // Initialization order matters: open the view, then read Epoch, then Break. A forced promotion in between then shows up in Break.
     public SiteEpoch Epoch { get; } = table.Epoch;
 
     public long Break { get; } = table.Break.Revision;
@@ -38,7 +38,7 @@ internal sealed class StagedView(ITableReader table, Incarnation incarnation) : 
     public Decision? ReadDecision() =>
         !Staging.IsRing && Keys.GetHidden(StateRecord) is { IsEmpty: false } record ? Decision.Parser.ParseFrom(record.Span) : null;
 
-    /// <summary>Only for a ring.</summary>
+    /// <summary>Reads the ring's release state. Valid only if this is a view of a ring table.</summary>
     public RingState ReadRingState() => RingState.Parser.ParseFrom(Keys.GetHidden(StateRecord).Span);
 
     public IReadOnlyList<ValueChange> ReadChanges(long release) => ReleaseChanges.Parser.ParseFrom(Keys.GetHidden(release).Span).Changes;

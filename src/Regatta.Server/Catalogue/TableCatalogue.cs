@@ -20,24 +20,26 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
 
     public ITableGroup Group { get; } = group;
 
-    /// <summary>The id of the history that this site has founded or follows.</summary>
+    /// <summary>The history id: a random id, generated with the first leader site, that all sites with the same data share.</summary>
     public Guid History => history;
 
     public Incarnation Incarnation => new(history, CatalogueKeys.CatalogueIncarnation);
 
     /// <summary>
-    /// The leader site runs Go Regatta: it has other group numbers, no epochs and no staleness, and compares no histories. This
-    /// ends with the first epoch. A new follower of the promoted site has the same history id and no epoch yet; it serves no client
-    /// until its catalogue has arrived.
+    /// Whether the leader site runs Go Regatta (jamf/regatta), which numbers groups differently and has no epochs, staleness reports or
+    /// divergence checks. Becomes false with the first promotion. It can briefly be true at a new follower of the promoted site, but that
+    /// follower serves no clients until it has synced the catalogue.
     /// </summary>
     public bool FollowsGoRegatta => _mayFollowGo && Epoch.Number == 0;
 
-    /// <summary>The site epoch as this node knows it.</summary>
+    /// <summary>The current site epoch (the numbered period of one leader site), as far as this node knows.</summary>
     public SiteEpoch Epoch => Group.Reader.Epoch;
 
     public CataloguePlace Place => new(Epoch, Group.Reader.Revision);
 
-    /// <summary>The leader site has answered with this history id, so it is the site that has taken over from Go Regatta.</summary>
+    /// <summary>
+    /// Records that the leader site no longer runs Go Regatta. Call this when the leader site replies with our history id.
+    /// </summary>
     public void NoteRegattaLeaderSite() => _mayFollowGo = false;
 
     /// <summary>Describes the catalogue's Raft group.</summary>
@@ -47,7 +49,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         return spec with
         {
             FlushesAtOnce = true,
-            // A lost site may return after weeks, with revocations that only its changelog has.
+            // Keep the changelog: a lost site can return after weeks, with access revocations that are recorded nowhere else.
             KeepsOldChanges = true,
             UsesReserve = command => IsDeletion(command) || spec.UsesReserve(command),
         };
@@ -70,15 +72,15 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
             ProposalOutcome outcome = await Group.ProposeAsync(
                 new TxnCommand([Absent(key), Same(deleted, seen)], [new TxnOp.Put(key, record, WantPrevious: false)], []),
                 cancellationToken);
-            // Otherwise a table of that name was deleted meanwhile.
+            // Retry only if the transaction failed and a table of this name was deleted concurrently.
             if (outcome.Result is not TxnResult { Succeeded: false } || Written(deleted) == seen)
                 return outcome;
         }
     }
 
     /// <summary>
-    /// At a follower site of Go Regatta: gives a name to a new, empty table for a shard of that site. It replaces an existing table as a
-    /// restore does. <see cref="ReplicatedResult.IsApplied"/> is false if the catalogue has changed since <paramref name="seen"/>.
+    /// Creates an empty table to replicate a shard of a Go Regatta leader site. Like a restore, it replaces any table of that name.
+    /// <see cref="ReplicatedResult.IsApplied"/> is false if the catalogue has changed since revision <paramref name="seen"/>.
     /// </summary>
     public ValueTask<ProposalOutcome> FollowShardAsync(long seen, string name, long shard, CancellationToken cancellationToken)
     {
@@ -90,11 +92,14 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         return Group.ProposeAsync(new ReplicatedBatch(Incarnation, seen, [change]), cancellationToken);
     }
 
-    /// <summary>As <see cref="ForgetAsync"/>, with the condition and the result of <see cref="FollowShardAsync"/>.</summary>
+    /// <summary>
+    /// Removes a table like <see cref="ForgetAsync"/>, but only if the catalogue is still at revision <c>seen</c>. The result is the same
+    /// as for <see cref="FollowShardAsync"/>.
+    /// </summary>
     public ValueTask<ProposalOutcome> ForgetShardAsync(long seen, CatalogueTable table, CancellationToken cancellationToken) =>
         Group.ProposeAsync(new ReplicatedBatch(Incarnation, seen, [Forgetting(table, revision: 0)]), cancellationToken);
 
-    /// <summary>The highest known revision of earlier tables of that name; null: there were certainly none.</summary>
+    /// <summary>Returns the highest known revision of earlier tables with this name, or null if there certainly were none.</summary>
     public long? FormerRevision(string name)
     {
         if (Group.Reader.Get(CatalogueKeys.Deleted(name), withValue: true) is { Found: true } deleted)
@@ -106,35 +111,45 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// <summary>Whether a table of that name was ever deleted.</summary>
     public bool HasDeleted(string name) => Written(CatalogueKeys.Deleted(name)) > 0;
 
-    /// <summary>Whether a client has seen the table after its last deletion here: it was created again, or a recovery undid that.</summary>
+    /// <summary>
+    /// Whether the revision that a client has seen is from after the last deletion of the table that this node knows of. If so, the table
+    /// was recreated, or a recovery undid the deletion.
+    /// </summary>
     public bool IsAfterDeletion(string name, long seen) => HasDeleted(name) && HistoryBreak.IsBetween(FormerRevision(name) ?? 0, seen);
 
-    /// <summary>The revision for a history break that is made now.</summary>
+    /// <summary>
+    /// Returns the revision above <c>known</c> that a table should jump to in a history break, based on the current time.
+    /// </summary>
     public long BreakAbove(long known) => HistoryBreak.Above(known, time.GetUtcNow(), ClockOffset);
 
-    /// <summary>What operators have added to all history breaks.</summary>
+    /// <summary>
+    /// The sum of all <c>--bump-revision</c> values so far. It is added to the target of every revision jump (history break).
+    /// </summary>
     public long ClockOffset => Recovery?.ClockOffset ?? 0;
 
-    /// <summary>What the operator has added to the history breaks of the latest forced promotion.</summary>
+    /// <summary>The <c>--bump-revision</c> that the operator gave for the latest forced promotion.</summary>
     public long Bump => Recovery?.Bump ?? 0;
 
     /// <summary>The revision of the last <see cref="NoteRecovery"/>; 0: there was none.</summary>
     public long RecoveryRevision =>
         Group.Reader.Get(CatalogueKeys.Recovery.Span, withValue: false) is { Found: true } read ? read.Header.ModRevision : 0;
 
-    /// <summary>The write that notes that the leader site has lost writes. From then on new tables begin with a history break.</summary>
-    /// <param name="bump">Raises all later history breaks.</param>
+    /// <summary>
+    /// Returns the put that records that the leader site has lost writes. Tables created after that start with a revision jump (history
+    /// break).
+    /// </summary>
+    /// <param name="bump">An amount to add to the revisions of all later history breaks.</param>
     public PutCommand NoteRecovery(long bump) => new(
         CatalogueKeys.Recovery,
         CatalogueRecords.Encode(new RecoveryRecord(CatalogueRecords.CurrentFormat, ClockOffset + bump, bump)),
         WantPrevious: false);
 
     /// <summary>
-    /// Begins a site epoch. A forced one notes in the same step that a leader site was lost. <see cref="ReplicatedResult.IsApplied"/> is
-    /// false if a later epoch has begun.
+    /// Begins a site epoch (the period of a new leader site). A forced promotion also records, atomically, that a leader site was lost.
+    /// <see cref="ReplicatedResult.IsApplied"/> is false if a later epoch has begun.
     /// </summary>
-    /// <param name="bump">Raises the history breaks of a forced epoch, and all later ones.</param>
-    /// <param name="more">Further writes of a forced epoch's step.</param>
+    /// <param name="bump">For a forced promotion, an amount to add to the revisions of its history breaks and of all later ones.</param>
+    /// <param name="more">For a forced promotion, additional writes to apply atomically with it.</param>
     public async ValueTask<ProposalOutcome> BeginEpochAsync(
         SiteEpoch epoch, long bump, PutCommand[] more, CancellationToken cancellationToken)
     {
@@ -146,7 +161,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
                 return await Group.ProposeAsync(begin, cancellationToken);
             ProposalOutcome outcome = await Group.ProposeAsync(
                 new ReplicatedBatch(Incarnation, revision, [begin, NoteRecovery(bump), .. more]), cancellationToken);
-            // Otherwise changes of the former leader site have come first.
+            // Retry if the batch was not applied because changes from the former leader site were committed first.
             if (outcome.Result is not ReplicatedResult { IsApplied: false })
                 return outcome;
         }
@@ -161,16 +176,16 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         Group.ProposeAsync(Removal(table, revision, [Tombstone(table)]), cancellationToken);
 
     /// <summary>
-    /// Removes a table without a tombstone, and the tombstones of the tables that it has replaced. So every site quarantines its copies
-    /// instead of deleting them: a replaced table may be the last complete state.
+    /// Removes a table without writing a tombstone, and deletes the tombstones of the tables that it replaced. Every site then quarantines
+    /// its copies instead of deleting them, because a replaced table might be the last full copy of the data.
     /// </summary>
     /// <param name="revision">The table's highest known revision.</param>
     public ValueTask<ProposalOutcome> ForgetAsync(CatalogueTable table, long revision, CancellationToken cancellationToken) =>
         Group.ProposeAsync(Forgetting(table, revision), cancellationToken);
 
     /// <summary>
-    /// Begins to restore a table: creates its group on all nodes, which nobody can use. <see cref="TxnResult.Succeeded"/> is false if a
-    /// table of that name is being restored already; else the new table's number follows from the result's revision.
+    /// Begins to restore a table by creating its Raft group on all nodes, hidden from clients. <see cref="TxnResult.Succeeded"/> is false
+    /// if a table of that name is already being restored. Otherwise the result's revision determines the new table's number.
     /// </summary>
     public ValueTask<ProposalOutcome> BeginRestoreAsync(
         string name, long nodeId, long epoch, long first, TableImport? import, CancellationToken cancellationToken)
@@ -182,8 +197,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     }
 
     /// <summary>
-    /// Gives a restored table its name. <see cref="TxnResult.Succeeded"/> is false if the restore was given up, or if the name does not
-    /// belong to <paramref name="replaced"/>.
+    /// Completes a restore by publishing the table under its final name. <see cref="TxnResult.Succeeded"/> is false if the restore was
+    /// aborted, or if the name no longer belongs to <paramref name="replaced"/>.
     /// </summary>
     /// <param name="replaced">The table that has the name now, which is deleted; null: none.</param>
     public ValueTask<ProposalOutcome> EndRestoreAsync(
@@ -214,7 +229,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
             new TxnCommand([Same(key, table.Written)], [new TxnOp.Put(key, record, WantPrevious: false)], []), cancellationToken);
     }
 
-    /// <summary>Deletes what was restored so far. No effect if the table has its name already.</summary>
+    /// <summary>Aborts a restore and deletes the data restored so far. Has no effect if the restore has already completed.</summary>
     public ValueTask<ProposalOutcome> GiveUpRestoreAsync(CatalogueRestore restore, CancellationToken cancellationToken)
     {
         byte[] key = CatalogueKeys.Restore(restore.Name);
@@ -260,15 +275,15 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
             }
             catch (TableClosedException) when (view.Ending.IsCancellationRequested)
             {
-                // The new state is in place before the views of the former one end.
+                // Retry at once: a snapshot's new state is installed before the views of the old state are closed.
             }
         }
     }
 
     /// <summary>
-    /// Completes when the catalogue has another content than at this place: because of new changes, or because its state was replaced.
+    /// Completes when the catalogue differs from the version <c>seen</c>, because of new writes or because its state was replaced.
     /// </summary>
-    /// <returns>Whether there were only new changes.</returns>
+    /// <returns>True if the catalogue only advanced. False if its revision went back or its epoch changed.</returns>
     public async Task<bool> WaitForChangeAsync(CataloguePlace seen, CancellationToken cancellationToken)
     {
         // Reuse one wait for all iterations: cancelling it throws exceptions, which are slow.
@@ -288,7 +303,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     }
 
     /// <summary>As <see cref="WaitForChangeAsync"/>, but a group that has stopped does not end the wait.</summary>
-    /// <returns>False: the wait was cancelled.</returns>
+    /// <returns>False if the wait was cancelled.</returns>
     public async Task<bool> TryWaitForChangeAsync(CataloguePlace seen, CancellationToken cancellationToken)
     {
         while (Place == seen && !cancellationToken.IsCancellationRequested)
@@ -301,7 +316,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         return Place != seen;
     }
 
-    /// <summary>Where other sites find a node. No effect if that is known.</summary>
+    /// <summary>Records the address at which other sites reach a node. Writes nothing if the stored record is up to date.</summary>
     public async Task RegisterAsync(SiteNodeRecord node, CancellationToken cancellationToken)
     {
         byte[] key = CatalogueKeys.SiteNode(node.Site, node.NodeId);
@@ -310,10 +325,12 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
             await Group.ProposeAsync(new PutCommand(key, record, WantPrevious: false), cancellationToken);
     }
 
-    /// <summary>The nodes that serve other sites, as far as this node knows them.</summary>
+    /// <summary>Returns the registered nodes, of all sites, that have an address for replication. Reads this node's state.</summary>
     public ImmutableArray<SiteNodeRecord> SiteNodes() => Parsed().Addressed;
 
-    /// <summary>The same, and the nodes without an address. The array stays the same while the catalogue does.</summary>
+    /// <summary>
+    /// Returns the registered nodes of all sites, even those without an address. Returns the same array until the catalogue changes.
+    /// </summary>
     public ImmutableArray<SiteNodeRecord> AllSiteNodes() => Parsed().All;
 
     /// <summary>A site's name, or its id if the catalogue does not list it.</summary>
@@ -355,7 +372,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     private TxnCommand Forgetting(CatalogueTable table, long revision)
     {
         List<long> line = [table.GroupId];
-        // Each replacement has a higher group id than the table before it.
+        // Follow the chain of replaced tables backwards. One descending pass suffices, because a replacement always has a higher id.
         foreach (long groupId in Read().Dropped.OrderDescending())
         {
             if (FindTombstone(groupId)?.ReplacedBy == line[^1])
@@ -365,7 +382,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         return Removal(table, revision, line.Skip(1).Select(static id => Delete(CatalogueKeys.Tombstone(id))));
     }
 
-    /// <summary>Takes a table's name away, and keeps its last revision for the next table of that name.</summary>
+    /// <summary>Builds the transaction that deletes a table's record and saves its last revision for the next table of that name.</summary>
     private static TxnCommand Removal(CatalogueTable table, long revision, IEnumerable<TxnOp> tombstones)
     {
         byte[] key = CatalogueKeys.Table(table.Name);
@@ -380,7 +397,9 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
 
     private static Compare Absent(byte[] key) => Same(key, 0);
 
-    /// <summary>The key was last written at this revision; 0: it does not exist.</summary>
+    /// <summary>
+    /// Builds the condition that the key's mod revision equals <c>written</c>. Pass 0 to require that the key does not exist.
+    /// </summary>
     public static Compare Same(byte[] key, long written) =>
         new(KeyRange.Single(key), CompareOperator.Equal, CompareTarget.ModRevision, default, written);
 

@@ -8,26 +8,26 @@ internal sealed class TableLimit(long nodeId, OpenFileLimit files)
 {
     public long Files => files.Files;
 
-    /// <summary>No further tables are created at this number.</summary>
+    /// <summary>The number of tables at which the node refuses to create more.</summary>
     public int Most => files.MaxTables;
 
     /// <summary>
-    /// No further tables are opened at this number. It is higher than the limit for creating, because tables created concurrently on
-    /// several nodes may exceed that one slightly.
+    /// The maximum number of tables that the node opens. It is slightly above the limit for creating tables, which concurrent requests on
+    /// several nodes can overshoot.
     /// </summary>
     public int MostOpen => Most + Math.Min(Most / 8, 8);
 
     /// <summary>Whether the operator should raise the limit.</summary>
     public bool IsNear(int tables) => tables >= 0.8 * Most;
 
-    /// <summary>A table of the catalogue that this node does not open.</summary>
+    /// <summary>Creates the error for a table that this node has not opened because of its limit of open files.</summary>
     public ServerError NotOpened(string table) => new(
         ErrorKind.Unavailable,
         string.Create(CultureInfo.InvariantCulture,
             $"table '{table}' is not open on node {nodeId}, which serves {MostOpen} tables: "
                 + $"more would exceed its limit of {Files} open files. {Advice}"));
 
-    /// <summary>The site has as many tables as a node can open.</summary>
+    /// <summary>Builds the error message for creating a table when the site already has as many as one of its nodes can open.</summary>
     public static string TooMany(long nodeId, int most) =>
         string.Create(CultureInfo.InvariantCulture, $"node {nodeId} can open {most} tables within its limit of open files. {Advice}");
 

@@ -40,13 +40,15 @@ internal sealed class TableSnapshot
     /// <summary>Tables that cannot be served, with the reason.</summary>
     public IReadOnlyDictionary<string, ServerError> Faults { get; }
 
-    /// <summary>What limits this site; null: it has all tables.</summary>
+    /// <summary>The placement that limits this site to certain tables, or null if the site has all tables.</summary>
     public Placement? Placement { get; init; }
 
-    /// <summary>The tables that this site may not have. Their Raft groups run, but are neither pulled nor served.</summary>
+    /// <summary>
+    /// The tables that this site is not allowed to have. Their Raft groups run, but their data is neither fetched nor served.
+    /// </summary>
     public IReadOnlyList<ServedTable> Excluded { get; init; } = [];
 
-    /// <summary>Why this site does not have a table of that name; null: it may.</summary>
+    /// <summary>Returns an error if this site is not allowed to have the named table, or null otherwise.</summary>
     public ServerError? Exclusion(ReadOnlySpan<byte> name) => Placement?.Exclusion(Encoding.UTF8.GetString(name));
 
     public ServerError? Fault(ReadOnlySpan<byte> name) =>

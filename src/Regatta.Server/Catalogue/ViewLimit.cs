@@ -21,7 +21,7 @@ internal sealed class ViewLimit(int most, string calls)
             return _idle.Task.WaitAsync(cancellationToken);
     }
 
-    /// <summary>Dispose this together with the view.</summary>
+    /// <summary>Reserves a slot for one open view. Dispose the result when the view is closed.</summary>
     /// <exception cref="ServerException">The limit is reached.</exception>
     public IDisposable Take()
     {

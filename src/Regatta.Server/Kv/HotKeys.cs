@@ -14,7 +14,7 @@ internal sealed class HotKeys(TimeProvider time)
 {
     public const int Kept = 512;
 
-    // A power of two.
+    // One in this many calls is sampled. Must be a power of two.
     private const int Sampled = 32;
 
     private const int MostReported = 100;
@@ -44,7 +44,7 @@ internal sealed class HotKeys(TimeProvider time)
             Add(table, key, isWrite: false);
     }
 
-    /// <summary>Of this node, during the last five to ten seconds.</summary>
+    /// <summary>Returns the busiest keys and tables on this node over the last five to ten seconds.</summary>
     public HotKeysResponse Latest()
     {
         lock (_gate)

@@ -8,9 +8,9 @@ using Regatta.Server.Sites.Staleness;
 namespace Regatta.Server.Kv;
 
 /// <summary>
-/// Refuses and ends the calls of clients that would rather try another node than wait at one without a leader (<see
-/// cref="Call.RequiresLeader"/>). The leader is that of the table in this site; with <see cref="EtcdOptions.NeedsLeaderSite"/> a follower
-/// site's table must also be fresh. Thread-safe.
+/// Fails calls and streams that set <see cref="Call.RequiresLeader"/> while their table has no Raft leader in this site, so that the client
+/// can try another node. With <see cref="EtcdOptions.NeedsLeaderSite"/>, a follower site also fails them while its copy is too stale.
+/// Thread-safe.
 /// </summary>
 /// <param name="electionTimeout">The shortest time after which a node starts an election.</param>
 internal sealed class LeaderPresence(
@@ -24,10 +24,15 @@ internal sealed class LeaderPresence(
 
     private static readonly TimeSpan LargestStaleness = TimeSpan.FromSeconds(10);
 
-    /// <summary>True also for a table that this node does not have: the call itself reports that.</summary>
+    /// <summary>
+    /// Whether the table has a Raft leader. Also true for an unknown table, so that the call fails with its usual error instead.
+    /// </summary>
     public bool HasLeader(ByteString name) => tables.Find(name) is not { } table || (IsLed(table) && IsLed(alias.Serving(table)));
 
-    /// <summary>A follower site admits renewals in any case: it only forwards them.</summary>
+    /// <summary>
+    /// Refuses a call that requires a leader if the table has none. Lease renewals at a follower site are exempt, because that site only
+    /// forwards them.
+    /// </summary>
     /// <exception cref="ServerException">The call requires a leader, and there is none.</exception>
     public void Admit(Call call, ByteString table)
     {
@@ -36,7 +41,7 @@ internal sealed class LeaderPresence(
     }
 
     /// <summary>Serves a stream, and cancels it if its client requires a leader and there has been none for some time.</summary>
-    /// <exception cref="ServerException">It was cancelled for that reason.</exception>
+    /// <exception cref="ServerException">The stream was cancelled because the table has no leader.</exception>
     public async Task WhileLedAsync(Call call, ByteString table, Func<CancellationToken, Task> serve, CancellationToken cancellationToken)
     {
         if (!call.RequiresLeader)

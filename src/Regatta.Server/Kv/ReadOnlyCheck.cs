@@ -8,14 +8,17 @@ namespace Regatta.Server.Kv;
 /// <summary>Refuses the writes and lease calls of clients while their table is staged or being imported. Thread-safe.</summary>
 internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, RingAlias alias)
 {
-    /// <summary>Costs two volatile reads unless the table is read-only.</summary>
+    /// <summary>Refuses a write to a read-only table. Costs only two volatile reads if the table is writable.</summary>
     /// <exception cref="ServerException">The table is read-only.</exception>
     public ValueTask ThrowIfReadOnlyAsync(ServedTable table, CallDeadline deadline) =>
         table.IsReadOnly ? ConfirmAsync(table, deadline)
         : table.Group.Reader.Staging.IsStaged ? ConfirmStagedAsync(table, deadline)
         : ValueTask.CompletedTask;
 
-    /// <summary>After a write to a retiring draft: <c>release remove</c> may have missed it, and be about to delete the draft.</summary>
+    /// <summary>
+    /// Checks that a write to a draft that is marked for deletion can be acknowledged. <c>release remove</c> might not have seen the write,
+    /// and might be about to delete the draft.
+    /// </summary>
     /// <exception cref="ServerException">The write must not be acknowledged.</exception>
     public async Task ConfirmDraftAsync(ServedTable draft, CallDeadline deadline)
     {
@@ -25,7 +28,7 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
             bool isKept = served.Snapshot.Find(name) is { } table
                 ? (await table.Group.ReadBarrierAsync(deadline.Token)).Succeeded && !alias.IsEnding(table)
                 : catalogue.Find(name) is null;
-            // The draft's barrier comes last: it fails if the removal has finished meanwhile.
+            // Run the draft's read barrier last, because it fails if the draft has been deleted in the meantime.
             if (isKept && (await draft.Group.ReadBarrierAsync(deadline.Token)).Succeeded)
                 return;
         }
@@ -38,8 +41,8 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
     }
 
     /// <summary>
-    /// After a write to a retiring table: an import may have found the table empty, and be about to replace it. The write has passed a
-    /// read barrier on the catalogue (see <see cref="ListedGroup"/>), so this node knows of such an import.
+    /// Checks that a write to a table that is marked for removal can be acknowledged. An import might have found the table empty and be
+    /// about to replace it. This node knows of any such import, because <see cref="ListedGroup"/> has run a read barrier on the catalogue.
     /// </summary>
     /// <exception cref="ServerException">The write must not be acknowledged.</exception>
     public void ConfirmNoImport(ServedTable table)
@@ -69,7 +72,10 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
         }
     }
 
-    /// <summary>Another node may have finished the import just now, and the first write after that must succeed.</summary>
+    /// <summary>
+    /// Catches up with the catalogue before refusing a write to a table that is being imported. Another node might just have finished the
+    /// import, and the next write must then succeed.
+    /// </summary>
     private async ValueTask ConfirmAsync(ServedTable table, CallDeadline deadline)
     {
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);

@@ -9,7 +9,7 @@ internal sealed class Traffic(TimeProvider time)
 
     public long Reads => Interlocked.Read(ref _reads);
 
-    /// <summary>The writes that have succeeded.</summary>
+    /// <summary>The number of successful writes.</summary>
     public long Writes => Interlocked.Read(ref _writes);
 
     /// <summary>The total duration of <see cref="Writes"/>.</summary>

@@ -8,10 +8,13 @@ internal sealed class PendingRequests
 {
     private readonly ConcurrentDictionary<ByteString, CancellationTokenSource> _open = new();
 
-    /// <summary>Runs a request. It can be cancelled before <paramref name="work"/> waits for the first time.</summary>
+    /// <summary>
+    /// Runs a request. The request is registered before <paramref name="work"/> starts, so it can be cancelled by id from the outset.
+    /// </summary>
     public async Task<T> WorkAsync<T>(ByteString id, Func<CancellationToken, Task<T>> work, CancellationToken cancellationToken)
     {
-        // Never disposed, so that Withdraw can race with the end of the request. It has no timer and no registration.
+        // This token source is never disposed, so that Withdraw can safely race with the end of the request. Nothing leaks, because it has
+        // no timer and is not linked to another token.
         CancellationTokenSource withdrawn = _open.GetOrAdd(id, static _ => new CancellationTokenSource());
         using CancellationTokenSource source = CancellationTokenSource.CreateLinkedTokenSource(withdrawn.Token, cancellationToken);
         try

@@ -15,7 +15,10 @@ using Presence = Regatta.Protocol.V1Ext.RevisionAtSite.Types.Presence;
 
 namespace Regatta.Server.Operations;
 
-/// <summary>Orders the purge of a table's history, and lists the places that may still have it. See decision 0064. Thread-safe.</summary>
+/// <summary>
+/// Starts the purge of a table's history from all sites, and lists the places that might still hold that history. See decision 0064.
+/// Thread-safe.
+/// </summary>
 internal sealed class PurgeAdmin(
     Authorizer access, AccessControl control, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
     SiteLeadership leadership, SiteReports reports, RevisionSites revisions, CallDeadlines deadlines)
@@ -56,7 +59,7 @@ internal sealed class PurgeAdmin(
         }
     }
 
-    /// <returns>Null: the table was deleted.</returns>
+    /// <returns>The table to purge, or null if it has been deleted.</returns>
     private async Task<ServedTable?> CheckAsync(PurgeRequest request, CallDeadline deadline)
     {
         (string name, CatalogueState state) = (request.Table, catalogue.Read());
@@ -102,7 +105,7 @@ internal sealed class PurgeAdmin(
             return Remnants(order, latest, differing: []);
         }
 
-        // A site with another history may have reached the revision without the write that deleted the value.
+        // Compare histories too: a site that has diverged might have reached the purge revision without the write that deleted the value.
         RevisionSitesResponse compared = await revisions.LookAsync(
             new RevisionSitesRequest { Table = ByteString.CopyFromUtf8(order.Table) }, (ulong)order.Through, cancellationToken);
         return Remnants(order, latest, [.. compared.Sites.Where(static site => site.Presence is Presence.Absent or Presence.Unknown)]);
@@ -112,7 +115,8 @@ internal sealed class PurgeAdmin(
     {
         ILookup<ByteString, Remnant> doubts = differing.ToLookup(static site => site.Id, static site => new Remnant { What = site.Reason });
         SiteReport[] listed = [.. reports.LocalWithPositions().Sites];
-        // The list of sites hides a silent site if another one has its name.
+        // Also report sites that only the catalogue knows: the site list omits a site that has stopped reporting if another site has the
+        // same name.
         foreach (SiteNodeRecord former in catalogue.AllSiteNodes()
             .ExceptBy(listed.Select(static site => CommandMessages.Id(site.Id)), static node => node.Site))
         {

@@ -6,7 +6,7 @@ public sealed record BackupOptions
     /// <summary>A directory or <c>s3://BUCKET/PREFIX</c>. Empty: no backups.</summary>
     public string Storage { get; init; } = "";
 
-    /// <summary>The file with the key that encrypts and authenticates backups. Empty: they are plain.</summary>
+    /// <summary>The file with the key that encrypts and authenticates backups. If empty, backups are not encrypted.</summary>
     public string EncryptionKeyFile { get; init; } = "";
 
     public TimeSpan Interval { get; init; } = TimeSpan.FromHours(1);

@@ -31,7 +31,7 @@ internal static class DurationText
         return true;
     }
 
-    /// <summary>Largest units first, without those that are zero; "0s" for zero.</summary>
+    /// <summary>Formats a duration with the largest unit first, omitting units that are zero. A zero duration is "0s".</summary>
     public static string Format(TimeSpan value)
     {
         StringBuilder text = new();

@@ -9,7 +9,9 @@ public sealed record EtcdOptions
     /// <summary>The ports of the etcd API; empty: it is disabled.</summary>
     public ImmutableArray<EtcdPort> Ports { get; init; } = [];
 
-    /// <summary>Reads are up to date within their site only, and need no other one.</summary>
+    /// <summary>
+    /// Whether etcd's linearizable reads are linearizable only within this site, so that they do not need the leader site.
+    /// </summary>
     public bool ReadsSite { get; init; }
 
     /// <summary>A follower site whose table is stale reports "no leader" to clients that require one.</summary>
@@ -18,7 +20,9 @@ public sealed record EtcdOptions
     /// <summary>Maximum number of compares in a transaction, and of operations in each branch.</summary>
     public long MaxTxnOperations { get; init; } = 128;
 
-    /// <summary>Longest key of a table with a port, in any API. The default is etcd's limit of a request.</summary>
+    /// <summary>
+    /// The maximum key size for tables that have an etcd port, whichever API is used. The default is etcd's request size limit.
+    /// </summary>
     public long MaxKeyBytes { get; init; } = 1536 << 10;
 
     /// <summary>The consistency of a read that is not serializable.</summary>

@@ -11,18 +11,18 @@ internal static class HostPort
 {
     public static bool IsValid(string text) => TrySplit(text, out _, out _);
 
-    /// <summary>A host name is for dialling, not for listening.</summary>
+    /// <summary>Whether a node can listen on the address: the host must be an IP address or localhost, not another host name.</summary>
     public static bool IsListenable(string text) =>
         TrySplit(text, out string? host, out _) && (host == "localhost" || IPAddress.TryParse(host, out _));
 
-    /// <summary>All interfaces: an address to listen on, which others cannot connect to.</summary>
+    /// <summary>Whether this is the wildcard address (0.0.0.0 or ::), which a node can listen on but others cannot connect to.</summary>
     public static bool IsAny(IPAddress address) => address.Equals(IPAddress.Any) || address.Equals(IPAddress.IPv6Any);
 
-    /// <summary>Only reachable from this machine. Names other than localhost are not resolved.</summary>
+    /// <summary>Whether the host is localhost or a loopback IP address. Does not resolve other names.</summary>
     public static bool IsLoopback(string host) =>
         host == "localhost" || (IPAddress.TryParse(host, out IPAddress? ip) && IPAddress.IsLoopback(ip));
 
-    /// <param name="host">Without brackets.</param>
+    /// <param name="host">The host, without the brackets of an IPv6 address.</param>
     /// <param name="port">0 to 65535.</param>
     public static bool TrySplit(string text, [NotNullWhen(true)] out string? host, out int port)
     {
@@ -35,7 +35,7 @@ internal static class HostPort
             && port is >= 0 and <= 65535;
     }
 
-    // Without brackets the end of an IPv6 address is ambiguous.
+    // Strips the brackets from an IPv6 address. Rejects one without brackets, because its last group could be mistaken for the port.
     private static string? Unbracketed(string host) => host switch
     {
         ['[', .. string inner, ']'] => inner.Contains(':', StringComparison.Ordinal) ? inner : null,

@@ -1,6 +1,8 @@
 namespace Regatta.Server.Options;
 
-/// <summary>The settings for join tokens: of a node that joins, and of nodes that let others join. Empty: not set. Immutable.</summary>
+/// <summary>
+/// The join token settings, both for a node that joins and for nodes that admit others. An empty string means not set. Immutable.
+/// </summary>
 public sealed record JoinOptions
 {
     public string Token { get; init; } = "";

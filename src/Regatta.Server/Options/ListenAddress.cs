@@ -17,7 +17,7 @@ public sealed record ListenAddress(IPAddress Address, int Port)
     /// <summary>Only reachable from this machine.</summary>
     public bool IsLoopback => IPAddress.IsLoopback(Address);
 
-    /// <summary>The port has TLS. It gets it from the node's certificates; asking for it without one is an error.</summary>
+    /// <summary>Whether the port uses TLS, with the node's certificate. Requesting TLS without a certificate is an error.</summary>
     public bool UsesTls { get; init; }
 
     public IPEndPoint EndPoint => new(Address, Port);
@@ -26,7 +26,7 @@ public sealed record ListenAddress(IPAddress Address, int Port)
 
     /// <param name="text">The address as the operator wrote it.</param>
     /// <param name="address">The address, if the text is valid.</param>
-    /// <param name="error">Otherwise the error, as a clause such as "must be ...".</param>
+    /// <param name="error">If the text is invalid, the reason, as a clause such as "must be ...".</param>
     public static bool TryParse(string text, [NotNullWhen(true)] out ListenAddress? address, [NotNullWhen(false)] out string? error)
     {
         address = null;

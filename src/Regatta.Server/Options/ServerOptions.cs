@@ -13,7 +13,7 @@ public record ServerOptions
 
     internal const string DefaultClusterName = "default";
 
-    /// <summary>Empty: "node-" and the node id.</summary>
+    /// <summary>The node's name. If empty, "node-" followed by the node id is used.</summary>
     public string NodeName { get; init; } = "";
 
     /// <summary>Whether the node belongs to a leader site or a follower site; set by the command that starts it.</summary>
@@ -24,7 +24,7 @@ public record ServerOptions
 
     public ListenAddress ApiAddress { get; init; } = new(IPAddress.Loopback, 8443);
 
-    /// <summary>Empty: the address that the API listens on.</summary>
+    /// <summary>The API address that is advertised to clients. If empty, the listen address is used.</summary>
     public string ApiAdvertiseAddress { get; init; } = "";
 
     /// <summary>Deadline for requests without one.</summary>
@@ -36,13 +36,20 @@ public record ServerOptions
     /// <summary>Time between the progress notifications of a watch that wants them.</summary>
     public TimeSpan ApiProgressInterval { get; init; } = TimeSpan.FromSeconds(10);
 
-    /// <summary>Approximate size of the largest message of changes; a larger single revision is sent alone.</summary>
+    /// <summary>
+    /// The approximate maximum size of a replication message. A single revision that is larger is sent in its own message.
+    /// </summary>
     public long ReplicationMessageBytes { get; init; } = 1 << 20;
 
-    /// <summary>The most that the managed heap may use. Not an option: the command takes it from the machine or container.</summary>
+    /// <summary>
+    /// The limit of the managed heap. Not configurable: it is derived at startup from the machine's or container's memory.
+    /// </summary>
     public long HeapBytes { get; init; } = 8L << 30;
 
-    /// <summary>Bytes of all tables' changes that may be on their way to this node. Each is in memory up to eight times.</summary>
+    /// <summary>
+    /// The maximum bytes of replicated changes in flight to this node, over all tables. It is a small share of the heap, because a change
+    /// can be held in memory up to eight times.
+    /// </summary>
     public long ReplicationBudgetBytes => Math.Min(64 << 20, HeapBytes / 128);
 
     public long ReplicationMaxSnapshots { get; init; } = 8;
@@ -60,13 +67,16 @@ public record ServerOptions
     /// <summary>How many tables a node of a follower site restores from snapshots of the leader site at a time.</summary>
     public long ReplicationMaxRecoveries { get; init; } = 1;
 
-    /// <summary>How often changes are requested from a leader site that ends its streams.</summary>
+    /// <summary>How often to poll for changes if the leader site closes replication streams instead of keeping them open.</summary>
     public TimeSpan ReplicationPollInterval { get; init; } = TimeSpan.FromSeconds(1);
 
-    /// <summary>How long a leader site that starts holds writes for sites that may have been promoted, and do not answer.</summary>
+    /// <summary>
+    /// How long a starting leader site blocks writes while it waits for unresponsive sites, one of which might have been promoted in the
+    /// meantime.
+    /// </summary>
     public TimeSpan ReplicationStartWait { get; init; } = TimeSpan.FromSeconds(10);
 
-    /// <summary>How often the node updates the freshness watermarks of its tables.</summary>
+    /// <summary>How often the node refreshes its tables' freshness watermarks, from which the staleness of reads is calculated.</summary>
     public TimeSpan ReplicationProbeInterval { get; init; } = TimeSpan.FromMilliseconds(200);
 
     /// <summary>How often the tables of a Go Regatta leader site are listed.</summary>
@@ -74,15 +84,15 @@ public record ServerOptions
 
     public long RaftNodeId { get; init; } = 1;
 
-    /// <summary>Node id to host:port. Empty: this node alone.</summary>
+    /// <summary>The site's initial members, as node id to HOST:PORT. Empty for a single-node site.</summary>
     public ImmutableSortedDictionary<long, string> RaftInitialMembers { get; init; } = ImmutableSortedDictionary<long, string>.Empty;
 
     public bool TablesEnabled { get; init; } = true;
 
-    /// <summary>Empty: the Tables calls need no token.</summary>
+    /// <summary>The bearer token that calls of the Tables service must carry. If empty, they need none.</summary>
     public string TablesToken { get; init; } = "";
 
-    /// <summary>Has a file of secrets for each staged table with a webhook. Empty: none.</summary>
+    /// <summary>The directory of webhook signing secrets, with one file per staged table. Empty if not configured.</summary>
     public string WebhookSecretsDir { get; init; } = "";
 
     public long MaxKeyBytes { get; init; } = 1024;
@@ -113,10 +123,12 @@ public record ServerOptions
 
     internal Limits Limits => new((int)MaxKeyBytes, (int)MaxValueBytes, (int)MaxRequestBytes, (int)MaxTxnOperations);
 
-    /// <summary>A table with a port for etcd's clients takes keys as long as etcd does.</summary>
+    /// <summary>Returns a table's size limits. A table that is served through the etcd API allows keys as long as etcd does.</summary>
     internal Limits LimitsOf(string table) =>
         HasEtcdPort(table) ? Limits with { KeyBytes = (int)Math.Max(MaxKeyBytes, Etcd.MaxKeyBytes) } : Limits;
 
-    /// <summary>A staged table, its draft and its rings count as one table.</summary>
+    /// <summary>
+    /// Whether the table is served through the etcd API. A staged table, its draft and its rings count as one table here.
+    /// </summary>
     internal bool HasEtcdPort(string table) => Etcd.Ports.Any(port => StagedName.TableOf(port.Table) == StagedName.TableOf(table));
 }

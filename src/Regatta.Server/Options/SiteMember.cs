@@ -6,7 +6,7 @@ namespace Regatta.Server.Options;
 /// <param name="Address">HOST:PORT, a numeric IPv6 address in brackets.</param>
 public sealed record SiteMember(long NodeId, string Address)
 {
-    /// <summary>Why other nodes cannot use the address; null: perhaps they can.</summary>
+    /// <summary>Returns why other nodes could not connect to the address, or null if it looks usable.</summary>
     internal string? AddressProblem()
     {
         if (!HostPort.TrySplit(Address, out string? host, out int port) || port == 0)

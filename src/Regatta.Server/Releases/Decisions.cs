@@ -11,17 +11,22 @@ using Regatta.Tables;
 
 namespace Regatta.Server.Releases;
 
-/// <summary>Commits the steps of releases, on any node of the leader site. Thread-safe.</summary>
+/// <summary>
+/// Commits the steps of a release (start, pass, abort and so on) to a staged table's decision, the record of what each ring should contain.
+/// Runs on any node of the leader site. Thread-safe.
+/// </summary>
 internal sealed partial class Decisions(
     StagedTables staged, ServedTables served, SiteLeadership leadership, TableReconciler reconciler,
     TimeProvider time, ILogger<Decisions> logger)
 {
-    /// <summary>Raised when this node has committed a decision.</summary>
+    /// <summary>Raised when this node has committed a change to a table's release state (its decision).</summary>
     public Signal Committed { get; } = new();
 
-    /// <summary>Commits one step. The rings follow later; see <see cref="RingUpdates"/>.</summary>
-    /// <param name="step">Takes the step, or throws. Runs again if another decision was committed first.</param>
-    /// <param name="stages">The table need not be staged yet.</param>
+    /// <summary>
+    /// Commits one step of a release to the staged table. The ring tables are updated separately; see <see cref="RingUpdates"/>.
+    /// </summary>
+    /// <param name="step">Applies the step to the release state, or throws. Called again if a concurrent step is committed first.</param>
+    /// <param name="stages">Whether this step turns on staged releases, so that the table need not be staged yet.</param>
     /// <exception cref="ServerException">The step was refused, or its outcome is unknown.</exception>
     public async Task<Decision> CommitAsync(
         ServedTable table, Actor actor, Func<NextDecision, Task> step, CallDeadline deadline, bool stages = false)
@@ -43,7 +48,10 @@ internal sealed partial class Decisions(
         }
     }
 
-    /// <summary>Waits for the latest decision. After a restore or a promotion, merges what the rings know into it.</summary>
+    /// <summary>
+    /// Waits until this node has the table's latest release state. After a restore or promotion, also merges the ring tables' state into
+    /// it, because theirs can be newer.
+    /// </summary>
     public async Task RecoverAsync(ServedTable table, CallDeadline deadline)
     {
         await leadership.Writable(table).Group.BarrierBeforeWriteAsync(deadline);

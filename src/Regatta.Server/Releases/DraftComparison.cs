@@ -13,22 +13,22 @@ namespace Regatta.Server.Releases;
 
 /// <summary>The unreleased changes of a draft.</summary>
 /// <param name="Revision">The draft's revision.</param>
-/// <param name="Violations">The guards that they violate, as messages.</param>
+/// <param name="Violations">A message for each violation of the plan's guards (checks on a release's content).</param>
 /// <param name="Hotfixed">Keys that differ, too, but are left out because of their hotfixes.</param>
 internal sealed record DraftChanges(
     long Revision, IReadOnlyList<ValueChange> Changes, IReadOnlyList<string> Violations, IReadOnlyList<ByteString> Hotfixed);
 
-/// <summary>Compares a draft with the stable content. Reads both completely, so it needs no changelog. Thread-safe.</summary>
+/// <summary>Compares a draft table with the last completed release. Scans both in full, so it needs no changelog. Thread-safe.</summary>
 internal sealed class DraftComparison(ServedTables served, ReadScheduler scheduler)
 {
-    // A release is one Raft entry and one replicated message.
+    // A release's size is limited because it must fit into one Raft entry and one replication message.
     private const int MostKeys = 100_000;
     private const int MostBytes = 16 << 20;
 
     private const int StepBytes = 1 << 20;
 
-    /// <param name="bytes">Of the keys with their old and new values.</param>
-    /// <exception cref="ServerException">That is too much for one release.</exception>
+    /// <param name="bytes">The total size of the changed keys and their old and new values.</param>
+    /// <exception cref="ServerException">The changes are too many or too large for one release.</exception>
     public static void ThrowIfTooLarge(int keys, long bytes)
     {
         if (keys > MostKeys || bytes > MostBytes)
@@ -47,7 +47,7 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
         return served.Find(name) is null && served.Snapshot.Fault(name.Span) is null ? null : served.Get(name);
     }
 
-    /// <param name="decision">The one in <paramref name="table"/>.</param>
+    /// <param name="decision">The release state that was read from <paramref name="table"/>.</param>
     public async Task<DraftChanges> CompareAsync(StagedView table, Decision decision, CallDeadline deadline)
     {
         ServedTable draft = FindDraft(decision.Table) ?? throw ServerError.Precondition(
@@ -70,7 +70,9 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
         return new DraftChanges(view.Revision, changes, GuardRules.Limited(violations), leftOut);
     }
 
-    /// <summary>A draft that lacks a hotfix, after a recovery or a full disk, would undo it without anyone meaning to.</summary>
+    /// <summary>
+    /// Reports hotfixes that are missing from the draft after a recovery or a full disk. Releasing the draft would undo them by accident.
+    /// </summary>
     private static IEnumerable<string> LostHotfixes(Decision decision, List<ValueChange> changes, ITableView draft, HistoryBreak jump) =>
         decision.Hotfixes.Where(fix => (fix.MissedDraft || jump.MaySkip(fix.DraftRevision))
                 && changes.Exists(change => change.Key == fix.Key)

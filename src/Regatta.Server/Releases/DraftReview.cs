@@ -10,8 +10,8 @@ using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Server.Releases;
 
-/// <summary>What a person should know before releasing a draft, apart from its guards. Pure.</summary>
-/// <param name="hasTable">Whether the site of that name may have the table.</param>
+/// <summary>Produces the warnings, other than guard violations, that a user sees before releasing a draft. No side effects.</summary>
+/// <param name="hasTable">Returns whether the named site is allowed to have the table.</param>
 internal sealed class DraftReview(
     StagedView table, Decision decision, DraftChanges draft, IReadOnlyList<SiteReport> reports, Func<string, bool> hasTable)
 {
@@ -54,7 +54,10 @@ internal sealed class DraftReview(
 
     private SiteReport[] SitesOf(RingTarget ring) => RingSites.Of(decision.Plan, ring.Name, reports, hasTable);
 
-    /// <summary>Just after init, no site has reported on the table, and nothing is known.</summary>
+    /// <summary>
+    /// Returns the changed keys that no client in the first ring reads. Empty if no site has reported yet, as just after <c>release
+    /// init</c>.
+    /// </summary>
     private ByteString[] UnreadKeys() =>
         FirstRing.Length == 0 ? [] : KeySpan.Outside(ReadRanges, draft.Changes.Select(static change => change.Key));
 }

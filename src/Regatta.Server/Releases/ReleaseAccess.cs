@@ -6,7 +6,9 @@ using Regatta.Server.Releases.Judging;
 
 namespace Regatta.Server.Releases;
 
-/// <summary>Decides who may move a table's releases, and how much of their status each caller sees. Thread-safe.</summary>
+/// <summary>
+/// Decides who is allowed to control a table's releases, and how much of the release status each caller sees. Thread-safe.
+/// </summary>
 internal sealed class ReleaseAccess(Authorizer access)
 {
     private const string Hidden = "(hidden: requires the right to read the whole table)";
@@ -22,7 +24,9 @@ internal sealed class ReleaseAccess(Authorizer access)
 
     public void AuthorizeDiff(Call call, string table) => access.Authorize(call, RequiredAccess.ReadAll(table));
 
-    /// <summary>Only a refusal is audited, because the call changes nothing.</summary>
+    /// <summary>
+    /// Authorizes a request for the release status. Only refusals are written to the audit log, because the call changes nothing.
+    /// </summary>
     public void AuthorizeStatus(Call call, string table)
     {
         AccessRights right = StatusRights.FirstOrDefault(one => access.Allows(call, RequiredAccess.Any(one, table)), AccessRights.Read);
@@ -59,7 +63,7 @@ internal sealed class ReleaseAccess(Authorizer access)
             texts.Add(Hidden);
         }
 
-        // An application's reason for a rejection also becomes the reason for Regatta's next step.
+        // Rejection reasons can quote values. Hide them in the evidence, and in the log entries of automatic steps, which repeat them.
         foreach (Evidence evidence in shown.Judgement?.Evidence.Where(static one => one.Kind == Evidence.Types.Kind.Applications) ?? [])
             evidence.Detail = Hidden;
         foreach (ReleaseEvent entry in shown.Log.Where(static one => one is { HasAuthor: false, Message.Length: > 0 }))

@@ -14,7 +14,7 @@ namespace Regatta.Server.Releases;
 internal sealed class ReleaseAdmission(
     ServedTables served, TableAdmission tables, SiteReports reports, IGroupHost groups, ServerOptions options, TimeProvider time)
 {
-    // A site that has just started reports within about two seconds.
+    // How long to wait for a site that the plan names to appear. A site that has just started reports within about two seconds.
     private static readonly TimeSpan NewSiteWait = TimeSpan.FromSeconds(4);
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(100);
 
@@ -24,7 +24,7 @@ internal sealed class ReleaseAdmission(
         ThrowIfDiskIsLow();
         if (plan.Webhook is not null)
             await WebhookSecrets.ReadAsync(options, table, deadline.Token);
-        // Obsolete rings are deleted before new ones are created.
+        // Subtract all existing draft and ring tables, even obsolete ones, because those are deleted before new ones are created.
         int existing = served.Snapshot.Tables.Count(one => StagedName.IsCompanion(one.Name) && StagedName.TableOf(one.Name) == table);
         int more = plan.Rings.Count + 1 - existing;
         if (more > 0 && await tables.ShortageAsync(more, deadline.Token) is { } shortage)
@@ -40,7 +40,10 @@ internal sealed class ReleaseAdmission(
         }
     }
 
-    /// <summary>Steps of releases may use the disk's reserve, which must be kept for aborts, rollbacks and hotfixes.</summary>
+    /// <summary>
+    /// Refuses a new plan or release if disk space is low. Release steps can use the reserved disk space, which must stay available for
+    /// aborts, rollbacks and hotfixes.
+    /// </summary>
     public void ThrowIfDiskIsLow()
     {
         if (groups.DiskShortage is { } shortage)

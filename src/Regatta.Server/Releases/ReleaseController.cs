@@ -15,8 +15,9 @@ using Regatta.Server.Sites.Reports;
 namespace Regatta.Server.Releases;
 
 /// <summary>
-/// Drives the releases of the staged tables that this node leads: recovers after a history break, updates rings that a caller left
-/// behind, and passes or aborts by the evidence. Each table has its own loop. Safety does not depend on there being only one controller.
+/// Drives the releases of the staged tables that this node leads. Recovers the release state after a history break, finishes incomplete
+/// updates of ring tables, and advances or aborts releases based on their health. Each table has its own loop. It is safe for several
+/// controllers to run at once.
 /// </summary>
 internal sealed partial class ReleaseController(
     StagedTables staged, ServedTables served, Decisions decisions, RingUpdates rings, SiteReports reports, ReleaseChecks checks,
@@ -29,7 +30,7 @@ internal sealed partial class ReleaseController(
 
     private readonly Dictionary<ServedTable, Task> _loops = [];
 
-    /// <summary>Runs until it is cancelled.</summary>
+    /// <summary>Runs a control loop for each staged table that this node leads, until cancelled.</summary>
     public async Task RunAsync(CancellationToken stopping)
     {
         await WorkLoop.RunAsync(SuperviseAsync, [served.Published], time, logger, stopping);
@@ -43,14 +44,18 @@ internal sealed partial class ReleaseController(
             _loops.Remove(table);
         foreach (ServedTable table in staged.All.Where(table => Leads(table) && !_loops.ContainsKey(table)))
             _loops.Add(table, Task.Run(() => DriveAsync(table, stopping), CancellationToken.None));
-        // On every node of the leader site, so that each can say which sites have a release without waiting for the others.
+        // Every node of the leader site fetches the reports, so that it can tell which sites have a release without waiting for other
+        // nodes.
         if (leadership.Leads && staged.All.Any())
             await reports.FetchAsync(stopping);
         await Task.WhenAll([.. ended.Select(static loop => loop.Value), .. staged.All.Select(table => AssistAsync(table, stopping))]);
         return Interval;
     }
 
-    /// <summary>The leader of a ring updates it, too: the controller's own copy of that ring may be damaged.</summary>
+    /// <summary>
+    /// Updates overdue ring tables if this node leads one of them but not the staged table. This is a fallback in case the staged table's
+    /// leader has a damaged copy of the ring table.
+    /// </summary>
     private async Task AssistAsync(ServedTable table, CancellationToken stopping)
     {
         if (Leads(table) || !leadership.Accepts(table) || staged.DecisionOf(table) is not { } decision
@@ -63,7 +68,10 @@ internal sealed partial class ReleaseController(
     private bool Leads(ServedTable table) => served.Snapshot.Find(table.Name) == table && table.Group.Reader.Staging.IsStaged
         && table.Group.LeaderNodeId == options.RaftNodeId && leadership.Accepts(table);
 
-    /// <summary>Ends with the Raft term: this node may have missed evidence since, so the next loop restarts the bake.</summary>
+    /// <summary>
+    /// Runs one table's control loop for one Raft term. A new term starts a new loop and restarts the bake time, because this node might
+    /// have missed evidence in between.
+    /// </summary>
     private async Task DriveAsync(ServedTable table, CancellationToken stopping)
     {
         long term = table.Group.Term;

@@ -9,7 +9,10 @@ namespace Regatta.Server.Releases;
 /// <summary>Summarizes staged tables for metrics and <c>regatta status</c>, from this node's copies. Thread-safe.</summary>
 internal sealed class ReleaseHealth(StagedTables staged, RingUpdates rings, SiteLeadership leadership, TimeProvider time)
 {
-    /// <summary>Empty at a follower site: if it were cut off, it would keep reporting a release that has long ended.</summary>
+    /// <summary>
+    /// Returns the release progress of all staged tables. Empty at a follower site, which could otherwise keep reporting a long-finished
+    /// release while it is cut off.
+    /// </summary>
     public IEnumerable<ReleaseProgress> All() => leadership.Leads ? staged.All.Select(ProgressOf).OfType<ReleaseProgress>() : [];
 
     public IEnumerable<HealthFinding> StuckReleases() => All().Select(static one => one.Finding()).OfType<HealthFinding>();

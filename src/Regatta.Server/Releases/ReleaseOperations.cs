@@ -15,7 +15,10 @@ using Regatta.Tables;
 
 namespace Regatta.Server.Releases;
 
-/// <summary>The calls that change a staged table: authorize, route, commit a decision, and update the rings. Thread-safe.</summary>
+/// <summary>
+/// Serves the calls that change a staged table. Each is authorized, routed to the leader site, committed to the table's release state, and
+/// applied to the ring tables. Thread-safe.
+/// </summary>
 internal sealed class ReleaseOperations(
     ReleaseAccess access, ReleaseRouter router, ServedTables served, StagedTables staged, Decisions decisions, RingUpdates rings,
     DraftComparison drafts, ReleaseQueries queries, SiteLeadership leadership, ReleaseAdmission admission, ReleaseChecks checks,
@@ -36,7 +39,7 @@ internal sealed class ReleaseOperations(
         {
             await decisions.CommitAsync(table, ActorOf(call), BeginAsync, deadline);
             await WaitAsync(() => !table.Group.Reader.Staging.IsStaged && !staged.NamedAfter(table).Any(), table, deadline);
-            // This node may not have seen the draft's deletion yet.
+            // Catch up with the catalogue, because this node might not have seen the draft's deletion yet.
             if (!(await catalogue.Group.ReadBarrierAsync(deadline.Token)).Succeeded)
                 throw deadline.Expired(
                     "staged releases are removed, but the draft may still exist; check with `regatta table list`", WriteOutcome.Applied);
@@ -101,7 +104,7 @@ internal sealed class ReleaseOperations(
 
     public Task<ReleaseStatus> ApproveAsync(Call call, ReleaseStepRequest request) => StepAsync(call, request, next =>
     {
-        // A repeated approval, or a second approver's, must not open the ring after the one that they meant.
+        // Refuse a repeated approval that names no ring: it would accidentally approve the ring after the intended one.
         if (request.Ring.Length == 0 && next.Decision is { Phase: ReleasePhase.Baking or ReleasePhase.Paused, IsApproved: false } now
             && now.Log.Any(entry => entry.Kind == ReleaseEvent.Types.Kind.Approved && entry.Release == now.Release))
             throw Conflict($"the release was approved, and is in ring '{now.Ring}'; to approve the next ring too, add --from {now.Ring}");
@@ -128,7 +131,7 @@ internal sealed class ReleaseOperations(
 
     public Task<ReleaseStatus> AbortAsync(Call call, ReleaseStepRequest request) => StepAsync(call, request, next =>
     {
-        // A job that cleans up after its own release must not end the rollback that has replaced it.
+        // Aborting a rollback requires its id, so that a script that aborts its own release cannot abort the rollback that replaced it.
         if (request.Release == 0 && next.Decision.IsRollingBack())
         {
             throw ServerError.Precondition("the release in progress is a rollback, and an abort would bring back what it undoes; "
@@ -152,7 +155,7 @@ internal sealed class ReleaseOperations(
             Validation.ThrowOnLimits(write, table.Limits);
             next.RequireRoomFor(request.Keys);
             GuardRules.CheckHotfix(next.Decision.Plan, request.Keys, deadline.Token);
-            // The draft first, so that every release that starts after the hotfix contains it.
+            // Write to the draft first, so that every release that starts after the hotfix contains it.
             (long revision, bool isMissed) = await WriteDraftAsync(next.Decision, write with { Origin = ActorOf(call).Origin }, deadline);
             next.Hotfix(request.Keys.Select(fix => new Hotfix(fix) { MissedDraft = isMissed }), revision);
         });
@@ -166,7 +169,7 @@ internal sealed class ReleaseOperations(
                 "the plan's second-person rule needs authenticated callers; set up access rules first").ToException();
         await admission.AdmitPlanAsync(table.Name, plan, deadline);
         await checks.ThrowIfUnusableAsync(table.Name, plan, staged.DecisionOf(table)?.Stable ?? 0, deadline.Token);
-        // Clients may still be writing. If they reach the chosen revision first, the next attempt leaves them more room.
+        // Clients might still be writing to the table. If they reach the revision chosen for staging first, retry further ahead.
         long room = 0;
         Decision decision = await FindSamePlanAsync(table, plan, deadline)
             ?? await decisions.CommitAsync(table, ActorOf(call), PlanAsync, deadline, stages: true);
@@ -186,8 +189,9 @@ internal sealed class ReleaseOperations(
     }
 
     /// <summary>
-    /// A repeated init only waits. Another decision would give readers a revision that the rings being copied do not have, which ends
-    /// their sessions and watches. After a restore, it is needed to create a missing draft.
+    /// Returns the current release state if it already has this plan, so that a repeated <c>release init</c> commits nothing. A commit
+    /// would show readers a revision that ring tables still being copied lack, ending their sessions and watches. Returns null after a
+    /// restore, when a commit is needed to recreate a missing draft.
     /// </summary>
     private async Task<Decision?> FindSamePlanAsync(ServedTable table, ReleasePlan plan, CallDeadline deadline)
     {
@@ -197,10 +201,13 @@ internal sealed class ReleaseOperations(
             : null;
     }
 
-    /// <summary>Low disk space must not stop a hotfix. The draft then misses it, and a guard refuses a release that undoes it.</summary>
+    /// <summary>
+    /// Writes a hotfix to the draft. If the disk is full or there is no draft, the hotfix goes ahead and is marked as missed, so that a
+    /// guard refuses a release that would undo it.
+    /// </summary>
     private async Task<(long Revision, bool IsMissed)> WriteDraftAsync(Decision decision, TxnCommand write, CallDeadline deadline)
     {
-        // A draft that is being copied, or is restored later, has only keys that are older than this decision.
+        // With no draft, use this step's revision: a draft that is still being copied, or is restored later, has only older keys.
         if (drafts.FindDraft(decision.Table) is not { } draft)
             return (decision.Mark, true);
         ProposalOutcome outcome =
@@ -269,13 +276,15 @@ internal sealed class ReleaseOperations(
             async Task TakeAsync(NextDecision next)
             {
                 await step(table, next, deadline);
-                // Set this before the commit, whose outcome may remain unknown.
+                // Set the audit detail before the commit, so that it is logged even if the commit's outcome is unknown.
                 call.AuditDetail = AuditDetail(next.Events.FirstOrDefault(), next.Decision);
             }
         });
     }
 
-    /// <summary>Waits for <see cref="RingTables"/>, which may run on another node.</summary>
+    /// <summary>
+    /// Waits for <see cref="RingTables"/>, possibly on another node, to finish creating or deleting the draft and ring tables.
+    /// </summary>
     private async Task WaitAsync(Func<bool> isDone, ServedTable table, CallDeadline deadline)
     {
         if (!await staged.TryUntilAsync(table.Name, IsDone, time, deadline.Token))

@@ -10,7 +10,10 @@ using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Server.Releases;
 
-/// <summary>Answers questions about a staged table from this site's copy, except those about its draft. Thread-safe.</summary>
+/// <summary>
+/// Serves the status and diff queries for staged tables. Diffs of the draft or of a rollback come from the leader site, everything else
+/// from this site's copy. Thread-safe.
+/// </summary>
 internal sealed class ReleaseQueries(
     ReleaseAccess access, ReleaseRouter router, ServedTables served, StagedTables staged, DraftComparison drafts, SiteReports reports,
     SitePlacements placements, CallDeadlines deadlines, TimeProvider time)

@@ -12,7 +12,7 @@ namespace Regatta.Server.Releases;
 internal sealed class ReleaseRouter(
     Router router, IForwarder leaderSite, Sessions sessions, ServedTables served, StagedTables staged, RingUpdates rings, TimeProvider time)
 {
-    // The step has succeeded by then, so slow replication must not turn it into an error.
+    // How long a follower site waits for a forwarded step to replicate back. A timeout is not an error, because the step has succeeded.
     private static readonly TimeSpan ArrivalWait = TimeSpan.FromSeconds(5);
 
     /// <param name="request">Forwarded if this is a follower site.</param>
@@ -22,7 +22,7 @@ internal sealed class ReleaseRouter(
     {
         ByteString table = ByteString.CopyFromUtf8(name);
         Validation.ThrowIfEmpty(table);
-        // A follower site's token names the history that it follows.
+        // A forwarding site's session token names the history that the site follows. Check that it matches ours.
         if (call.IsFromSite)
             await sessions.BeginAsync(call, table);
         return await router.RunAsync(call, table, HereAsync, ThereAsync);
@@ -51,7 +51,7 @@ internal sealed class ReleaseRouter(
         }
     }
 
-    /// <summary>Whether this node has applied the step that the leader site replied to.</summary>
+    /// <summary>Whether the release step in the leader site's reply has been replicated to this node.</summary>
     private bool Shows(string name, IMessage reply)
     {
         try

@@ -16,8 +16,8 @@ using Regatta.Tables.Snapshots;
 namespace Regatta.Server.Releases;
 
 /// <summary>
-/// Creates and deletes drafts and rings so that they match the decisions of the tables that this node leads. Each pass compares states,
-/// so it also finishes the work of a node that has crashed, and rebuilds the rings of a restored table.
+/// Creates and deletes draft and ring tables to match the release plans of the staged tables that this node leads. Each pass compares
+/// desired and actual state, so it also finishes a crashed node's work and rebuilds the rings of a restored table.
 /// </summary>
 internal sealed partial class RingTables(
     StagedTables staged, ServedTables served, Decisions decisions, TableCatalogue catalogue, HiddenTables copies, IGroupHost groups,
@@ -29,7 +29,7 @@ internal sealed partial class RingTables(
     public static bool IsBeingRemoved(ServedTable table, Decision decision) =>
         decision.Phase == ReleasePhase.Removing || decision.Table != table.Name;
 
-    /// <summary>Runs until it is cancelled.</summary>
+    /// <summary>Keeps the draft and ring tables in line with the release plans, until cancelled.</summary>
     public Task RunAsync(CancellationToken stopping) =>
         WorkLoop.RunAsync(PassAsync, [served.Published, decisions.Committed], time, logger, stopping);
 
@@ -46,7 +46,7 @@ internal sealed partial class RingTables(
             {
                 while (NextTask(table, deadline) is not null)
                 {
-                    // Catch up on the rings before the decision, so that the decision includes the plan of every ring that exists.
+                    // Catch up on the ring tables first and the plan second, so that no ring table we see is newer than the plan.
                     await decisions.CatchUpOnRingsAsync(table, deadline);
                     await decisions.RecoverAsync(table, deadline);
                     await (NextTask(table, deadline)?.Invoke() ?? Task.CompletedTask);
@@ -57,7 +57,7 @@ internal sealed partial class RingTables(
             {
                 stopping.ThrowIfCancellationRequested();
                 LogFailed(table.Name, e.Message);
-                // A failed copy changes the catalogue, which would start the next pass at once.
+                // Back off here, because a failed copy changes the catalogue, which would trigger the next pass at once.
                 await Task.Delay(Interval, time, stopping);
             }
         }
@@ -74,7 +74,7 @@ internal sealed partial class RingTables(
             return () => UnstageAsync(table, decision, deadline);
         if (staged.NamedAfter(table).FirstOrDefault(ring => !IsPlanned(ring)) is { } obsolete)
             return () => DeleteAsync(obsolete, deadline);
-        // After a restore, the draft comes from the backup, too. If it does not, `release init` creates it.
+        // Do not create a draft right after a restore: it should come from the backup too. If it does not, `release init` creates it.
         if (decision?.Planned > table.First && catalogue.Find(StagedName.DraftOf(table.Name)) is null)
             return () => CopyAsync(table, StagedName.Draft, slot: 0, deadline.Token);
         return decision?.Rings.FirstOrDefault(ring => catalogue.Find(StagedName.RingOf(table.Name, ring.Name)) is null) is { } missing
@@ -84,7 +84,7 @@ internal sealed partial class RingTables(
         bool IsPlanned(ServedTable ring) => decision?.Rings.Any(target => staged.FindRing(table, target) == ring) == true;
     }
 
-    /// <param name="slot">0 for the draft.</param>
+    /// <param name="slot">The ring's slot, which determines its revision numbers, or 0 for the draft.</param>
     private async Task CopyAsync(ServedTable table, string ring, int slot, CancellationToken cancellationToken)
     {
         string name = StagedName.RingOf(table.Name, ring);
@@ -117,7 +117,8 @@ internal sealed partial class RingTables(
     {
         if (decision.Table == table.Name && served.Snapshot.Find(StagedName.DraftOf(table.Name)) is { } draft)
             await DeleteAsync(draft, deadline, decision.HasRemovableDraft ? decision.RemovableDraft : null);
-        // The table is about to use all revision numbers again. A ring may still take one more command.
+        // An unstaged table uses all revision numbers again, so first jump past those that the rings have used. Add one Stride, because a
+        // ring table might still apply one more command.
         long used = staged.NamedAfter(table).Select(static ring => ring.Group.Reader.Revision).Append(decision.Mark).Max();
         await breaks.EnsureAboveAsync(table, (ulong)(used + Staging.Stride), mayBreak: true, deadline);
         using StagedView view = StagedTables.Open(table);
@@ -125,7 +126,7 @@ internal sealed partial class RingTables(
             ThrowIfFailed(await table.Group.ProposeAsync(RingCommands.Unstage(view), deadline.Token), deadline);
     }
 
-    /// <param name="onlyAt">The table is kept unless it has this revision.</param>
+    /// <param name="onlyAt">If set, the table is deleted only if it is still at this revision.</param>
     private async Task DeleteAsync(ServedTable table, CallDeadline deadline, long? onlyAt = null)
     {
         if (catalogue.Find(table.Name) is not { } entry || entry.Number != table.Incarnation.Number)
@@ -133,7 +134,8 @@ internal sealed partial class RingTables(
         await retirement.AnnounceAsync(entry, deadline.Token);
         if (onlyAt is not null)
         {
-            // No write after the announcement is acknowledged: see ReadOnlyCheck.ConfirmDraftAsync.
+            // This check cannot miss an acknowledged write: once the deletion is announced, ReadOnlyCheck.ConfirmDraftAsync fails all
+            // writes.
             await table.Group.BarrierBeforeWriteAsync(deadline);
             if (table.Group.Reader.Revision != onlyAt)
                 return;

@@ -9,17 +9,24 @@ using Regatta.Server.Sites;
 
 namespace Regatta.Server.Releases;
 
-/// <summary>Brings the rings of a staged table into agreement with its decision, on any node of the leader site. Thread-safe.</summary>
+/// <summary>
+/// Updates a staged table's ring tables to match its decision, the record of what each ring should contain. Runs on any node of the leader
+/// site. Thread-safe.
+/// </summary>
 internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership, TimeProvider time)
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
     private static readonly TimeSpan HeadStart = TimeSpan.FromSeconds(2);
 
-    /// <summary>For each ring: a revision at which it disagreed, and the timestamp when this node first noticed.</summary>
+    /// <summary>
+    /// For each out-of-date ring table, its revision and the time at which this node first saw it out of date at that revision.
+    /// </summary>
     private readonly ConditionalWeakTable<ServedTable, Tuple<long, long>> _lagging = [];
 
-    /// <summary>Returns once every ring exists and has recorded this decision or a later one.</summary>
-    /// <exception cref="ServerException">The table was replaced, or the deadline passed and the controller takes over.</exception>
+    /// <summary>Updates the ring tables, and returns once all of them exist and reflect the given release state or a later one.</summary>
+    /// <exception cref="ServerException">
+    /// The table was replaced, or the deadline passed. In the latter case the release controller finishes the updates.
+    /// </exception>
     public async Task CompleteAsync(ServedTable table, Decision decision, CallDeadline deadline)
     {
         await Task.WhenAll(decision.Rings.Select(async target =>
@@ -40,7 +47,7 @@ internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership
             }
         }));
 
-        // The rings of a restored table have later marks, but need not know this decision.
+        // Confirm that no restore has replaced the table. A restored table's rings look newer, but might lack this step.
         if (await table.Group.ReadBarrierAsync(deadline.Token) is { Succeeded: false } failed)
         {
             throw new ServerException(
@@ -50,20 +57,24 @@ internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership
         }
     }
 
-    /// <summary>Makes one attempt for each ring that exists and disagrees.</summary>
+    /// <summary>Tries once to update each existing ring table that does not match the release state.</summary>
     public Task TryUpdateAllAsync(ServedTable table, Decision decision, CancellationToken cancellationToken) => Task.WhenAll(
         decision.Rings.Where(ring => !Agrees(table, decision, ring)).Select(ring => TryUpdateAsync(table, ring.Name, cancellationToken)));
 
-    /// <summary>As <see cref="TryUpdateAllAsync"/>, but gives the node that took the step a head start, to avoid doing it twice.</summary>
+    /// <summary>
+    /// Like <see cref="TryUpdateAllAsync"/>, but only for ring tables that have been out of date for a while. This avoids duplicating the
+    /// work of the node that committed the step.
+    /// </summary>
     public Task TryUpdateOverdueAsync(ServedTable table, Decision decision, CancellationToken cancellationToken) => Task.WhenAll(
         decision.Rings.Where(ring => IsOverdue(table, decision, ring)).Select(ring => TryUpdateAsync(table, ring.Name, cancellationToken)));
 
-    /// <summary>By this node's copy of the ring.</summary>
+    /// <summary>Whether this node's copy of a ring table is up to date with the given release state.</summary>
     public bool Agrees(ServedTable table, Decision decision, RingTarget target)
     {
         try
         {
-            // After a forced promotion, a higher mark no longer implies that the ring knows the decision.
+            // Compare epochs and history breaks too: after a forced promotion, a ring table can look newer and still lack this release
+            // state.
             return staged.FindRing(table, target) is { } ring && RingCommands.Agrees(StagedTables.StateOf(ring), decision, target)
                 && ring.Group.Reader.Epoch == table.Group.Reader.Epoch && table.Group.Reader.Break.Revision == decision.HistoryBreak;
         }

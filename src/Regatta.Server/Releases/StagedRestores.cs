@@ -11,16 +11,16 @@ namespace Regatta.Server.Releases;
 
 /// <summary>Keeps a restore from turning off staged releases, replacing a plan, or undoing a hotfix or a rollback. Thread-safe.</summary>
 /// <remarks>
-/// A restore is recorded in the catalogue before it reads the decision. Those steps are committed before <see cref="FenceAsync"/> reads
-/// the catalogue. So at least one of them sees the other.
+/// A restore registers in the catalogue and then reads the release state. A plan change, hotfix or rollback commits and then reads the
+/// catalogue in <see cref="FenceAsync"/>. So if they run concurrently, at least one sees the other.
 /// </remarks>
 internal sealed class StagedRestores(
     TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, StagedTables staged, CallDeadlines deadlines)
 {
-    /// <summary>The latest decision of a table that is about to be replaced.</summary>
-    /// <param name="present">From the catalogue, after a read barrier.</param>
+    /// <summary>Returns the latest release state of a table that a restore is about to replace.</summary>
+    /// <param name="present">The table's catalogue entry, read after a read barrier. Null if the table does not exist.</param>
     /// <returns>Null if the table is not staged, or staging is being turned off.</returns>
-    /// <exception cref="ServerException">The table may be staged, and this node cannot read it.</exception>
+    /// <exception cref="ServerException">The table appears to be staged, but this node cannot read it.</exception>
     public async Task<Decision?> FindDecisionAsync(CatalogueTable? present, CancellationToken cancellationToken)
     {
         if (present is null)
@@ -29,7 +29,7 @@ internal sealed class StagedRestores(
         ServedTable? table = served.Snapshot.Find(present.Name);
         bool hasCompanions = catalogue.Read().Tables
             .Any(other => StagedName.IsCompanion(other.Name) && StagedName.TableOf(other.Name) == present.Name);
-        // An ordinary table needs no quorum: it may be restored because it is damaged.
+        // Skip the read barrier for an ordinary table: it might be being restored because it is damaged and has no quorum.
         if (!hasCompanions && table?.Group.Reader.Staging.IsStaged != true)
             return null;
         if (table is not { HasArrived: true })
@@ -44,8 +44,11 @@ internal sealed class StagedRestores(
         return staged.DecisionOf(table) is { } decision && Stages(decision, present.Name) ? decision : null;
     }
 
-    /// <summary>Why a backup must not replace a table; null if it may. Errors as <see cref="FindDecisionAsync"/>.</summary>
-    /// <param name="backup">The decision in the backup, if it has one.</param>
+    /// <summary>
+    /// Returns an error if restoring the backup would lose release state such as a hotfix, or null otherwise. Throws like
+    /// <see cref="FindDecisionAsync"/>.
+    /// </summary>
+    /// <param name="backup">The release state stored in the backup, if any.</param>
     public async Task<ServerError?> ObjectAsync(CatalogueTable? present, Decision? backup, CancellationToken cancellationToken)
     {
         if (await FindDecisionAsync(present, cancellationToken) is not { Table: var name } current
@@ -57,8 +60,11 @@ internal sealed class StagedRestores(
                 + $"`regatta release start {name}`. To replace the table anyway, run `regatta release remove {name}` first");
     }
 
-    /// <summary>Cancels a restore or import that may have missed one of those steps. Call this before acknowledging one.</summary>
-    /// <exception cref="ServerException">The table was replaced already, or that is unknown.</exception>
+    /// <summary>
+    /// Aborts any running restore or import of the table, because it could undo a plan change, hotfix or rollback that was just committed.
+    /// Call this before acknowledging such a change.
+    /// </summary>
+    /// <exception cref="ServerException">The table has already been replaced, or this node cannot rule that out.</exception>
     public async Task FenceAsync(ServedTable table, CallDeadline deadline)
     {
         if (!(await catalogue.Group.ReadBarrierAsync(deadline.Token)).Succeeded)
@@ -75,7 +81,10 @@ internal sealed class StagedRestores(
 
     private static bool Stages(Decision decision, string name) => decision.Phase != ReleasePhase.Removing && decision.Table == name;
 
-    /// <summary>An aborted release does no harm: the rings remember the abort.</summary>
+    /// <summary>
+    /// Whether a release in the backup has since been rolled back. Aborted releases do not count, because the ring tables remember an abort
+    /// across a restore.
+    /// </summary>
     private static bool IsRolledBackSince(Decision current, Release old) =>
         old is { IsRolledBack: false, RollbackTo: 0 } && !current.Aborted.Contains(old.Id)
             && (current.Failures.Any(failure => failure.Id == old.Id)

@@ -8,8 +8,8 @@ using Regatta.Server.Releases.Webhooks;
 namespace Regatta.Server.Releases;
 
 /// <summary>
-/// Delivers one table's events, for one term of one controller. Requests run in the background. Their result is committed between the
-/// controller's steps, so it never makes one of those fail. Not thread-safe.
+/// Delivers one table's release events to its webhook during one Raft term of this node as leader. Requests run in the background. Delivery
+/// progress is committed between the release controller's steps, so that it never conflicts with them. Not thread-safe.
 /// </summary>
 internal sealed class WebhookDelivery(
     ServedTable table, StagedTables staged, Decisions decisions, ReleaseQueries queries, WebhookClient client, CallDeadlines deadlines,
@@ -23,7 +23,9 @@ internal sealed class WebhookDelivery(
     private (Decision From, Task<WebhookCursor> Sending)? _attempt;
     private (long Planned, long Since, TimeSpan Delay) _backoff;
 
-    /// <summary>Does not wait for the receiver.</summary>
+    /// <summary>
+    /// Commits the result of the last delivery, and starts the next if one is due. Does not wait for the webhook's response.
+    /// </summary>
     /// <exception cref="ServerException">A result could not be committed. The next call tries again.</exception>
     public async Task StepAsync(CancellationToken stopping)
     {
@@ -43,7 +45,7 @@ internal sealed class WebhookDelivery(
             (_attempt, _backoff) = (null, (from.Planned, time.GetTimestamp(), TimeSpan.FromSeconds(seconds)));
         }
 
-        // A new plan may have corrected the URL.
+        // Skip the backoff if the plan has changed, because the new plan might correct the URL.
         bool isDue = _backoff.Planned != decision.Planned || time.GetElapsedTime(_backoff.Since) >= _backoff.Delay;
         if (_attempt is null && isDue && WebhookQueue.Pending(decision).Any())
             _attempt = (decision, Task.Run(() => client.SendAsync(decision, _ending.Token), CancellationToken.None));
@@ -56,11 +58,17 @@ internal sealed class WebhookDelivery(
         _ending.Dispose();
     }
 
-    /// <summary>False if the cursor has moved, or the table was staged again and has a new log.</summary>
+    /// <summary>
+    /// Whether a delivery that started from the state <c>from</c> can still be recorded. False if the delivery cursor has moved since, or
+    /// the table was staged again and has a new log.
+    /// </summary>
     private bool Continues(Decision decision, Decision from) =>
         from.Webhook.Equals(decision.Webhook) && from.Mark >= table.Group.Reader.Staging.Since;
 
-    /// <summary>A commit right after the first init would end the watches at sites that lack their ring (decision 0051).</summary>
+    /// <summary>
+    /// Whether sites are still copying their ring tables after the first <c>release init</c>. A commit during that time would end the
+    /// watches at those sites (decision 0051).
+    /// </summary>
     private bool AreRingsBeingCopied(Decision decision) => decision.Mark == table.Group.Reader.Staging.Since
         && queries.StatusOf(table, decision).Rings.SelectMany(static ring => ring.Sites).Any(static one => !one.IsCurrent && !one.IsSilent);
 

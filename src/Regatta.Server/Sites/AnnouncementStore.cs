@@ -10,14 +10,14 @@ using Regatta.Storage.Files;
 namespace Regatta.Server.Sites;
 
 /// <summary>
-/// Keeps the latest announcement of an epoch that this node has believed. So a restart does not make a replaced site lead again, and the
-/// node can still pass the signature on. Thread-safe.
+/// Persists the latest accepted announcement of which site leads (the epoch). This keeps a replaced leader site from leading again after a
+/// restart, and lets the node still pass the signed announcement on. Thread-safe.
 /// </summary>
 internal sealed partial class AnnouncementStore(NodeDirectory directory, ILogger<AnnouncementStore> logger)
 {
     private readonly Lock _gate = new();
 
-    /// <summary>Null: there was none.</summary>
+    /// <summary>The stored announcement, or null if there is none.</summary>
     public Meeting? Stored { get; private set; } = Read(directory.AnnouncementPath);
 
     /// <summary>Converts a verified announcement to an event for <see cref="SiteState"/>.</summary>
@@ -25,7 +25,9 @@ internal sealed partial class AnnouncementStore(NodeDirectory directory, ILogger
         CommandMessages.Read(announcement.Epoch),
         [.. announcement.LeaderAddresses.Select(static text => SiteAddress.TryRead(text, out Uri? url) ? url : null).OfType<Uri>()]);
 
-    /// <summary>Stores an announcement, unless it adds nothing. Durable when it returns, unless the disk fails.</summary>
+    /// <summary>
+    /// Stores an announcement if it supersedes the stored one. The write is durable on return. Disk errors are only logged.
+    /// </summary>
     public void Keep(Meeting announcement)
     {
         lock (_gate)
@@ -40,7 +42,7 @@ internal sealed partial class AnnouncementStore(NodeDirectory directory, ILogger
             }
             catch (Exception e) when (e is IOException or UnauthorizedAccessException)
             {
-                // A replaced site must stop accepting writes all the same.
+                // Do not throw: a replaced leader site must stop accepting writes even if the announcement cannot be stored.
                 LogNotStored(e.Message);
             }
         }

@@ -19,20 +19,21 @@ namespace Regatta.Server.Sites;
 /// addresses of all nodes in the catalogue (the replicated system table). <c>GossipRounds</c> chooses the partners. Thread-safe.
 /// </summary>
 /// <remarks>
-/// A node signs the epoch that its own catalogue has, if its site may lead. Other nodes pass on the last announcement that they believed.
+/// A node whose site has the right to lead signs the epoch in its own catalogue. Other nodes pass on the last announcement that they
+/// accepted.
 /// </remarks>
 internal sealed partial class EpochGossip(
     SiteLeadership leadership, TableCatalogue catalogue, IRemoteSites sites, NodeAddresses own, ServerOptions options, TimeProvider time,
     PromotionRights rights, AnnouncementStore announcements, RoundTrips trips, SiteLease lease, ILogger<EpochGossip> logger)
 {
-    // After this many answers without a record in the catalogue, a registration counts as refused.
+    // A registration counts as refused if the leader site has answered it this many times and the catalogue still lacks the record.
     private const int PromptRegistrations = 10;
 
     private static readonly TimeSpan RefusedInterval = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan AnnouncementTimeout = TimeSpan.FromSeconds(5);
 
-    // How long an announcement is not checked again, and how long a refused one is reported.
+    // How long the result of verifying an announcement is remembered. A rejected announcement is reported for twice this time.
     private static readonly TimeSpan Memory = TimeSpan.FromMinutes(1);
 
     private volatile Believed? _believed =
@@ -45,14 +46,17 @@ internal sealed partial class EpochGossip(
     /// <summary>Other sites can connect to this node.</summary>
     public bool HasAddress => own.ForSites is not null;
 
-    /// <summary>The leader site has answered a registration that this node's catalogue lacks.</summary>
+    /// <summary>Whether the leader site has answered this node's registration, but the record is not in the local catalogue yet.</summary>
     public bool AwaitsRecord => _unrecorded is not null;
 
-    /// <summary>This site knows no other, but a site of another history has called lately. It expected its own leader site here.</summary>
+    /// <summary>
+    /// Whether this leader site might have restarted with empty disks: it knows no other site, yet a site with a different history id has
+    /// recently called, expecting its own leader site at this address.
+    /// </summary>
     public bool MayHaveLostDisks =>
         _lastStranger is { } last && time.GetElapsedTime(last.Value) < 2 * Memory && leadership.Leads && Listed().IsEmpty;
 
-    /// <summary>This node, for other sites.</summary>
+    /// <summary>The description of this node that is sent to other sites.</summary>
     public SiteNode Self => new()
     {
         Site = CommandMessages.Id(leadership.Site),
@@ -61,14 +65,14 @@ internal sealed partial class EpochGossip(
         Address = own.ForSites is { } address ? Text(address) : "",
     };
 
-    /// <exception cref="ServerException">Other sites would not believe that this one leads.</exception>
+    /// <exception cref="ServerException">Other sites would not accept this site as the leader site.</exception>
     public void ThrowUnlessMayLead()
     {
         if (rights.Objection(rights.Own) is { } objection)
             throw ServerError.Precondition($"other sites would not follow this one: {objection.Message}").ToException();
     }
 
-    /// <summary>What keeps sites from changing the leader site, for the operator.</summary>
+    /// <summary>Returns warnings for the operator about problems that affect a change of the leader site.</summary>
     public IEnumerable<string> Warnings()
     {
         if (_doubted is { } doubted && doubted.Epoch > leadership.Latest && time.GetElapsedTime(doubted.At) < 2 * Memory)
@@ -100,27 +104,29 @@ internal sealed partial class EpochGossip(
     }
 
     /// <summary>Exchanges epochs with a node.</summary>
-    /// <returns>Its answer, which this node has heard already.</returns>
-    /// <exception cref="LeaderSiteException">It refuses, or does not answer.</exception>
+    /// <returns>The other node's answer, already processed by this node. Null if this site follows Go Regatta.</returns>
+    /// <exception cref="LeaderSiteException">The other node refuses the call, or does not answer.</exception>
     /// <exception cref="InvalidDataException">The answer is malformed.</exception>
     public async Task<Meeting?> MeetAsync(Uri node, CancellationToken cancellationToken)
     {
         if (catalogue.FollowsGoRegatta)
             return null;
         Meeting answer = await sites.GossipAsync(node, Message(), cancellationToken);
-        // An edge site must not be able to stop writes.
+        // Learning of witnesses can stop this site's writes, so accept that news only from a site that has the right to lead.
         if (answer is { NeedsWitnesses: true, Witnesses: { } theirs } && lease.Witnesses is null
             && Known().Any(known => known.Address == Text(node) && rights.MayLead(known)))
             lease.Hear(theirs);
         return Hear(answer);
     }
 
-    /// <summary>Exchanges epochs with these nodes once. Waits at most a second; later answers are heard, too.</summary>
+    /// <summary>
+    /// Exchanges epochs with these nodes once. Waits at most a second, but answers that arrive later are still processed.
+    /// </summary>
     public Task ExchangeAsync(IEnumerable<Uri> nodes, CancellationToken cancellationToken) =>
         Task.WhenAll(nodes.Select(node => trips.AskAsync(node, Timeout, token => MeetAsync(node, token), cancellationToken)));
 
     /// <summary>Tells these nodes the catalogue's epoch. Waits five seconds, and longer on slow links.</summary>
-    /// <returns>The addresses of those that have not answered with that epoch or a later one.</returns>
+    /// <returns>The addresses of the nodes that have not confirmed the announced epoch or a later one.</returns>
     public async Task<IEnumerable<string>> AnnounceAsync(Uri[] nodes, CancellationToken cancellationToken)
     {
         SiteEpoch epoch = catalogue.Epoch;
@@ -129,8 +135,10 @@ internal sealed partial class EpochGossip(
         return nodes.Where((_, index) => answers[index] is not { } known || CommandMessages.Read(known.Epoch) < epoch).Select(Text);
     }
 
-    /// <summary>Gets this node into the catalogue, also without an address: so its site stays known after a promotion.</summary>
-    /// <param name="checksIdentity">Also if only the names in the node's certificate differ.</param>
+    /// <summary>
+    /// Registers this node in the catalogue, even if it has no address, so that its site is still known after a promotion.
+    /// </summary>
+    /// <param name="checksIdentity">Whether to register again if only the names in the node's certificate have changed.</param>
     public async Task EnsureRegisteredAsync(bool checksIdentity, CancellationToken cancellationToken)
     {
         (ImmutableArray<SiteNodeRecord> known, SiteNode self) = (Listed(), Self);
@@ -159,15 +167,18 @@ internal sealed partial class EpochGossip(
 
         Hear(theirs);
         Caller? identity = path is [var first, ..] ? first : null;
-        // Only relays that may lead can vouch for a site that may.
+        // Register a site that has the right to lead only if every relay that forwarded its request has that right too.
         bool isVouched = rights.Objection(identity) is not null || path.All(site => rights.Objection(site) is null);
         if (leadership.Leads && isVouched && theirs.Node is { } node)
             await RegisterAsync(node, identity, cancellationToken);
         return Message();
     }
 
-    /// <summary>Answers a site that may not follow this one. It learns only which epoch is the latest, or it might go on leading.</summary>
-    /// <returns>Null: it is not of this history.</returns>
+    /// <summary>
+    /// Answers a site that is not allowed to follow this one. The answer still names the latest epoch, because a replaced leader site might
+    /// otherwise go on leading.
+    /// </summary>
+    /// <returns>Null if the caller has a different history id.</returns>
     public Meeting? AnswerRefused(Meeting theirs)
     {
         if (theirs.HistoryId != CommandMessages.Id(catalogue.History))
@@ -181,12 +192,12 @@ internal sealed partial class EpochGossip(
 
     /// <summary>At the leader site: makes a node and its address known to all sites.</summary>
     /// <param name="identity">See <see cref="Call.Site"/>.</param>
-    /// <exception cref="InvalidDataException">The id of its site is malformed.</exception>
+    /// <exception cref="InvalidDataException">The node's site id is malformed.</exception>
     public async Task RegisterAsync(SiteNode node, Caller? identity, CancellationToken cancellationToken)
     {
         // Sites connect to these addresses. So a site without the right promote must not overwrite the address of a site that has it.
         Guid site = CommandMessages.Id(node.Site);
-        // This node first: a site that knows any other one also knows where the leader site is.
+        // Register this node first, so that any catalogue that lists a follower site also has the leader site's address.
         await RegisterSelfAsync(cancellationToken);
         if (rights.Objection(identity) is null || (site != leadership.Site
             && !Listed().Any(known => known.Site == site && known.NodeId == (long)node.NodeId && rights.MayLead(known))))
@@ -197,7 +208,7 @@ internal sealed partial class EpochGossip(
     public ImmutableArray<Uri> AddressesOf(Guid site)
     {
         SiteNodeRecord[] nodes = [.. catalogue.SiteNodes().Where(node => node.Site == site)];
-        // Any site can claim to be a further node of another one.
+        // Prefer the nodes that have the right to lead, because any site could register itself as an extra node of another site.
         return [.. (nodes.Any(rights.MayLead) ? nodes.Where(rights.MayLead) : nodes).Select(static node => new Uri(node.Address))];
     }
 
@@ -207,10 +218,10 @@ internal sealed partial class EpochGossip(
 
     private static string Text(Uri address) => address.GetLeftPart(UriPartial.Authority);
 
-    /// <summary>The nodes of all sites that can be called.</summary>
+    /// <summary>The nodes of all sites that have registered an address.</summary>
     public ImmutableArray<SiteNodeRecord> Known() => catalogue.SiteNodes();
 
-    /// <summary>The same, and the nodes without an address.</summary>
+    /// <summary>The registered nodes of all sites, including those without an address.</summary>
     public ImmutableArray<SiteNodeRecord> Listed() => catalogue.AllSiteNodes();
 
     private async Task AskToRegisterAsync(CancellationToken cancellationToken)
@@ -226,7 +237,7 @@ internal sealed partial class EpochGossip(
         }
         catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException)
         {
-            // The next pass tries again.
+            // Ignore the failure. The next gossip round retries the registration.
             cancellationToken.ThrowIfCancellationRequested();
         }
     }
@@ -244,7 +255,7 @@ internal sealed partial class EpochGossip(
                 cancellationToken);
     }
 
-    /// <returns>The message.</returns>
+    /// <returns>The message that was passed in, whether or not its epoch was accepted.</returns>
     private Meeting Hear(Meeting theirs)
     {
         SiteEpoch epoch = CommandMessages.Read(theirs.Epoch);
@@ -265,7 +276,10 @@ internal sealed partial class EpochGossip(
         return theirs;
     }
 
-    /// <summary>A promotion that has won the witnesses, or has given them up, stores a newer set.</summary>
+    /// <summary>
+    /// Returns a reason to reject a new epoch whose promotion bypassed the witnesses, or null. A promotion that won their vote, or
+    /// explicitly gave them up, announces a newer witness set.
+    /// </summary>
     private string? ObjectionOfWitnesses(SiteEpoch epoch, Meeting theirs) =>
         epoch > leadership.Latest && lease.IsInForce && (theirs.Witnesses ?? new()).IsOlderThan(lease.Record.Set)
             ? "it was promoted without knowing of the witnesses. To make it follow, run "
@@ -288,7 +302,7 @@ internal sealed partial class EpochGossip(
         {
             HistoryId = CommandMessages.Id(catalogue.History),
             Epoch = CommandMessages.Of(latest),
-            // Until the port is bound, the leader site would take this for a node without an address, and erase the one that it knows.
+            // Omit the node until its port is bound. Otherwise the leader site would see an empty address and erase the stored one.
             Node = own.AreBound ? Self : null,
         };
         bool signs = latest.Number > 0 && latest == catalogue.Epoch && rights.Objection(rights.Own) is null;
@@ -309,12 +323,17 @@ internal sealed partial class EpochGossip(
     [LoggerMessage(LogLevel.Warning, "Announcement of epoch {Epoch} ignored: {Reason}")]
     private partial void LogDoubted(long epoch, string reason);
 
-    /// <summary>The last signed announcement that was believed, with the timestamp of its check; null: before the start.</summary>
+    /// <summary>
+    /// The last signed announcement that this node accepted. <c>At</c> is when it was verified, or null if it was loaded from disk.
+    /// </summary>
     private sealed record Believed(SiteEpoch Epoch, Meeting Said, long? At);
 
     /// <summary>An announcement that this node has ignored, with the timestamp of its check.</summary>
     private sealed record Doubted(SiteEpoch Epoch, string Reason, long At);
 
-    /// <summary>How often the leader site has answered a registration that the catalogue lacks, with the last timestamp.</summary>
+    /// <summary>
+    /// How many times the leader site has answered this node's registration without a record appearing in the catalogue, and when it last
+    /// answered.
+    /// </summary>
     private sealed record Unrecorded(int Answers, long At);
 }

@@ -8,8 +8,8 @@ using Regatta.Tables;
 namespace Regatta.Server.Sites;
 
 /// <summary>
-/// At the leader site: makes history breaks, the jumps of a table's revisions after a recovery. With them a revision never gets a second
-/// meaning. Thread-safe.
+/// At the leader site: makes history breaks, which are jumps in a table's revision after a recovery. They ensure that the revision numbers
+/// of lost writes are never reused. Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0034.</remarks>
 internal sealed partial class HistoryBreaks(
@@ -25,9 +25,9 @@ internal sealed partial class HistoryBreaks(
         "the follower site has revisions that the leader site lacks, and is not trusted to make the leader site skip them. "
             + $"If you trust it, run `regatta site promote --force --bump-revision {catalogue.Bump + 1}` at the leader site");
 
-    /// <summary>The revision for a break above a known one.</summary>
-    /// <param name="bump">What the operator adds.</param>
-    /// <exception cref="ServerException">It would be too high.</exception>
+    /// <summary>Returns the revision to which a history break should jump in order to get past a known revision.</summary>
+    /// <param name="bump">An extra number of revisions to skip, from the operator's <c>--bump-revision</c>.</param>
+    /// <exception cref="ServerException">The bump or the resulting revision is too high.</exception>
     public long Above(long known, ulong bump) =>
         bump <= LargestBump && known <= HistoryBreak.HighestRequested && catalogue.BreakAbove(known) + (long)bump is var revision
             && revision <= HistoryBreak.HighestRequested
@@ -46,12 +46,16 @@ internal sealed partial class HistoryBreaks(
         }
     }
 
-    /// <summary>Completes when the table has a break above a revision that another site gives up.</summary>
-    /// <param name="mayBreak">False: the site is not trusted, so the break must exist already. A new one ends locks and watches.</param>
-    /// <exception cref="ServerException">It is refused, or was not done in time.</exception>
+    /// <summary>
+    /// Ensures that the table has a history break (a jump in its revision) past a revision that another site is discarding.
+    /// </summary>
+    /// <param name="mayBreak">
+    /// Whether a new break is allowed. False for an untrusted site, because a new break ends all locks and watches of the table.
+    /// </param>
+    /// <exception cref="ServerException">The break was refused, or was not made in time.</exception>
     public async Task EnsureAboveAsync(ServedTable table, ulong revision, bool mayBreak, CallDeadline deadline)
     {
-        // A watch that has seen the revision continues at the next one, which must be before the break, too.
+        // The break must also be past revision + 1, because a watch that has seen the discarded revision resumes there.
         long next = (long)Math.Min(revision, long.MaxValue - 1) + 1;
         await table.Group.BarrierBeforeWriteAsync(deadline);
         while (table.Group.Reader.Break.Revision <= next)
@@ -66,8 +70,8 @@ internal sealed partial class HistoryBreaks(
     }
 
     /// <summary>
-    /// Makes a break in every table, because this site continues from old data directories and may have lost writes. Waits for
-    /// majorities as long as it takes.
+    /// Makes a history break (a revision jump) in every table, because this site was started from old data directories and might have lost
+    /// writes. Waits indefinitely for each table's quorum.
     /// </summary>
     /// <returns>False: some table has no break yet, and the next start has to repeat this.</returns>
     public async Task<bool> BreakAllAsync(CancellationToken cancellationToken)

@@ -14,26 +14,30 @@ internal interface IRemoteSites : ILeaderSite
     /// <summary>Replication URLs of the leader site's nodes; empty: not known.</summary>
     ImmutableArray<Uri> LeaderAddresses { get; }
 
-    /// <summary>Those of the upstream, which sends changes, watermarks and snapshots, and takes reports; empty: not known.</summary>
+    /// <summary>
+    /// Replication URLs of the upstream's nodes, which send changes, watermarks and snapshots, and receive reports. Empty if unknown.
+    /// </summary>
     ImmutableArray<Uri> UpstreamAddresses { get; }
 
-    /// <summary>The one of them that is in use.</summary>
+    /// <summary>The URL of the upstream node that is currently in use.</summary>
     Uri UpstreamNode { get; }
 
-    /// <summary>The node in use of a leader site that runs Go Regatta. After a failure this is its next node.</summary>
+    /// <summary>
+    /// A client for the current node of a leader site that runs Go Regatta. After a failure, it is a client for the next node.
+    /// </summary>
     IGoNode GoNode { get; }
 
     /// <summary>Sends later requests for the leader site to these nodes.</summary>
     void RedirectLeaderSite(ImmutableArray<Uri> addresses);
 
     /// <summary>Moves to another upstream. The stream from the former one ends.</summary>
-    /// <param name="first">Index of the node to use first, modulo their number.</param>
+    /// <param name="first">The index of the address to use first, modulo the number of addresses.</param>
     void RedirectUpstream(ImmutableArray<Uri> addresses, int first);
 
-    /// <summary>Asks a node of any site what it could send.</summary>
+    /// <summary>Asks a node of any site which tables it could send as an upstream, and how stale they are.</summary>
     Task<OfferResponse> OfferAsync(Uri node, OfferRequest request, CancellationToken cancellationToken);
 
-    /// <summary>Sends a trace for cycles to a node of a relay.</summary>
+    /// <summary>Asks a relay's node to trace its chain of upstreams, in order to detect replication cycles.</summary>
     Task<TraceResponse> TraceAsync(Uri node, TraceRequest request, CancellationToken cancellationToken);
 
     /// <summary>Requests the watermarks of all tables from the upstream, or a new one of one table from the leader site.</summary>
@@ -48,7 +52,10 @@ internal interface IRemoteSites : ILeaderSite
     /// <summary>Exchanges site epochs with the leader site, which then lists this node in the catalogue.</summary>
     Task<Meeting> RegisterAsync(Meeting own, CancellationToken cancellationToken);
 
-    /// <summary>Asks the leader site to hand over. After <see cref="LeaderSiteFailure.Unreachable"/> its next node is asked.</summary>
+    /// <summary>
+    /// Asks the leader site to hand over the leadership. After <see cref="LeaderSiteFailure.Unreachable"/>, a retry goes to that site's
+    /// next node.
+    /// </summary>
     Task AppointAsync(AppointRequest request, CallDeadline deadline);
 
     /// <summary>Tells the leader site what this site has revoked.</summary>
@@ -60,13 +67,13 @@ internal interface IRemoteSites : ILeaderSite
     /// <summary>Asks a node of a witness site for its vote.</summary>
     Task<VoteResponse> VoteAsync(Uri node, VoteRequest request, CancellationToken cancellationToken);
 
-    /// <summary>Asks a node of any site what it has.</summary>
+    /// <summary>Asks a node of any site which tables it has, and at which revisions.</summary>
     Task<InventoryResponse> InventoryAsync(Uri node, InventoryRequest request, CancellationToken cancellationToken);
 
-    /// <summary>A client that pulls from a node of any site, before a forced promotion. This object owns it.</summary>
+    /// <summary>Returns a client for pulling from a node of any site before a forced promotion. The caller must not dispose it.</summary>
     IRemoteSites SourceAt(Uri node);
 
-    /// <summary>Makes one request of a snapshot's transfer from the upstream.</summary>
+    /// <summary>Sends the upstream one request of a snapshot file transfer.</summary>
     Task<ReadOnlyMemory<byte>> FilesAsync(FilesRequest request, CancellationToken cancellationToken);
 
     /// <summary>Sends later requests to the next node of the upstream.</summary>

@@ -12,14 +12,16 @@ namespace Regatta.Server.Sites;
 /// Decides which sites may lead. Signs this node's announcements of an epoch, and checks those of other nodes. Without TLS sites have no
 /// identities, and every site may lead. Thread-safe.
 /// </summary>
-/// <param name="certificates">Of this node, for other sites.</param>
-/// <param name="objection">Why the access rules do not give a site the right <c>promote</c>; null: they do, or there are none.</param>
+/// <param name="certificates">The certificates that this node uses for connections between sites.</param>
+/// <param name="objection">
+/// Returns an error if the access rules deny a site the right <c>promote</c>. Returns null if they grant it, or there are no rules.
+/// </param>
 internal sealed class PromotionRights(CertificateStore certificates, Func<Caller, ServerError?> objection)
 {
     /// <summary>The identity of this node towards other sites; null: it has no TLS.</summary>
     public Caller? Own => certificates.Current.Certificate is { } certificate ? Caller.OfSite(certificate) : null;
 
-    /// <summary>Why a site may not lead; null: it may.</summary>
+    /// <summary>Returns the reason why a site is not allowed to lead, or null if it is allowed.</summary>
     /// <param name="site">Null: the connection has no TLS.</param>
     public ServerError? Objection(Caller? site) => site is null ? null : objection(site);
 
@@ -32,7 +34,9 @@ internal sealed class PromotionRights(CertificateStore certificates, Func<Caller
         announcement.Signature = ByteString.CopyFrom(signature);
     }
 
-    /// <summary>Why an announcement must not be believed; null: a site that may lead has signed it, or every site may lead.</summary>
+    /// <summary>
+    /// Returns the reason to reject an announcement. Null if its signer has the right to lead, or if every site has that right.
+    /// </summary>
     public string? Problem(Meeting announcement)
     {
         Certificates current = certificates.Current;
@@ -50,7 +54,9 @@ internal sealed class PromotionRights(CertificateStore certificates, Func<Caller
         }
     }
 
-    /// <summary>The signed bytes. The first line keeps them apart from all else that the key signs.</summary>
+    /// <summary>
+    /// Returns the bytes to sign. The fixed first line ensures that they cannot be confused with anything else that the key signs.
+    /// </summary>
     private static byte[] Statement(Meeting announcement) => Encoding.UTF8.GetBytes(string.Join(
         '\n',
         [

@@ -6,12 +6,12 @@ using Regatta.Replication.Pull;
 namespace Regatta.Server.Sites;
 
 /// <summary>
-/// Tells a slow link from a dead one. A caller waits only briefly, but its call goes on, so a late answer still has its effect and shows
-/// how long to wait the next time. Thread-safe.
+/// Measures the response times of remote nodes, to distinguish slow links from dead ones. A caller waits only briefly, but its call
+/// continues in the background. A late answer is still processed, and lengthens the next wait for that node. Thread-safe.
 /// </summary>
 internal sealed class RoundTrips(TimeProvider time)
 {
-    /// <summary>The limit of a call. The first one on a connection takes four round trips, and each may take two seconds.</summary>
+    /// <summary>The hard timeout of a call. The first call on a connection needs four round trips, of up to two seconds each.</summary>
     public static readonly TimeSpan Longest = TimeSpan.FromSeconds(12);
 
     private static readonly TimeSpan Negligible = TimeSpan.FromMilliseconds(250);
@@ -19,13 +19,15 @@ internal sealed class RoundTrips(TimeProvider time)
     private readonly ConcurrentDictionary<Uri, TimeSpan> _slow = new();
 
     /// <summary>How long to wait for a node, given how long its last answer took.</summary>
-    /// <param name="least">The result for a node that is near, or has never answered.</param>
+    /// <param name="least">The minimum wait, which is used for a node that answers quickly or has never answered.</param>
     /// <param name="trips">How many round trips the call may need.</param>
     public TimeSpan Patience(Uri node, TimeSpan least, int trips = 2) =>
         TimeSpan.FromTicks(Math.Min((least + (trips * _slow.GetValueOrDefault(node))).Ticks, Longest.Ticks));
 
     /// <summary>Makes a call, and waits for it for at most <paramref name="patience"/>.</summary>
-    /// <param name="call">Also handles the answer. Returns null, or throws as <see cref="IRemoteSites"/> does, if there is none.</param>
+    /// <param name="call">
+    /// Makes the call and processes its answer. If there is no answer, it returns null or throws as <see cref="IRemoteSites"/> does.
+    /// </param>
     /// <returns>Null: there is no answer yet.</returns>
     public async Task<T?> AskAsync<T>(Uri node, TimeSpan patience, Func<CancellationToken, Task<T?>> call, CancellationToken stopping)
         where T : class

@@ -11,20 +11,22 @@ internal abstract record SiteEvent
     /// <summary>The node starts with this epoch in its catalogue.</summary>
     public sealed record Restart(SiteEpoch Own) : SiteEvent;
 
-    /// <summary>The catalogue has applied the epoch with which this site hands over.</summary>
+    /// <summary>The catalogue has applied a new epoch in which this site hands the leadership over to another site.</summary>
     public sealed record Appoint(SiteEpoch Own) : SiteEvent;
 
-    /// <summary>The catalogue has applied the epoch with which this site leads by force.</summary>
+    /// <summary>The catalogue has applied a new epoch that makes this site the leader site by forced promotion.</summary>
     public sealed record Promote(SiteEpoch Own) : SiteEvent;
 
     /// <summary>The catalogue has reached an epoch that another site has begun.</summary>
     public sealed record PullCatalogue(SiteEpoch Own) : SiteEvent;
 
-    /// <summary>Another node has announced an epoch, and this one believes it.</summary>
-    /// <param name="Addresses">Replication URLs of the site that leads in it; empty: not known.</param>
+    /// <summary>Another node has announced an epoch (a period of one leader site), and this node has accepted the announcement.</summary>
+    /// <param name="Addresses">Replication URLs of that epoch's leader site. Empty if unknown.</param>
     public sealed record Hear(SiteEpoch Epoch, ImmutableArray<Uri> Addresses) : SiteEvent;
 
-    /// <summary>The node has weighed what other sites have answered since its start. Null ends its doubt for good.</summary>
+    /// <summary>
+    /// The startup check for a newer leader site has a result. <c>Doubt</c> says why writes must still wait. Null ends the check for good.
+    /// </summary>
     public sealed record Judge(string? Doubt) : SiteEvent;
 
     /// <summary>A recovered site could not promote itself.</summary>
@@ -33,10 +35,12 @@ internal abstract record SiteEvent
     /// <summary>The node has chosen its upstream: a relay, or null for the leader site.</summary>
     public sealed record Choose(NamedSite? Relay) : SiteEvent;
 
-    /// <summary>The node stops pulling until it has chosen again.</summary>
+    /// <summary>The node has dropped its upstream, and pulls no changes until it has chosen a new one.</summary>
     public sealed record Abandon : SiteEvent;
 
-    /// <summary>The node has pointed its channels at the leader site of an epoch, if it knows where that is.</summary>
+    /// <summary>
+    /// The node has directed its connections to the given epoch's leader site, provided that it knows that site's addresses.
+    /// </summary>
     public sealed record Follow(SiteEpoch Epoch, bool KnowsLeaderSite, bool MayUseRelays) : SiteEvent;
 
     /// <summary>The node has checked whether it reaches the leader site without its relay.</summary>

@@ -9,8 +9,8 @@ using Regatta.Tables;
 namespace Regatta.Server.Sites;
 
 /// <summary>
-/// Owns this node's <see cref="SiteState"/>, which has all rules. Other classes read the current value, wait for the next, or report an
-/// event. Thread-safe. Between changes a read takes no lock and allocates nothing.
+/// Holds this node's <see cref="SiteState"/>, the state machine that decides the site's role. Other classes read the current state, wait
+/// for a change, or report an event. Thread-safe. Between changes, a read takes no lock and allocates nothing.
 /// </summary>
 internal sealed partial class SiteLeadership
 {
@@ -32,18 +32,22 @@ internal sealed partial class SiteLeadership
     }
 
     /// <summary>
-    /// Never older than the catalogue: the first read after an epoch was applied makes the transition, so no write is admitted in between.
-    /// On an idle node that reader is the reconciler of tables.
+    /// The current state. If the catalogue has applied a new epoch, this getter first updates the state, so no write is ever admitted under
+    /// an outdated role. On an idle node, the table reconciler's reads trigger that update.
     /// </summary>
     public SiteState Current => _state is var state && state.Own == _catalogue.Epoch ? state : CatchUp();
 
-    /// <summary>Raised when the role, the doubt, an epoch or the leader site's addresses have changed, or a lease has begun.</summary>
+    /// <summary>
+    /// Raised when the role, the startup check's result, an epoch or the leader site's addresses change, or when a site lease is granted.
+    /// </summary>
     public Signal Changed { get; } = new();
 
     /// <summary>Raised when an upstream was chosen or abandoned.</summary>
     public Signal UpstreamChanged { get; } = new();
 
-    /// <summary>Raised when it is in doubt whether the leader site can be reached directly: a call has failed, or a route is new.</summary>
+    /// <summary>
+    /// Raised after a failed call or a route change, to trigger a check of whether the leader site is directly reachable.
+    /// </summary>
     public Signal ReachDoubted { get; } = new();
 
     public Guid Site => _state.Site;
@@ -57,7 +61,9 @@ internal sealed partial class SiteLeadership
 
     public Upstream Upstream => _state.Upstream;
 
-    /// <summary>Why this site refuses all writes although it leads; null: it does not.</summary>
+    /// <summary>
+    /// The error for writes while this site leads but has suspended them, during the startup check or for lack of a lease. Otherwise null.
+    /// </summary>
     public ServerError? Held => Current is { Leads: true } state && (state.Doubt ?? (_lease.Covers(state.Own) ? null : Unleased)) is { } why
         ? ServerError.NotLeaderSite with { Message = $"the leader site is {why}; {Failures.NothingHappened}" }
         : null;
@@ -72,7 +78,10 @@ internal sealed partial class SiteLeadership
     /// <inheritdoc cref="SiteState.HasBegun"/>
     public bool HasBegun(ServedTable table) => Current.HasBegun(ProgressOf(table));
 
-    /// <summary>The same. If it is false, the table's next change ends <paramref name="next"/>.</summary>
+    /// <summary>
+    /// Whether the table is fully fetched and has entered the catalogue's epoch. If not, <paramref name="next"/> completes at the table's
+    /// next change.
+    /// </summary>
     public bool HasBegun(ServedTable table, NextChange next) => HasBegun(table) || HasBegun(table.WatchedBy(next));
 
     /// <inheritdoc cref="SiteState.MustBegin"/>
@@ -95,11 +104,11 @@ internal sealed partial class SiteLeadership
     };
 
     /// <summary>Returns the table if this site accepts writes to it.</summary>
-    /// <exception cref="ServerException"><see cref="ErrorKind.NotLeaderSite"/>.</exception>
+    /// <exception cref="ServerException">This site does not accept writes to the table (<see cref="ErrorKind.NotLeaderSite"/>).</exception>
     public ServedTable Writable(ServedTable table) =>
         Accepts(table) ? table : throw (Held ?? ServerError.NotLeaderSite).ToException();
 
-    /// <summary>Call this before a client's change of the catalogue.</summary>
+    /// <summary>Throws if this leader site has suspended writes. Call this before changing the catalogue for a client.</summary>
     /// <exception cref="ServerException">See <see cref="Held"/>.</exception>
     public void ThrowIfHeld()
     {
@@ -108,8 +117,8 @@ internal sealed partial class SiteLeadership
     }
 
     /// <summary>
-    /// Pass a client's write through this before the reply. If the lease has ended meanwhile and is not renewed, the outcome is unknown:
-    /// another site may have been promoted without the write.
+    /// Awaits a client's write, then checks that this site still holds its lease from the witnesses. If the lease has expired and is not
+    /// renewed in time, the outcome is unknown, because another site might have been promoted without the write.
     /// </summary>
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
     public async ValueTask<ProposalOutcome> ConfirmAsync(ValueTask<ProposalOutcome> proposal, CallDeadline deadline)
@@ -134,7 +143,7 @@ internal sealed partial class SiteLeadership
             throw Failures.Proposal(outcome, deadline);
     }
 
-    /// <summary>Makes the transition for an event.</summary>
+    /// <summary>Applies an event to the site's state machine.</summary>
     public void Report(SiteEvent happened)
     {
         lock (_gate)

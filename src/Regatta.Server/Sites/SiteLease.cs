@@ -13,22 +13,26 @@ namespace Regatta.Server.Sites;
 /// <remarks>See docs/design/decisions/0063.</remarks>
 internal sealed class SiteLease(TableCatalogue catalogue, TimeProvider time)
 {
-    /// <summary>What to do about <see cref="HasMissedWitnesses"/>.</summary>
+    /// <summary>The operator's instructions for when <see cref="HasMissedWitnesses"/> is true.</summary>
     public const string Missed =
         "other sites have witnesses that this one does not know. Promote one of those sites with `--force --bump-revision`, "
             + "or discard the writes that only they have: `regatta site promote --force --without-witnesses`";
 
-    /// <summary>How long a grant counts, from before its request. Two round trips of two seconds fit into it.</summary>
+    /// <summary>
+    /// How long a lease lasts, counted from just before it was requested. Long enough for two round trips of two seconds each.
+    /// </summary>
     public static readonly TimeSpan Duration = TimeSpan.FromSeconds(6);
 
     private volatile Parsed? _parsed;
     private volatile Grant? _grant;
     private volatile WitnessSet? _heard;
 
-    /// <summary>Null: there are none, and a leader site needs no lease. Do not change it.</summary>
+    /// <summary>
+    /// The sites that grant the leader site its lease. Null if there are none, so that no lease is needed. Do not modify the result.
+    /// </summary>
     public WitnessSet? Witnesses => Record.Set is var set && set.Sites.Count + set.Former.Count > 0 ? set : null;
 
-    /// <summary>The catalogue's record, which may be empty, and the revision that wrote it.</summary>
+    /// <summary>The set of witnesses stored in the catalogue (possibly empty), and the revision at which it was written.</summary>
     public (WitnessSet Set, long Written) Record
     {
         get
@@ -44,31 +48,38 @@ internal sealed class SiteLease(TableCatalogue catalogue, TimeProvider time)
     /// <summary>There are witnesses, and all sites that may be promoted have learned of them.</summary>
     public bool IsInForce => Witnesses is not (null or { IsChanging: true, Former: [] });
 
-    /// <summary>A trusted site has witnesses that this catalogue lacks. This site has old disks or was cut off.</summary>
+    /// <summary>
+    /// Whether a trusted site knows of witnesses that this site's catalogue lacks, because this site has outdated disks or was cut off.
+    /// </summary>
     public bool HasMissedWitnesses => _heard is { } heard && Witnesses is null && Record.Set.IsOlderThan(heard);
 
-    /// <summary>No other site can have been promoted by force, or there are no witnesses to tell.</summary>
+    /// <summary>
+    /// Whether this node holds an unexpired lease, which rules out a forced promotion elsewhere, or needs none because there are no
+    /// witnesses.
+    /// </summary>
     public bool IsValid => Witnesses is null ? !HasMissedWitnesses : Lasts(_grant);
 
-    /// <summary>As <see cref="IsValid"/>, by the record that was read last. For when the catalogue is closed.</summary>
+    /// <summary>Like <see cref="IsValid"/>, but uses the cached set of witnesses. Use this when the catalogue is closed.</summary>
     public bool WasValid => _parsed is { Record: ({ Sites: [], Former: [] }, _) } || Lasts(_grant);
 
     public static byte[] Encode(WitnessSet set) => Encoding.UTF8.GetBytes(JsonFormatter.Default.Format(set));
 
-    /// <summary>As <see cref="IsValid"/>, and the witnesses have promised this epoch.</summary>
+    /// <summary>Like <see cref="IsValid"/>, but also requires that the lease was granted for the given epoch.</summary>
     public bool Covers(SiteEpoch epoch) =>
         Witnesses is null ? !HasMissedWitnesses : _grant is { } grant && grant.Epoch == epoch && Lasts(grant);
 
-    /// <summary>Notes a set that is in force at a trusted site.</summary>
-    /// <exception cref="InvalidDataException">Its epoch is malformed.</exception>
+    /// <summary>Records the set of witnesses that a trusted site uses, if it is newer than this site's.</summary>
+    /// <exception cref="InvalidDataException">The set's epoch is malformed.</exception>
     public void Hear(WitnessSet theirs)
     {
         if (Record.Set.IsOlderThan(theirs))
             _heard = theirs;
     }
 
-    /// <summary>Call this from one task at a time.</summary>
-    /// <param name="asked">A majority has granted requests that were sent at this timestamp or later.</param>
+    /// <summary>Records a renewal of the lease. Calls must not overlap.</summary>
+    /// <param name="asked">
+    /// The timestamp from which the lease runs. A majority has granted requests that were sent at this time or later.
+    /// </param>
     public void Renew(SiteEpoch epoch, long asked) => _grant = new Grant(epoch, asked);
 
     private static (WitnessSet, long) Read(ITableView view)

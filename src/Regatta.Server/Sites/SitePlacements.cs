@@ -10,8 +10,8 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Sites;
 
 /// <summary>
-/// Finds the placements of this site, and of other sites by their names. What a calling site gets depends only on its certificate: see
-/// <see cref="Authorizer"/>. Thread-safe.
+/// Looks up placements (which tables a site is allowed to have) for this site, and for other sites by name. Access checks for a calling
+/// site use only its certificate instead: see <see cref="Authorizer"/>. Thread-safe.
 /// </summary>
 internal sealed class SitePlacements(
     AccessControl control, PromotionRights rights, SiteLeadership leadership, EpochGossip gossip, ServerOptions options)
@@ -21,29 +21,31 @@ internal sealed class SitePlacements(
 
     private volatile Index _index = new([]);
 
-    /// <summary>This site, as other sites see it.</summary>
+    /// <summary>This site's identity, as other sites see it.</summary>
     public Caller Own => rights.Own ?? Caller.OfSiteName(options.ClusterName);
 
-    /// <summary>What would limit this site if it followed another one.</summary>
+    /// <summary>The limit on tables that would apply to this site as a follower site. Null if it could have all tables.</summary>
     public Placement? OwnAsFollower => control.Policy.LimitOf(Own);
 
     public static Caller IdentityOf(SiteNodeRecord node) =>
         node.Who is null ? Caller.OfSiteName(node.SiteName) : new Caller(node.Who, [.. node.Groups ?? []]);
 
-    /// <summary>What limits this site according to a view of the catalogue. The leader site is never limited.</summary>
+    /// <summary>
+    /// Returns the limit on this site's tables in a view of the catalogue, or null if there is none. The leader site is never limited.
+    /// </summary>
     public Placement? OwnIn(ITableView view) =>
         leadership.Role is SiteRole.Leader or SiteRole.Recovered || AccessRecords.ReadPlacements(view).IsEmpty
             ? null
             : AccessRecords.Read(view).LimitOf(Own);
 
-    /// <summary>Tells a site's identity by its name.</summary>
+    /// <summary>Returns a function that maps a site's name to its identity.</summary>
     public Func<string, Caller> Identities()
     {
         ILookup<string, SiteNodeRecord> known = Current().ByName;
         return name => name == options.ClusterName ? Own : known[name].Select(IdentityOf).FirstOrDefault() ?? Caller.OfSiteName(name);
     }
 
-    /// <summary>Tells by a site's name whether it may have a table.</summary>
+    /// <summary>Returns a function that tells, given a site's name, whether that site is allowed to have the table.</summary>
     public Func<string, bool> SitesWith(string table)
     {
         AccessPolicy policy = control.Policy;
@@ -53,13 +55,14 @@ internal sealed class SitePlacements(
         return site => policy.MayHave(identityOf(site), table);
     }
 
-    /// <summary>A site without a name of its own is forgotten by its id.</summary>
+    /// <summary>Whether a site was removed with <c>regatta site forget</c>, either by name or, for an unnamed site, by id.</summary>
     public bool IsForgotten(Guid id, string name) =>
         control.Policy is { Placements.IsEmpty: false } policy && (policy.IsForgotten(name) || policy.IsForgotten(id.ToString("N")));
 
     /// <summary>
-    /// Tells by a site's id and name whether a caller may report for it. A caller that is not trusted reports for itself. With the right
-    /// <c>forward</c> it also does for sites that may not lead, and that have none but its own tables, if they consent.
+    /// Returns a function that tells, given a site's id and name, whether the caller is allowed to report for that site. A trusted caller
+    /// can report for any site, and an untrusted one for itself. With the right <c>forward</c>, it can also report for sites that cannot be
+    /// promoted and have no tables beyond its own. Their consent is checked separately.
     /// </summary>
     public Func<Guid, string, bool> SitesBelow(Call call)
     {
@@ -74,8 +77,8 @@ internal sealed class SitePlacements(
             && (limit is null || (policy.LimitOf(identityOf(site)) is { } theirs && limit.Includes(theirs))));
     }
 
-    /// <summary>Whether a caller may say that it is this node.</summary>
-    /// <exception cref="InvalidDataException">The id of its site is malformed.</exception>
+    /// <summary>Whether the caller is allowed to register as the node that it claims to be.</summary>
+    /// <exception cref="InvalidDataException">The claimed node's site id is malformed.</exception>
     public bool MayClaim(Call call, SiteNode claimed)
     {
         (Guid id, string name) = (CommandMessages.Id(claimed.Site), claimed.SiteName);
@@ -93,13 +96,15 @@ internal sealed class SitePlacements(
         bool IsAnother(SiteNodeRecord node) => node.Site != id || node.NodeId != (long)claimed.NodeId;
     }
 
-    /// <summary>Whether an identity is trusted, or is that of the site with this id and these names.</summary>
+    /// <summary>
+    /// Whether an identity can speak for the site with the given id and names, because it is trusted or is that site itself.
+    /// </summary>
     public bool SpeaksFor(Caller site, Guid id, string[] names) =>
         IsTrusted(site) || Current().ById[id].Select(static node => node.SiteName).Concat(names).All(name => IsOwnName(site, name));
 
     /// <summary>
-    /// Whether a site may use this name. It may use those in its certificate. A site without limits may also use another name, if neither
-    /// that nor its certificate's names belong to a known site.
+    /// Whether a site is allowed to use a name. Names in its certificate are always allowed. A site that is not limited to some tables can
+    /// also use another name, if neither that name nor those in its certificate belong to a known site.
     /// </summary>
     public bool IsOwnName(Caller site, string name) => site.HasName(name)
         || (control.Policy.LimitOf(site) is null && !site.Groups.Append(site.Name).Append(name).Any(Current().Certified.Contains));
@@ -114,7 +119,7 @@ internal sealed class SitePlacements(
         return gossip.Listed().Where(node => node.Who is not null && node.Address == text);
     }
 
-    /// <summary>Whether a relay is believed when it names the site that has called it.</summary>
+    /// <summary>Whether a relay is trusted to vouch for the identity of the site whose call it forwards.</summary>
     private bool MayVouch(Caller relay) => control.Policy is var policy && policy.LimitOf(relay) is null
         && policy.Objection(relay, RequiredAccess.OfSite(AccessRights.Forward)) is null;
 
@@ -125,7 +130,7 @@ internal sealed class SitePlacements(
 
         public ILookup<Guid, SiteNodeRecord> ById { get; } = Nodes.ToLookup(static node => node.Site);
 
-        /// <summary>The names of the sites that have them in their certificates.</summary>
+        /// <summary>The site names that are confirmed by the certificate of one of the site's nodes.</summary>
         public HashSet<string> Certified { get; } =
         [
             .. Nodes.Where(static node => node.Who is not null && IdentityOf(node).HasName(node.SiteName))

@@ -6,16 +6,18 @@ namespace Regatta.Server.Sites;
 /// <summary>What a site does in the latest epoch (the numbered period of one leader site) that a node knows.</summary>
 internal enum SiteRole
 {
-    /// <summary>It pulls changes from its upstream, and forwards writes.</summary>
+    /// <summary>The site pulls changes from its upstream, and forwards writes.</summary>
     Follower,
 
-    /// <summary>It accepts writes to the catalogue, and to every table that has begun its epoch.</summary>
+    /// <summary>
+    /// The site accepts writes to the catalogue, and to every table that has entered its epoch (its period as leader site).
+    /// </summary>
     Leader,
 
-    /// <summary>A follower that has appointed the leader site, which may still need its last writes.</summary>
+    /// <summary>The site has handed the leadership over and now follows. The new leader site might still need its last writes.</summary>
     HandedOver,
 
-    /// <summary>It was recovered from one disk of the leader site, which may lack writes. It must promote itself by force.</summary>
+    /// <summary>The site was rebuilt from one disk of the leader site, so it might lack writes. It must promote itself by force.</summary>
     Recovered,
 }
 
@@ -23,23 +25,23 @@ internal enum SiteRole
 /// <remarks>
 /// <para>A site accepts writes to a table (<see cref="Accepts"/>) when all of this holds:</para>
 /// <list type="number">
-/// <item>The epoch of its catalogue names it as the leader site. In epoch 0 that is the site that has founded the history.</item>
-/// <item>It has not heard of a later epoch. What it hears is stored, and heard again at each start.</item>
-/// <item>It has no <see cref="Doubt"/>: since its start it has asked the sites that could have replaced it.</item>
-/// <item>The table is complete and has reached that epoch, so no write of the former leader site is still to come.</item>
+/// <item>The catalogue's epoch names this site as the leader site. In epoch 0, that is the site that was created first.</item>
+/// <item>The node has not heard of a later epoch. Announced epochs are stored, so they survive a restart.</item>
+/// <item>The node has no <see cref="Doubt"/>: since it started, it has asked the sites that could have replaced this one.</item>
+/// <item>The table is fully fetched and has entered that epoch, so no write of the former leader site is still to come.</item>
 /// </list>
 /// <para>With witnesses the node must also hold their <see cref="SiteLease"/>, which <see cref="SiteLeadership"/> checks.</para>
 /// <para>The table checks its epoch again when it applies the write. The names are those of <c>tla/SiteEpochs.tla</c>.</para>
 /// </remarks>
 /// <param name="Site">Id of this site.</param>
-/// <param name="HasFounded">This site leads in epoch 0.</param>
+/// <param name="HasFounded">Whether this site was the first leader site, which leads in epoch 0.</param>
 /// <param name="Succeeds">The epoch in which this site led under another id, before <c>regatta site recover</c>; null: none.</param>
 internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds)
 {
-    // The highest number that fits into the ids of tables. A wrong one could not be taken back: later epochs have higher ones.
+    // The highest epoch number that fits into table ids. Accepting a higher one could never be undone, because epoch numbers only grow.
     private const long MostNumber = int.MaxValue - 1;
 
-    // In the year 2089. A wrong clock must not use up the numbers.
+    // Caps clock-based epoch numbers at the year 2089, so that a wrong clock cannot use up all remaining numbers.
     private const long LastSecond = 2_000_000_000;
 
     private const string NotAsked = "asking other sites whether one of them was promoted";
@@ -57,15 +59,20 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
     /// <summary>Why the last attempt of a <see cref="SiteRole.Recovered"/> site to take over has failed; null: none has.</summary>
     public string? TakeoverObstacle { get; private init; }
 
-    /// <summary>Why a node that has started cannot be sure yet that no other site was promoted; null: it is sure enough.</summary>
+    /// <summary>
+    /// The reason why this node, after starting, cannot yet rule out that another site was promoted. Null once the startup check has ended.
+    /// </summary>
     public string? Doubt { get; private init; }
 
     public bool Leads => Role == SiteRole.Leader;
 
-    /// <summary>The site whose changes this one needs; null: the founder. A successor needs those of the site that appointed it.</summary>
+    /// <summary>
+    /// The id of the site whose changes this site needs: the leader site, or the former one if it handed over to this site. Null stands for
+    /// the first leader site (epoch 0).
+    /// </summary>
     public Guid? Source => Latest.Number == 0 ? null : Latest.Site == Site ? Latest.By : Latest.Site;
 
-    /// <summary>Where other sites said that the site of <see cref="Latest"/> is.</summary>
+    /// <summary>The addresses that other sites have announced for the leader site of <see cref="Latest"/>.</summary>
     public ImmutableArray<Uri> ToldAddresses => Heard.Epoch == Latest ? Heard.Addresses : [];
 
     /// <summary>This node pulls from the leader site, and that site has just handed over.</summary>
@@ -74,27 +81,33 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
 
     private SiteEvent.Hear Heard { get; init; } = new(default, []);
 
-    /// <summary>Whether an announcement of the epoch can count at all.</summary>
+    /// <summary>Whether an epoch's number is in the range that is valid in announcements.</summary>
     public static bool IsAnnounceable(SiteEpoch epoch) => epoch.Number is > 0 and <= MostNumber;
 
-    /// <summary>Whether this site accepts writes to the table: the guard of the action Write.</summary>
+    /// <summary>Whether this site accepts writes to the table. This is the guard of the Write action in the TLA+ model.</summary>
     public bool Accepts(TableProgress table) => Leads && Doubt is null && HasBegun(table);
 
-    /// <summary>Whether the table is complete, and in the catalogue's epoch.</summary>
+    /// <summary>
+    /// Whether this node has finished its initial fetch of the table, and the table has entered the same epoch (the period of one leader
+    /// site) as the catalogue.
+    /// </summary>
     public bool HasBegun(TableProgress table) => table.Epoch == Own && table.HasArrived;
 
-    /// <summary>Whether the table was created in the catalogue's epoch. The former leader site does not know it then.</summary>
+    /// <summary>Whether the table was created in the catalogue's current epoch, so that the former leader site never had it.</summary>
     public bool IsNew(TableProgress table) => table.CreatedIn == Own.Number;
 
-    /// <summary>Whether this site has to begin the catalogue's epoch in the table now: the guard of the action Begin.</summary>
+    /// <summary>
+    /// Whether this site must now write the marker that starts the catalogue's epoch into the table. This is the guard of the Begin action
+    /// in the TLA+ model.
+    /// </summary>
     public bool MustBegin(TableProgress table)
     {
-        // A table that this site has erased may only be fetched again.
+        // Never start an epoch in a table that this site has erased. Such a table must be fetched again.
         if (HasBegun(table) || table.IsErased)
             return false;
         if (Own.Number == 0)
             return Leads;
-        // A forced epoch must wait until the table has arrived, or a partial table would count as complete.
+        // After a forced promotion, wait until the table is fully fetched. Otherwise a partial copy would be taken for the whole table.
         return table.Epoch <= Own && (IsNew(table) ? Own.Site == Site : Own.By == Site && (table.HasArrived || !Own.IsForced));
     }
 
@@ -102,8 +115,9 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
     public SiteEpoch EpochToAppoint(Guid successor) => new(Own.Number + 1, successor, Site);
 
     /// <summary>
-    /// The epoch that a site proposes to its catalogue to lead by force. Its number jumps to the seconds since 2026, and so outranks
-    /// promotions that the site has missed. That of a recovered site does not: no operator has chosen its disk over other sites.
+    /// Returns the new epoch for a forced promotion of this site. Its number is at least the seconds since 2026, so that it outranks
+    /// promotions that this site has missed. A recovered site only increments the number, because no operator has chosen its data over that
+    /// of other sites.
     /// </summary>
     /// <param name="inTables">The highest epoch number of any table. It may be ahead of the catalogue.</param>
     public SiteEpoch EpochToPromote(long inTables, DateTimeOffset now)
@@ -118,7 +132,9 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
         : applied.IsForced ? new SiteEvent.Promote(applied)
         : new SiteEvent.Appoint(applied);
 
-    /// <summary>All transitions. The first event is <see cref="SiteEvent.Restart"/>.</summary>
+    /// <summary>
+    /// Applies an event, and returns the new state and its side effects. The first event must be <see cref="SiteEvent.Restart"/>.
+    /// </summary>
     public (SiteState State, SiteEffects Effects) Step(SiteEvent happened) => happened switch
     {
         SiteEvent.Restart(var own) => new SiteState(Site, HasFounded, Succeeds) { Doubt = NotAsked }.Enter(own),
@@ -172,7 +188,7 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
 }
 
 /// <summary>What <see cref="SiteState"/> needs to know of a table on this node.</summary>
-/// <param name="Epoch">The epoch that its history has reached.</param>
-/// <param name="HasArrived">The node has a complete state of it.</param>
-/// <param name="CreatedIn">Number of the epoch in which it was created.</param>
+/// <param name="Epoch">The latest epoch (the period of one leader site) that the table has entered.</param>
+/// <param name="HasArrived">Whether this node has finished its initial fetch of the table.</param>
+/// <param name="CreatedIn">The number of the epoch in which the table was created.</param>
 internal readonly record struct TableProgress(SiteEpoch Epoch, bool HasArrived, long CreatedIn, bool IsErased = false);

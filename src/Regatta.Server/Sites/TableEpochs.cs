@@ -19,7 +19,7 @@ internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalo
 {
     private const int Parallelism = 8;
 
-    // Writes wait for the epoch, so a proposal that had no effect is repeated soon.
+    // Kept short, because writes to a table wait until its epoch marker has been committed.
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
 
     /// <summary>Runs until it is cancelled.</summary>
@@ -36,30 +36,34 @@ internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalo
             missing, parallel, async (table, token) =>
             {
                 long latest = table.Group.Reader.Break.Revision;
-                // After reading the break: if another node has begun the table meanwhile, the command has no effect.
+                // Check this after reading the latest history break. If another node starts the epoch after this check, the command below
+                // has no effect.
                 if (leadership.HasBegun(table))
                     return;
                 ProposalOutcome outcome = BreakOf(table, epoch) is > 0 and var revision
                     ? await breaks.ProposeAsync(
                         table.Name, table.Group, new BreakCommand(revision, epoch, table.Incarnation) { After = latest }, token)
                     : await table.Group.ProposeAsync(new EpochCommand(epoch, table.Incarnation), token);
-                // Otherwise the next round tries again, unless another node has done it.
+                // A failed proposal needs no handling: the next pass retries, unless another node has started the epoch by then.
                 if (outcome.Result is ReplicatedResult { IsApplied: true } && epoch.Number > 0)
                     LogBegun(epoch.Number, epoch.Site, table.Name, outcome.Result.Revision);
             });
-        // A snapshot may take a table back to an earlier epoch without any change of the catalogue.
+        // Keep polling at a site that writes epoch markers, because a snapshot can return a table to an earlier epoch without any signal.
         bool mayBegin = epoch.By == leadership.Site || epoch.Site == leadership.Site;
         return missing.Length > 0 ? RetryDelay : mayBegin ? NextChange.Unsignalled : Timeout.InfiniteTimeSpan;
     }
 
-    /// <summary>The revision of the history break with which the epoch begins in a table; 0: it begins without one.</summary>
+    /// <summary>Returns the revision that a table jumps to (a history break) when the epoch starts, or 0 if no jump is needed.</summary>
     private long BreakOf(ServedTable table, SiteEpoch epoch) =>
         epoch.IsForced && !leadership.IsNew(table)
             ? catalogue.BreakAbove(Math.Max(table.Group.Reader.Revision, table.First) + catalogue.Bump)
             : MayHaveBegunBefore(table) ? catalogue.BreakAbove(Math.Max(table.Group.Reader.Revision, table.First))
             : table.HasArrived ? 0 : table.First;
 
-    /// <summary>The site was restored from copies made just after the table's creation. Its first revisions may be in use.</summary>
+    /// <summary>
+    /// Whether the table might have had writes that were lost, because the site was restored from copies made just after the table's
+    /// creation. Its first revisions must then not be reused.
+    /// </summary>
     private bool MayHaveBegunBefore(ServedTable table) =>
         leadership.IsNew(table) && CatalogueKeys.RevisionOf(table.Incarnation.Number) < catalogue.RecoveryRevision;
 

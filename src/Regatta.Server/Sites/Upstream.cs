@@ -8,16 +8,18 @@ internal sealed record Upstream
     /// <summary>The epoch that this node follows.</summary>
     public SiteEpoch Epoch { get; init; }
 
-    /// <summary>False: a node that may use relays pulls nothing.</summary>
+    /// <summary>Whether an upstream has been chosen. Until then, a node that can use relays pulls no changes.</summary>
     public bool IsChosen { get; init; }
 
-    /// <summary>Null: the node pulls from the leader site, or its own site leads.</summary>
+    /// <summary>The relay that this node pulls from. Null if it pulls directly from the leader site, or if its own site leads.</summary>
     public NamedSite? Relay { get; init; }
 
     /// <summary>The leader site cannot be reached directly, so calls for it go through <see cref="Relay"/>.</summary>
     public bool Detours { get; init; }
 
-    /// <summary>Tells the operator about a configured upstream that would close a cycle; null: none is known.</summary>
+    /// <summary>
+    /// A message for the operator about a configured upstream that would create a replication cycle. Null if none is known.
+    /// </summary>
     public string? Cycle { get; init; }
 }
 

@@ -13,7 +13,7 @@ internal static class CopyDetector
 {
     private const string FileName = "place";
 
-    /// <summary>False also when the directory was never marked, or the file was deleted.</summary>
+    /// <summary>Whether the directory is a copy. False if the marker file is missing, because a copy cannot be detected then.</summary>
     public static bool IsCopy(string root)
     {
         string file = Path.Combine(root, FileName);

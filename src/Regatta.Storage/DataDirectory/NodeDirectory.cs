@@ -48,44 +48,48 @@ public sealed class NodeDirectory : IDisposable
     /// <summary>Full path of the directory.</summary>
     public string Root { get; }
 
-    /// <summary>As stored.</summary>
+    /// <summary>The node's identity, as stored in <c>node.json</c>.</summary>
     public NodeIdentity Identity => Volatile.Read(ref _identity);
 
     /// <summary>True if this start has created the directory.</summary>
     public bool IsNew { get; }
 
-    /// <summary>True if the directory is a copy: it may lack what its node has acknowledged since.</summary>
+    /// <summary>Whether the directory is a copy, and so might lack writes that the node acknowledged after the copy was made.</summary>
     public bool IsCopy { get; }
 
-    /// <summary>True if the directory is an original, or the copy was accepted or replaced.</summary>
+    /// <summary>
+    /// False while the directory is a copy that has been neither accepted (<c>TakeCopy</c>) nor wiped (<c>StartOver</c>).
+    /// </summary>
     public bool IsInPlace { get; private set; }
 
     public string LogPath => Path.Combine(Root, "log");
 
     public string TablesPath => Path.Combine(Root, "tables");
 
-    /// <summary>Need not exist.</summary>
+    /// <summary>The file that records the revision at which each table from another site has first caught up. It might not exist.</summary>
     public string ArrivalsPath => Path.Combine(Root, "arrivals.json");
 
-    /// <summary>Need not exist.</summary>
+    /// <summary>The file with the latest change of the leader site that another site has announced. It might not exist.</summary>
     public string AnnouncementPath => Path.Combine(Root, "epoch.json");
 
     /// <summary>The public keys of the OpenID Connect issuer. Need not exist.</summary>
     public string IssuerPath => Path.Combine(Root, "issuer.json");
 
-    /// <summary>Need not exist.</summary>
+    /// <summary>The file that lists nodes of other sites that reject this site as the leader site. It might not exist.</summary>
     public string RefusalsPath => Path.Combine(Root, "refusals");
 
-    /// <summary>Need not exist.</summary>
+    /// <summary>
+    /// The file with the promises that this node has made as a witness (a voter on which site leads). It might not exist.
+    /// </summary>
     public string VoterPath => Path.Combine(Root, "voter.json");
 
-    /// <summary>What a node got for its join token; need not exist.</summary>
+    /// <summary>The directory with the key and certificate of a node that joined with a token. It might not exist.</summary>
     public static string JoinPath(string root) => Path.Combine(root, "join");
 
-    /// <summary>Emptied at every start.</summary>
+    /// <summary>The directory for temporary files. It is emptied at every start.</summary>
     public string ScratchPath => Path.Combine(Root, "scratch");
 
-    /// <summary>The states of a group's table.</summary>
+    /// <summary>Gives access to the directories that hold the table data of a Raft group.</summary>
     public TableStates States(long groupId) => new(Path.Combine(TablesPath, groupId.ToString(CultureInfo.InvariantCulture)));
 
     /// <summary>Contains a directory for each group for which a snapshot was or is being fetched; need not exist.</summary>
@@ -94,7 +98,9 @@ public sealed class NodeDirectory : IDisposable
     /// <summary>Where a group's snapshot is assembled while it is fetched. Related files have this name and a suffix.</summary>
     public string SnapshotPath(long groupId) => Path.Combine(SnapshotsPath, groupId.ToString(CultureInfo.InvariantCulture));
 
-    /// <summary>Quarantine directory of a group that the catalogue does not know.</summary>
+    /// <summary>
+    /// The directory to which a Raft group's data is moved if the catalogue (the list of tables) does not list the group.
+    /// </summary>
     public string QuarantinePath(long groupId) => Path.Combine(QuarantineRoot, groupId.ToString(CultureInfo.InvariantCulture));
 
     /// <summary>Contains the quarantined states and logs; need not exist.</summary>
@@ -134,9 +140,9 @@ public sealed class NodeDirectory : IDisposable
     }
 
     /// <summary>
-    /// Opens the directory of a node that learns from other nodes which site it belongs to. After the first start it belongs to none until
-    /// <see cref="Join"/> or <see cref="Found"/> is called. The store id is written before other nodes see it, so it stays the same after a
-    /// restart.
+    /// Opens the directory of a node that learns from its peers which site it belongs to. A new directory belongs to no site until
+    /// <see cref="Join"/> or <see cref="Found"/> is called. The directory's random store id is persisted before any peer sees it, so a
+    /// restart cannot change it.
     /// </summary>
     /// <exception cref="StorageRefusedException">The directory is in use, or belongs to another node or role.</exception>
     /// <exception cref="StorageCorruptionException"><c>node.json</c> is damaged, or missing beside stored data.</exception>
@@ -145,12 +151,12 @@ public sealed class NodeDirectory : IDisposable
             new NodeIdentity(role, nodeId, Guid.Empty, Guid.NewGuid(), NodeState.New, []));
 
     /// <summary>Checks the identity in a directory, if it has one. Changes nothing.</summary>
-    /// <exception cref="StorageRefusedException">It has another format version.</exception>
+    /// <exception cref="StorageRefusedException">The directory has another format version.</exception>
     /// <exception cref="StorageCorruptionException"><c>node.json</c> is damaged.</exception>
     public static void ThrowIfUnreadable(string path) => _ = ReadIdentity(path);
 
-    /// <summary>Opens the directory of a stopped node for a command, whatever its role and id.</summary>
-    /// <exception cref="StorageRefusedException">It is no data directory, or is in use.</exception>
+    /// <summary>Opens a stopped node's directory for an offline CLI command, without checking the node's role and id.</summary>
+    /// <exception cref="StorageRefusedException">The path is not a data directory, or is in use.</exception>
     /// <exception cref="StorageCorruptionException"><c>node.json</c> is damaged.</exception>
     public static NodeDirectory OpenStopped(string path)
     {
@@ -172,8 +178,8 @@ public sealed class NodeDirectory : IDisposable
     }
 
     /// <summary>
-    /// Copies identity, log and tables to a directory in <see cref="ScratchPath"/>, which can be changed without an effect on this one.
-    /// RocksDB's table files never change, so they are hard links and cost no space. Nothing may be open. Not synced.
+    /// Copies the identity, log and tables into <see cref="ScratchPath"/>, where they can be changed without affecting the original.
+    /// RocksDB's immutable SST files are hard-linked to save space. The log and tables must be closed. The copy is not synced to disk.
     /// </summary>
     public NodeDirectory Clone()
     {
@@ -184,14 +190,17 @@ public sealed class NodeDirectory : IDisposable
         return OpenStopped(root);
     }
 
-    /// <summary>From now on no node starts from this directory, until <see cref="CompleteDetach"/>. Durable when it returns.</summary>
+    /// <summary>
+    /// Durably marks the start of <c>regatta site recover</c>. No node can start from this directory until <see cref="CompleteDetach"/> is
+    /// called.
+    /// </summary>
     public void BeginDetach() => Change(static identity => identity with { State = NodeState.Detaching });
 
     /// <summary>
-    /// Makes this directory a site of one node. The new store id is the site's id, and gives it a key that no former node knows. Durable
-    /// when it returns.
+    /// Durably turns this directory into a new single-node site. It gets a new store id, which is also the new site's id and gives the site
+    /// a key that its former peers do not know.
     /// </summary>
-    /// <param name="succeeds">See <see cref="NodeIdentity.Succeeds"/>.</param>
+    /// <param name="succeeds">The epoch in which the former site was the leader site, or null if it was not.</param>
     public void CompleteDetach(SiteEpoch? succeeds, DateTimeOffset now)
     {
         TakeCopy();
@@ -202,16 +211,17 @@ public sealed class NodeDirectory : IDisposable
     /// <summary>Stores <see cref="NodeIdentity.ConfiguredAddress"/>. Durable when it returns.</summary>
     public void SetConfiguredAddress(string address) => Change(identity => identity with { ConfiguredAddress = address });
 
-    /// <summary>
-    /// Makes this directory the only one of a new site. Durable when it returns. Call once, from one thread, instead of <see cref="Join"/>.
-    /// </summary>
+    /// <summary>Durably makes this node the only member of a new site. Call once, from one thread, instead of <see cref="Join"/>.</summary>
     public void Found(Guid history)
     {
         Change(identity => ThrowUnlessNew(identity) with { History = history, State = NodeState.Member });
     }
 
     /// <summary>Assigns the directory to a site. Durable when it returns. Call once, from one thread.</summary>
-    /// <param name="founders">The stores that founded the site. If this one is not among them, it replaces a lost disk.</param>
+    /// <param name="founders">
+    /// The store ids of the site's founding nodes. If this directory's id is not among them, the node starts out as recovering, as after a
+    /// lost disk.
+    /// </param>
     public void Join(Guid history, ImmutableArray<Guid> founders)
     {
         Change(identity => ThrowUnlessNew(identity) with
@@ -226,7 +236,7 @@ public sealed class NodeDirectory : IDisposable
     public void Admit() =>
         Change(static identity => identity.State == NodeState.Recovering ? identity with { State = NodeState.Member } : identity);
 
-    /// <summary>Stores with which nodes the site was founded, unless that is known. Durable when it returns.</summary>
+    /// <summary>Durably stores the ids of the site's founding nodes, unless they are already stored.</summary>
     public void SetFirstNodes(ImmutableArray<long> ids) =>
         Change(identity => identity.FirstNodes.IsEmpty ? identity with { FirstNodes = ids } : identity);
 
@@ -234,10 +244,13 @@ public sealed class NodeDirectory : IDisposable
     /// <param name="nodes">HOST:PORT by id.</param>
     public void SetNodes(ImmutableSortedDictionary<long, string> nodes) => Change(identity => identity with { Nodes = nodes });
 
-    /// <summary>The site continues from this copied directory, and has not yet made up for the writes that the copy may lack.</summary>
+    /// <summary>
+    /// Whether the node was started from a restored copy of its directory, which might lack acknowledged writes. A leader site clears this
+    /// once all its tables have jumped past the revisions of such writes.
+    /// </summary>
     public bool MayLackWrites => File.Exists(LacksWritesPath);
 
-    /// <summary>Sets <see cref="MayLackWrites"/>. True is durable when it returns.</summary>
+    /// <summary>Sets <see cref="MayLackWrites"/>. Setting the flag is synced to disk; clearing it is not.</summary>
     public void SetMayLackWrites(bool mayLack)
     {
         if (mayLack)
@@ -246,7 +259,10 @@ public sealed class NodeDirectory : IDisposable
             File.Delete(LacksWritesPath);
     }
 
-    /// <summary>Accepts a copied directory as it is, except for its voter, which may have promised more since. Durable.</summary>
+    /// <summary>
+    /// Durably accepts a copied directory as the original. Deletes the witness's voting state, because the node might have made newer
+    /// promises after the copy was taken.
+    /// </summary>
     public void TakeCopy()
     {
         File.Delete(VoterPath);
@@ -256,12 +272,12 @@ public sealed class NodeDirectory : IDisposable
     }
 
     /// <summary>
-    /// Deletes log and tables, so that the node starts as after the loss of its disk: the copy may lack acknowledged writes. Nothing may be
-    /// open. Durable when it returns. If it is interrupted, the next start repeats it.
+    /// Durably deletes the log and tables of a copied directory, which might lack acknowledged writes. The node then recovers as if it had
+    /// lost its disk. The log and tables must be closed. If this is interrupted, the next start repeats it.
     /// </summary>
     public void StartOver()
     {
-        // Take a new store id, because the votes and acknowledgements of the former one are being deleted.
+        // Take a new store id, because the votes and log entries recorded under the old id are about to be deleted.
         Change(static identity => identity with { State = NodeState.Recovering, Founders = identity.AllFounders, Store = Guid.NewGuid() });
         foreach (string path in (string[])[LogPath, TablesPath, SnapshotsPath])
         {
@@ -298,7 +314,7 @@ public sealed class NodeDirectory : IDisposable
 
     private static IDisposable Acquire(string root)
     {
-        // First, because taking the lock writes to the directory.
+        // Check the format before taking the lock, because locking writes to the directory.
         ThrowIfUnreadable(root);
         return DirectoryLock.Acquire(Path.Combine(root, "lock"));
     }

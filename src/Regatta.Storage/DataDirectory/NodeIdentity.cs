@@ -47,30 +47,36 @@ public enum NodeState
 /// <param name="Founders">Store ids of the nodes that founded the site; empty for a site of one node.</param>
 public sealed record NodeIdentity(NodeRole Role, long NodeId, Guid History, Guid Store, NodeState State, ImmutableArray<Guid> Founders)
 {
-    /// <summary>Id of the site, the same on all its nodes: the store of its first founder.</summary>
+    /// <summary>The site's id, which is the store id of its first founding node. It is the same on all nodes of the site.</summary>
     public Guid Site => Founders.IsEmpty ? Store : Founders[0];
 
-    /// <summary>As <see cref="Founders"/>, and for a site of one node that node's store.</summary>
+    /// <summary>Like <see cref="Founders"/>, but holds this node's own store id if the node founded the site alone.</summary>
     public ImmutableArray<Guid> AllFounders => Founders.IsEmpty && State == NodeState.Member ? [Store] : Founders;
 
-    /// <summary>
-    /// Ids of the nodes that the site was founded with, as this node was told at its first start; empty: it has joined later.
-    /// </summary>
+    /// <summary>The ids of the site's founding nodes, as given to this node at its first start. Empty if this node joined later.</summary>
     public ImmutableArray<long> FirstNodes { get; init; } = [];
 
-    /// <summary>HOST:PORT of the site's nodes by id, since they were changed; empty: they are those of the configuration.</summary>
+    /// <summary>
+    /// HOST:PORT of the site's nodes, by id. Empty until the membership first changes; the configured nodes apply until then.
+    /// </summary>
     public ImmutableSortedDictionary<long, string> Nodes { get; init; } = ImmutableSortedDictionary<long, string>.Empty;
 
-    /// <summary>This node's HOST:PORT in its configuration when it last compared that with the site's list; empty: it never has.</summary>
+    /// <summary>
+    /// The HOST:PORT that this node was configured with when it last checked its address against the site's member list. Empty before the
+    /// first check.
+    /// </summary>
     public string ConfiguredAddress { get; init; } = "";
 
     /// <summary>
-    /// The epoch in which this directory's former site was the leader site, before <c>regatta site recover</c> gave it a new site id. While
-    /// that is the latest epoch, the node has yet to promote its site by force. Null: it was not recovered from a leader site.
+    /// The epoch in which this directory's former site was the leader site, before <c>regatta site recover</c> gave it a new site id. As
+    /// long as no later epoch exists, the node still has to promote its site by force. Null if the directory was not recovered from a
+    /// leader site.
     /// </summary>
     public SiteEpoch? Succeeds { get; init; }
 
-    /// <summary>Whether the site leads in epoch 0, which names no site.</summary>
+    /// <summary>
+    /// Whether this site is the original leader site, which leads in epoch 0. Unlike later epochs, epoch 0 stores no site id.
+    /// </summary>
     public bool LeadsFirstEpoch => Role == NodeRole.Leader && Succeeds is null;
 
     public bool Equals(NodeIdentity? other) =>

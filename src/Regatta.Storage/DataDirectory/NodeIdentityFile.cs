@@ -44,7 +44,7 @@ internal static class NodeIdentityFile
     }
 
     /// <exception cref="StorageCorruptionException">The identity is damaged or incomplete.</exception>
-    /// <exception cref="StorageRefusedException">It has another format version.</exception>
+    /// <exception cref="StorageRefusedException">The file has another format version.</exception>
     internal static NodeIdentity Decode(string path, ReadOnlyMemory<byte> content)
     {
         try

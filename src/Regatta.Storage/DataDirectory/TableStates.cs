@@ -17,20 +17,23 @@ namespace Regatta.Storage.DataDirectory;
 /// <param name="root">The path of <c>tables/GROUP</c>; the directory need not exist.</param>
 public sealed class TableStates(string root)
 {
-    /// <summary>The state of a new table.</summary>
+    /// <summary>The directory name of the copy that a new table starts with.</summary>
     public static readonly UInt128 First = 0;
 
-    /// <summary>The names of all states.</summary>
+    /// <summary>The directory names of all copies of the table on this node.</summary>
     public IReadOnlyList<UInt128> Names =>
         Directory.Exists(root) ? [.. Directory.EnumerateDirectories(root).Select(NameOf).OfType<UInt128>()] : [];
 
-    /// <summary>True for the name of a staged snapshot, whether it was installed or not.</summary>
+    /// <summary>Whether a directory name is a content hash, as used for downloaded snapshots, rather than a counter.</summary>
     public static bool IsContentHash(UInt128 name) => name > ulong.MaxValue;
 
-    /// <summary>The directory of a state, whether it exists or not.</summary>
+    /// <summary>The path of the table copy with the given name, whether or not it exists.</summary>
     public string PathOf(UInt128 name) => Path.Combine(root, name.ToString("x", CultureInfo.InvariantCulture));
 
-    /// <summary>Whether a state exists. Durable when it returns true, so it may be confirmed to other nodes.</summary>
+    /// <summary>
+    /// Whether the table copy with the given name exists. If so, it is also durable, so it is safe to tell other nodes that this node has
+    /// it.
+    /// </summary>
     public bool Holds(UInt128 name)
     {
         if (!Directory.Exists(PathOf(name))) return false;
@@ -39,8 +42,8 @@ public sealed class TableStates(string root)
         return true;
     }
 
-    /// <summary>Moves a complete, synced state here under a free name; durable when it returns.</summary>
-    /// <returns>The name.</returns>
+    /// <summary>Durably moves a complete, synced copy of the table into the table's directory, under an unused name.</summary>
+    /// <returns>The name given to the copy.</returns>
     public UInt128 Add(string directory)
     {
         UInt128 name = Names.Where(static other => !IsContentHash(other)).DefaultIfEmpty(First).Max() + 1;
@@ -50,8 +53,8 @@ public sealed class TableStates(string root)
     }
 
     /// <summary>
-    /// Moves a complete, synced snapshot here under the hash of its content; durable when it returns. An existing one is kept unless it is
-    /// damaged, because it may already be confirmed or in use.
+    /// Durably moves a complete, synced snapshot into the table's directory, named by its content hash. An undamaged snapshot with the same
+    /// hash is kept instead, because it might be in use or already reported to other nodes.
     /// </summary>
     public void Stage(UInt128 hash, string directory)
     {
@@ -66,10 +69,10 @@ public sealed class TableStates(string root)
     }
 
     /// <summary>
-    /// The directories that nobody needs any more: all but the table's state and staged snapshots that it can install. Damaged snapshots
-    /// are obsolete, too: if one is requested again, it is fetched again.
+    /// Lists the directories that can be deleted: all except the copy in use and the snapshots that the table can still install. Damaged
+    /// snapshots are listed too, since they can be fetched again.
     /// </summary>
-    /// <param name="current">The table's state.</param>
+    /// <param name="current">The name of the copy in use.</param>
     /// <param name="isNewer">Whether the table can install a snapshot of that state.</param>
     public IReadOnlyList<string> Obsolete(UInt128 current, Func<AppliedState, bool> isNewer)
     {
@@ -79,14 +82,14 @@ public sealed class TableStates(string root)
             .Select(PathOf)];
     }
 
-    /// <summary>Moves all states elsewhere, durably; no error if there are none. Nothing may be open.</summary>
-    /// <param name="target">Does not exist yet; its parent does.</param>
+    /// <summary>Durably moves all copies of the table to another directory, if there are any. They must be closed.</summary>
+    /// <param name="target">The destination. It must not exist, but its parent must.</param>
     public void MoveTo(string target)
     {
         if (Directory.Exists(root)) DurableFile.MoveDirectory(root, target);
     }
 
-    /// <summary>Deletes all states; no error if there are none. Can be repeated after a crash.</summary>
+    /// <summary>Deletes all copies of the table, if there are any. Safe to repeat after a crash.</summary>
     public void Drop() => TableDirectory.Drop(root);
 
     private static UInt128? NameOf(string path)
@@ -96,7 +99,9 @@ public sealed class TableStates(string root)
         return isNumber && name.ToString("x", CultureInfo.InvariantCulture) == text ? name : null;
     }
 
-    /// <summary>Null: the state is damaged.</summary>
+    /// <summary>
+    /// Reads the flushed index and revision of the table copy at a path. Null if its <c>FLUSHED</c> file is missing or damaged.
+    /// </summary>
     private static AppliedState? StateOf(string path)
     {
         try

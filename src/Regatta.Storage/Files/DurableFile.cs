@@ -24,7 +24,7 @@ public static class DurableFile
         }
     }
 
-    /// <summary>Syncs a directory: files created, renamed and removed in it stay so.</summary>
+    /// <summary>Syncs a directory, so that file creations, renames and deletions in it survive a power loss.</summary>
     public static void SyncDirectory(string path)
     {
         using SafeFileHandle? directory = FileSystem.OpenDirectory(path);
@@ -48,7 +48,7 @@ public static class DurableFile
         SyncDirectory(Parent(full));
     }
 
-    /// <summary>Creates a directory and those above it that are missing, each durable in its parent. No error if it exists.</summary>
+    /// <summary>Creates a directory and any missing ancestors, syncing the parent of each. Does nothing if the directory exists.</summary>
     public static void CreateDirectory(string path)
     {
         string full = Path.GetFullPath(path);
@@ -59,7 +59,7 @@ public static class DurableFile
         SyncDirectory(parent);
     }
 
-    /// <summary>Renames a directory, durably on both sides.</summary>
+    /// <summary>Renames a directory, and syncs both its old and its new parent.</summary>
     public static void MoveDirectory(string source, string target)
     {
         FileSystem.MoveDirectory(source, target);

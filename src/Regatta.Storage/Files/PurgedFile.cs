@@ -4,8 +4,9 @@ using System.Text;
 namespace Regatta.Storage.Files;
 
 /// <summary>
-/// The file <c>PURGED</c> beside a database: a table's purged revision, or the deleted groups that have left the Raft log. It has one
-/// number per line, and is written last. Checkpoints do not contain it. If it is lost, the purge runs again.
+/// Reads and writes the file <c>PURGED</c>, which records that history has been physically removed from a database's files. For a table it
+/// holds the last purged revision; for the Raft log, the ids of the purged groups, one per line. It is written after the purge and is not
+/// part of checkpoints. If it is lost, the purge runs again.
 /// </summary>
 public static class PurgedFile
 {
@@ -21,7 +22,9 @@ public static class PurgedFile
         }
     }
 
-    /// <summary>Durable when it returns, and so are earlier deletions of files in the directory.</summary>
+    /// <summary>
+    /// Writes the file durably. Syncs the directory first, so that files deleted by the purge cannot reappear after a crash.
+    /// </summary>
     public static void Write(string directory, IEnumerable<long> numbers)
     {
         DurableFile.SyncDirectory(directory);

@@ -36,7 +36,7 @@ internal static class AppliedRecord
     private const int HasHistoryOffset = 137;
     private const int CheckOffset = 156;
 
-    /// <param name="target"><see cref="Bytes"/> long.</param>
+    /// <param name="target">The destination, at least <see cref="Bytes"/> long.</param>
     /// <returns>The record, a part of <paramref name="target"/>.</returns>
     /// <param name="hasHistory">The table has a <see cref="HistoryRecord"/> for each change.</param>
     internal static ReadOnlySpan<byte> Encode(Span<byte> target, in AppliedState state, bool hasHistory = false)
@@ -66,7 +66,7 @@ internal static class AppliedRecord
 
     internal static bool HasHistory(ReadOnlySpan<byte> record) => record.Length == Bytes && record[HasHistoryOffset] == 1;
 
-    /// <summary>False: the bytes are not a valid record.</summary>
+    /// <summary>Decodes a record. Returns false if its length, format version or checksum is wrong.</summary>
     internal static bool TryDecode(ReadOnlySpan<byte> record, out AppliedState state)
     {
         state = default;

@@ -33,12 +33,12 @@ internal static class HistoryRecord
 
     internal static ReadOnlySpan<byte> StartKey => [4];
 
-    /// <summary>First key after the history.</summary>
+    /// <summary>The exclusive upper bound of the RocksDB keys of all history records.</summary>
     internal static ReadOnlySpan<byte> AfterLast => [Prefix + 1];
 
     internal static int MaxKeyBytes(int userKeyBytes) => 1 + (2 * userKeyBytes) + 2 + sizeof(long);
 
-    /// <summary>The first key of a range whose user keys begin there.</summary>
+    /// <summary>Encodes a user key as a RocksDB key that marks a position among the history records, for seeks and range bounds.</summary>
     /// <returns>The bytes written.</returns>
     internal static int EncodeBound(Span<byte> target, ReadOnlySpan<byte> userKey)
     {
@@ -63,10 +63,10 @@ internal static class HistoryRecord
         return length + sizeof(long);
     }
 
-    /// <summary>The revision that has replaced the record.</summary>
+    /// <summary>Extracts from a history record's key the revision that overwrote or deleted the user key.</summary>
     internal static long Revision(ReadOnlySpan<byte> key) => BinaryPrimitives.ReadInt64BigEndian(key[^sizeof(long)..]);
 
-    /// <summary>The part that all records of a user key share.</summary>
+    /// <summary>Strips the revision from a history record's key, leaving the prefix that all versions of the user key share.</summary>
     internal static ReadOnlySpan<byte> Owner(ReadOnlySpan<byte> key) => key[..^sizeof(long)];
 
     internal static byte[] UserKey(ReadOnlySpan<byte> key)
@@ -92,7 +92,7 @@ internal static class HistoryRecord
         BinaryPrimitives.WriteUInt32LittleEndian(target[33..], Check(key, target[..33]));
     }
 
-    /// <exception cref="StorageCorruptionException">Not what was stored.</exception>
+    /// <exception cref="StorageCorruptionException">The record is damaged.</exception>
     internal static RecordHeader Decode(ReadOnlySpan<byte> record, ReadOnlySpan<byte> key, string directory)
     {
         if (record.Length != RecordBytes || record[0] != Format
@@ -115,14 +115,14 @@ internal static class HistoryRecord
         return key;
     }
 
-    /// <summary>The bounds of all leases, or of all their keys.</summary>
+    /// <summary>The RocksDB key range of all lease records, or of all records that attach keys to leases.</summary>
     internal static (byte[] Start, byte[] End) Leases(bool ofKeys) =>
         ofKeys ? ([LeasedKeyPrefix], [LeasedKeyPrefix + 1]) : ([LeasePrefix], [LeasePrefix + 1]);
 
     internal static (long Lease, byte[] UserKey) DecodeLeaseKey(ReadOnlySpan<byte> key) =>
         (BinaryPrimitives.ReadInt64BigEndian(key[1..]), key[LeaseKeyBytes..].ToArray());
 
-    /// <summary>The start of the history, or a lease's TTL.</summary>
+    /// <summary>Encodes a record of two numbers: a lease's TTL and grant index, or the history's start revision and 0.</summary>
     internal static void EncodeNumbers(Span<byte> target, ReadOnlySpan<byte> key, long first, long second)
     {
         target[0] = Format;
@@ -131,7 +131,7 @@ internal static class HistoryRecord
         BinaryPrimitives.WriteUInt32LittleEndian(target[17..], Check(key, target[..17]));
     }
 
-    /// <exception cref="StorageCorruptionException">Not what was stored.</exception>
+    /// <exception cref="StorageCorruptionException">The record is damaged.</exception>
     internal static (long First, long Second) DecodeNumbers(ReadOnlySpan<byte> record, ReadOnlySpan<byte> key, string directory)
     {
         if (record.Length != NumberBytes || record[0] != Format

@@ -48,7 +48,7 @@ internal static class MetaRecord
         BinaryPrimitives.WriteUInt32LittleEndian(target[9..], Check(FloorKey, target[..9]));
     }
 
-    /// <exception cref="StorageCorruptionException">Not what was stored.</exception>
+    /// <exception cref="StorageCorruptionException">The record is damaged.</exception>
     internal static long DecodeFloor(ReadOnlySpan<byte> record, string directory)
     {
         if (record.Length != FloorBytes || record[0] != Format
@@ -71,7 +71,7 @@ internal static class MetaRecord
         BinaryPrimitives.WriteUInt32LittleEndian(target[17..], Check(key, target[..17]));
     }
 
-    /// <exception cref="StorageCorruptionException">Not what was stored.</exception>
+    /// <exception cref="StorageCorruptionException">The record is damaged.</exception>
     internal static ChangelogMark DecodeMark(ReadOnlySpan<byte> key, ReadOnlySpan<byte> record, string directory)
     {
         bool whole = key.Length == MarkKeyBytes && key[0] == MarkPrefix && record.Length == MarkBytes && record[0] == Format
@@ -99,7 +99,7 @@ internal static class MetaRecord
         return record;
     }
 
-    /// <exception cref="StorageCorruptionException">Not what was stored.</exception>
+    /// <exception cref="StorageCorruptionException">The record is damaged.</exception>
     internal static ReadOnlySpan<byte> DecodeHidden(long id, ReadOnlySpan<byte> record, string directory) =>
         BinaryPrimitives.TryReadUInt64LittleEndian(record, out ulong check) && check == XxHash3.HashToUInt64(record[sizeof(ulong)..], id)
             ? record[sizeof(ulong)..]

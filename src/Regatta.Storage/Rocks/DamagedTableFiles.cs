@@ -9,7 +9,7 @@ namespace Regatta.Storage.Rocks;
 /// </summary>
 internal static class DamagedTableFiles
 {
-    // The suffix of an incomplete directory: deleted at the next start after a crash.
+    // Suffix of the temporary directory of hard links. It ends in ".creating", so the next start deletes it after a crash.
     private const string Links = ".links.creating";
 
     /// <summary>Names of the files that cannot be read. Reads them all; changes nothing in <paramref name="directory"/>.</summary>
@@ -31,7 +31,7 @@ internal static class DamagedTableFiles
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            // Only adds details to an error message.
+            // Ignore the failure: this search only adds detail to another error's message.
             return [];
         }
         finally

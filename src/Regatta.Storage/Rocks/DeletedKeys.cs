@@ -14,14 +14,14 @@ internal static unsafe class DeletedKeys
     /// Compacts the files of a column family that overlap [first, last]: synchronously if all files are at level 0, because they are few
     /// then; otherwise in the background. The deletions must be flushed.
     /// </summary>
-    /// <param name="database">Open until this returns; so is <paramref name="family"/>.</param>
-    /// <exception cref="StorageException">RocksDB refuses.</exception>
+    /// <param name="database">The database handle. It and <paramref name="family"/> must stay open until this returns.</param>
+    /// <exception cref="StorageException">RocksDB rejected the compaction request.</exception>
     public static void Compact(nint database, nint family, ReadOnlySpan<byte> first, ReadOnlySpan<byte> last)
     {
         fixed (byte* start = first)
         fixed (byte* limit = last)
         {
-            // A suggested compaction skips files at the last level in use.
+            // SuggestCompactRange skips the last non-empty level, so it would do nothing if all files are at level 0.
             if (IsAtLevelZero(database, family))
             {
                 rocksdb_compact_range_cf(database, family, start, (nuint)first.Length, limit, (nuint)last.Length);

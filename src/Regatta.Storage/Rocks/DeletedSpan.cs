@@ -19,7 +19,7 @@ internal sealed class DeletedSpan
         }
     }
 
-    /// <returns>False: nothing was deleted.</returns>
+    /// <returns>False if no key was deleted since the previous call.</returns>
     internal bool TryTake(out byte[] first, out byte[] last)
     {
         lock (_gate)

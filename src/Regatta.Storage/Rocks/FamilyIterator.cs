@@ -15,7 +15,7 @@ internal sealed unsafe class FamilyIterator : IDisposable
     private nint _iterator;
     private bool _started;
 
-    /// <param name="snapshot">0: the newest state.</param>
+    /// <param name="snapshot">The RocksDB snapshot to read, or 0 to read the newest state.</param>
     /// <param name="end">First key after the range, if <paramref name="bounded"/>.</param>
     internal FamilyIterator(
         TableDatabase database, Family family, nint snapshot, ReadOnlySpan<byte> start, ReadOnlySpan<byte> end, bool bounded)
@@ -55,14 +55,14 @@ internal sealed unsafe class FamilyIterator : IDisposable
         return false;
     }
 
-    /// <summary>The next record is the first one from this key on.</summary>
+    /// <summary>Seeks, so that the next <c>MoveNext</c> returns the first record at or after the key.</summary>
     internal void SkipTo(ReadOnlySpan<byte> key)
     {
         _started = false;
         fixed (byte* first = key) rocksdb_iter_seek(_iterator, first, (nuint)key.Length);
     }
 
-    /// <summary>The greatest key of a family; null if it is empty. Needs a reference on the database.</summary>
+    /// <summary>The greatest key in a column family, or null if the family is empty. The caller must keep the database open.</summary>
     internal static byte[]? LastKey(TableDatabase database, Family family)
     {
         using var records = new FamilyIterator(database, family, 0, default, default, bounded: false);

@@ -5,14 +5,18 @@ namespace Regatta.Storage.Rocks;
 /// <summary>Removes the bytes of deleted and overwritten records from the files of a RocksDB database.</summary>
 internal static unsafe class FileRewrite
 {
-    /// <summary>By default RocksDB moves files to the last level without reading them, and leaves that level alone.</summary>
+    /// <summary>
+    /// Forces a compaction to rewrite the bottommost level too. By default RocksDB only moves files there, without rewriting them.
+    /// </summary>
     private const byte ForceLastLevel = 2;
 
     /// <summary>
     /// Rewrites the files that have keys in [first, last], and blocks meanwhile. A record survives if its deletion is not flushed, or if a
     /// RocksDB snapshot can see it.
     /// </summary>
-    /// <param name="first">Empty: no bound, as for <paramref name="last"/>.</param>
+    /// <param name="first">
+    /// The first key of the range. An empty span, here or in <paramref name="last"/>, leaves that end unbounded.
+    /// </param>
     /// <exception cref="StorageException">The compaction failed.</exception>
     internal static void Run(nint database, nint family, ReadOnlySpan<byte> first, ReadOnlySpan<byte> last, CancellationToken token)
     {
@@ -27,7 +31,7 @@ internal static unsafe class FileRewrite
 
         rocksdb_compactoptions_destroy(options);
         if (isDisabled) rocksdb_enable_manual_compaction(database);
-        // The C API drops the status of the compaction.
+        // RocksDB's C API does not return the compaction's status, so check for cancellation and errors separately.
         token.ThrowIfCancellationRequested();
         if (rocksdb_property_int(database, "rocksdb.background-errors", out ulong errors) != 0 || errors > 0)
             throw new StorageException("RocksDB could not rewrite its files; see its file LOG");
@@ -40,7 +44,8 @@ internal static unsafe class FileRewrite
     }
 
     /// <summary>
-    /// The files that the database does not use: a reader holds them, RocksDB is about to delete them, or they are still being written.
+    /// Lists the files in the directory that are not live in the database: obsolete files that a reader still holds or that await deletion,
+    /// and files still being written.
     /// </summary>
     internal static HashSet<string> UnusedFiles(nint database, string directory)
     {
@@ -51,7 +56,7 @@ internal static unsafe class FileRewrite
             .. Named("MANIFEST-*").SkipLast(1),
         ];
 
-        // In the order of their numbers.
+        // Lists the matching file names, ordered by RocksDB's file number.
         IEnumerable<string> Named(string pattern) => Directory.GetFiles(directory, pattern).Select(static path => Path.GetFileName(path))
             .OrderBy(static name => name.Length).ThenBy(static name => name, StringComparer.Ordinal);
     }

@@ -2,7 +2,7 @@ using System.Runtime.InteropServices;
 
 namespace Regatta.Storage.Rocks;
 
-// Options, and the objects that databases share through them.
+// RocksDB's C API for options, and for the caches, write buffer manager and thread pools that databases share.
 internal static unsafe partial class LibRocksDb
 {
     [LibraryImport(Library)]

@@ -4,14 +4,15 @@ using Regatta.Platform;
 namespace Regatta.Storage.Rocks;
 
 /// <summary>
-/// P/Invoke declarations of the part of RocksDB's C API that we use. An <c>error</c> is 0 or a text, see <see cref="RocksError.Text"/>.
-/// The package's own binding generates code for the whole API at every start (decision 0042).
+/// P/Invoke declarations for the part of RocksDB's C API that we use. An <c>error</c> is 0 or a pointer to a message (see
+/// <see cref="RocksError.Text"/>). We avoid the RocksDB package's own binding because it generates code for the whole API at every start
+/// (decision 0042).
 /// </summary>
 internal static unsafe partial class LibRocksDb
 {
     private const string Library = "rocksdb";
 
-    // The package has the builds for glibc and musl in one directory.
+    // The RocksDB package ships its glibc and musl libraries in the same directory, so select the musl one by name.
     static LibRocksDb() => NativeLibrary.SetDllImportResolver(typeof(LibRocksDb).Assembly, static (name, assembly, paths) =>
         name == Library && ThisProcess.UsesMusl ? NativeLibrary.Load(Library + "-musl", assembly, paths) : 0);
 

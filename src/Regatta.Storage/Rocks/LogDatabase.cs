@@ -126,7 +126,7 @@ public sealed unsafe class LogDatabase : IDisposable
         ThrowOn(error);
     }
 
-    /// <summary>Call it once.</summary>
+    /// <summary>Closes the database. Must be called only once.</summary>
     public void Dispose()
     {
         rocksdb_writebatch_destroy(_batch);

@@ -9,20 +9,20 @@ internal sealed class OpenFileBudget(OpenFileLimit limit)
     /// <summary>RocksDB's <c>max_open_files</c> for no limit.</summary>
     private const int KeepAll = -1;
 
-    /// <summary>RocksDB subtracts this from <c>max_open_files</c> for files without data.</summary>
+    /// <summary>RocksDB reserves this many of <c>max_open_files</c> for files other than SST files.</summary>
     private const int OtherFiles = 10;
 
-    /// <summary>Files that flushes may add before the table asks again.</summary>
+    /// <summary>Extra descriptors for the SST files that flushes might create before the table's next call to <c>Reserve</c>.</summary>
     private const int Headroom = 6;
 
     private readonly Lock _gate = new();
     private readonly Dictionary<object, int> _loans = [];
     private long _lent;
 
-    /// <summary>Adjusts a table's loan to its number of data files.</summary>
+    /// <summary>Adjusts the file descriptors lent to a table to match its number of SST files.</summary>
     /// <returns>
-    /// The table's <c>max_open_files</c>. If possible it keeps all files open: then reads are faster, damaged or missing files are
-    /// detected at the start, and reads of a dropped table continue.
+    /// The <c>max_open_files</c> to set for the table. It is unlimited if the budget allows, because with all files open, reads are faster,
+    /// damaged or missing files are detected at startup, and reads can continue after the table is dropped.
     /// </returns>
     internal int Reserve(object table, int files)
     {
@@ -31,7 +31,7 @@ internal sealed class OpenFileBudget(OpenFileLimit limit)
         {
             _loans.TryAdd(table, 0);
             int held = _loans[table];
-            // A loan is never recalled: RocksDB does not close a file that it opened without a limit.
+            // Never take back descriptors that the table still uses: RocksDB does not close files that it opened while it had no limit.
             int granted = (int)Math.Min(wanted, held + Math.Max(limit.SpareFiles(_loans.Count) - _lent, 0));
             _loans[table] = granted;
             _lent += granted - held;
@@ -39,7 +39,7 @@ internal sealed class OpenFileBudget(OpenFileLimit limit)
         }
     }
 
-    /// <summary>The table has closed its files.</summary>
+    /// <summary>Takes back the descriptors lent to a table. Call this after the table has closed its files.</summary>
     internal void Release(object table)
     {
         lock (_gate)

@@ -7,13 +7,13 @@ namespace Regatta.Storage.Rocks;
 /// Remembers the results of frequent point reads for all tables of a node. An entry is valid only for the state in which it was read, so
 /// writers never touch the cache. Direct-mapped, lock-free and thread-safe.
 /// </summary>
-/// <param name="bytes">An upper bound of its memory.</param>
+/// <param name="bytes">The cache's memory limit, in bytes.</param>
 internal sealed class PointReadCache(long bytes)
 {
-    /// <summary>Of key and value together.</summary>
+    /// <summary>A record is cached only if its key and value together fit in this many bytes.</summary>
     private const int MaxRecordBytes = 512;
 
-    /// <summary>The largest record with the objects that its entry keeps alive.</summary>
+    /// <summary>The memory that one cache entry can use: the largest record plus object overhead.</summary>
     private const int MaxEntryBytes = 1024;
 
     /// <summary>
@@ -22,13 +22,16 @@ internal sealed class PointReadCache(long bytes)
     /// </summary>
     private const int Admission = 13;
 
-    // Allocated with the first entry. Threads that race for it lose only entries.
+    // Allocated on first use, without a lock: if two threads race, the only harm is that some cached entries are lost.
     private Entry?[]? _slots;
 
     private Entry?[] Slots => _slots ??= new Entry?[Math.Min(bytes / MaxEntryBytes, 1 << 16)];
 
     /// <param name="state">The table's current state.</param>
-    /// <param name="pending">The revision of the latest write that has begun, which other readers may have seen already.</param>
+    /// <param name="pending">
+    /// The revision of the latest write that has started. Older entries are not returned, because other readers might already have seen
+    /// that write.
+    /// </param>
     public PointRead? Find(PublishedState state, long pending, ReadOnlySpan<byte> key) =>
         _slots is not null && Volatile.Read(ref SlotOf(state, key)) is { } entry
             && entry.State == state && entry.Read.Revision == pending && key.SequenceEqual(entry.Key)
@@ -36,14 +39,17 @@ internal sealed class PointReadCache(long bytes)
             : null;
 
     /// <param name="state">The table's state before the read began.</param>
-    /// <param name="read">With its value, which nobody may change.</param>
+    /// <param name="read">The result to cache. It must include the value, which must not be modified afterwards.</param>
     public void Offer(PublishedState state, ReadOnlySpan<byte> key, in PointRead read)
     {
         if (key.Length + read.Value.Length <= MaxRecordBytes && ++state.Misses % Admission == 0)
             Volatile.Write(ref SlotOf(state, key), new Entry(state, key.ToArray(), read));
     }
 
-    /// <summary>A key keeps its slot across writes, so the memory in use follows the number of keys that are read.</summary>
+    /// <summary>
+    /// Finds a key's cache slot. The slot does not depend on the revision, so memory use grows with the number of keys read, not with the
+    /// number of writes.
+    /// </summary>
     private ref Entry? SlotOf(PublishedState state, ReadOnlySpan<byte> key) =>
         ref Slots[XxHash3.HashToUInt64(key, state.State.Incarnation.Number) % (uint)Slots.Length];
 

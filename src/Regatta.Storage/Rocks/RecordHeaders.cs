@@ -17,13 +17,14 @@ public static class RecordHeaders
     private const int BlockBytes = 32 << 10;
     private const int HeaderBytes = 7;
 
-    /// <summary>Reads the files and changes nothing. Thread-safe.</summary>
+    /// <summary>Searches the current MANIFEST and the write-ahead logs for damaged record headers. Read-only and thread-safe.</summary>
     /// <returns>What is damaged, with the file's name. Null if nothing was found, or if the files cannot be read.</returns>
     public static string? FindDamage(string directory)
     {
         try
         {
-            // A crash may leave another MANIFEST incomplete. RocksDB reads only this one, and accepts a slash before its name.
+            // Check only the MANIFEST that CURRENT names: RocksDB ignores the others, which a crash can leave incomplete. Like RocksDB,
+            // accept a slash before the name.
             string current = File.ReadAllText(Path.Combine(directory, "CURRENT")).TrimStart('/').TrimEnd('\n');
             return Directory.EnumerateFiles(directory)
                 .Where(path => Path.GetFileName(path) == current || Path.GetExtension(path) == ".log")
@@ -58,7 +59,7 @@ public static class RecordHeaders
             (int length, byte type) = (BinaryPrimitives.ReadUInt16LittleEndian(block[(at + 4)..]), block[at + 6]);
             if (type is (>= 5 and <= 8) or 11 or 131)
                 return true;
-            // Zeros were never written. RocksDB skips the rest of the block, too.
+            // A zero header marks unwritten space. Skip the rest of the block, as RocksDB does.
             if (type == 0 && length == 0)
                 break;
             at += HeaderBytes + length;

@@ -19,7 +19,7 @@ internal static class RocksError
         return text;
     }
 
-    /// <summary>An error of a database that was open.</summary>
+    /// <summary>Creates the exception for an error that RocksDB reported on an open database.</summary>
     internal static StorageException Of(string text, string directory) =>
         IsCorruption(text)
             ? Corrupt(directory, text)

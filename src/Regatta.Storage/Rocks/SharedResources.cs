@@ -17,7 +17,8 @@ internal sealed class SharedResources : SafeHandle
         OpenFiles = new OpenFileBudget(options.OpenFiles);
         NativeHeap.Configure();
         SetHandle(rocksdb_cache_create_hyper_clock((nuint)options.BlockCacheBytes, 0));
-        // For measuring, and as a last resort: RocksDB flushes the table that writes next. Never stalls writers.
+        // The write buffer manager mainly measures memtable usage. Its limit is only a last resort: above it, RocksDB flushes whichever
+        // table is written next. It never stalls writers.
         WriteBuffers = rocksdb_write_buffer_manager_create((nuint)(LastResort * options.WriteBufferBytes), 0);
         Env = rocksdb_create_default_env();
         rocksdb_env_set_background_threads(Env, options.CompactionThreads);

@@ -15,7 +15,9 @@ internal static class SmallFiles
     /// <summary>Files up to this size are always worth a merge.</summary>
     private const long TinyBytes = 1 << 20;
 
-    /// <summary>Limits write amplification: a larger file is rewritten only if that adds a quarter to it.</summary>
+    /// <summary>
+    /// Limits write amplification: a file above <c>TinyBytes</c> is merged only if the merge grows it by at least a quarter.
+    /// </summary>
     private const int GrowthDivisor = 4;
 
     /// <summary>Limits the duration of one merge.</summary>
@@ -40,7 +42,10 @@ internal static class SmallFiles
         return all;
     }
 
-    /// <summary>At most one run of adjacent files for each family and level. Level 0 is left to RocksDB, which keeps it short.</summary>
+    /// <summary>
+    /// Picks runs of adjacent files to merge, at most one per column family and level. Skips level 0, where RocksDB itself limits the
+    /// number of files.
+    /// </summary>
     internal static IEnumerable<LiveFile[]> Pick(IEnumerable<LiveFile> files) => files
         .Where(static file => file.Level > 0)
         .GroupBy(static file => (file.Family, file.Level))
@@ -48,7 +53,8 @@ internal static class SmallFiles
         .Where(static run => run.Length > 0);
 
     /// <summary>
-    /// A file of this size is not merged. The changelog's limit is below a full write buffer: a busy table must not write it twice.
+    /// Files of at least this size are not merged. The changelog's threshold is below the size of a full memtable, so that a busy table's
+    /// changelog files are not rewritten.
     /// </summary>
     private static long FullBytes(Family family) => family == Family.Changelog ? 4 << 20 : 16 << 20;
 

@@ -22,7 +22,7 @@ public sealed class StorageEnvironment : IDisposable
 
     public StorageOptions Options { get; }
 
-    /// <summary>The clock for changelog marks, used by compaction by age.</summary>
+    /// <summary>The clock that timestamps revisions, so that the changelog can be compacted by age.</summary>
     public TimeProvider Clock { get; }
 
     /// <summary>Bytes in the block cache.</summary>

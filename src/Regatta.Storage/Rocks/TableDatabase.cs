@@ -16,15 +16,17 @@ internal enum Family
 
 /// <summary>
 /// The open RocksDB database of one table, reference-counted so that no native object is used after it is freed. After Dispose no new
-/// references are given out, and releasing the last one closes the database. Call members marked "needs a reference" only while holding
-/// one, from <c>Lease</c> or <c>AddReference</c>.
+/// references are given out, and releasing the last one closes the database. Most members require the caller to keep the database open by
+/// holding a reference from <c>Lease</c> or <c>AddReference</c>.
 /// </summary>
 internal sealed unsafe class TableDatabase : SafeHandle
 {
     private const int PersistedTier = 2;
     private const int CompressionOfLevel = 0xff;
 
-    /// <summary>RocksDB accepts a lower <c>max_open_files</c> only once the database is open.</summary>
+    /// <summary>
+    /// The lowest <c>max_open_files</c> that RocksDB accepts when it opens a database. A lower limit can be set afterwards.
+    /// </summary>
     private const int LeastFilesAtOpen = 20;
 
     private readonly nint[] _families;
@@ -74,7 +76,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
 
     internal string Directory { get; }
 
-    /// <summary>Keys of the data that were deleted and not compacted since.</summary>
+    /// <summary>The range of user keys deleted since the last manual compaction.</summary>
     internal DeletedSpan Deleted { get; } = new();
 
     /// <summary>True after Dispose. <see cref="SafeHandle.IsClosed"/> is true only after the last reference was released.</summary>
@@ -83,7 +85,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     /// <summary>Completes when RocksDB has closed its files. <see cref="SafeHandle.IsClosed"/> is true earlier.</summary>
     internal Task Released => _released.Task;
 
-    /// <summary>Cancelled by <see cref="EndViews"/>.</summary>
+    /// <summary>Cancelled by <see cref="EndViews"/> to tell running reads that the database is about to close.</summary>
     internal CancellationToken Ending => _ending.Token;
 
     /// <summary>Read options without a snapshot, never changed: any number of threads may use them.</summary>
@@ -99,14 +101,14 @@ internal sealed unsafe class TableDatabase : SafeHandle
     });
 
     /// <summary>Keeps the database open until disposed.</summary>
-    /// <exception cref="TableClosedException">It is closed.</exception>
+    /// <exception cref="TableClosedException">The database is closed.</exception>
     internal DatabaseLease Lease()
     {
         AddReference();
         return new DatabaseLease(this);
     }
 
-    /// <summary>Cancels long reads. Callbacks run on other threads.</summary>
+    /// <summary>Tells running reads to stop. The cancellation callbacks run on other threads.</summary>
     internal void EndViews() => _ = _ending.CancelAsync();
 
     /// <exception cref="TableClosedException"><see cref="EndViews"/> was called.</exception>
@@ -116,13 +118,16 @@ internal sealed unsafe class TableDatabase : SafeHandle
             throw new TableClosedException($"The table store in {Directory} is being closed.");
     }
 
-    /// <summary>As <see cref="Lease"/>, for references that outlive a method; ended by <see cref="SafeHandle.DangerousRelease"/>.</summary>
+    /// <summary>
+    /// Keeps the database open until <see cref="SafeHandle.DangerousRelease"/> is called. Use it instead of <see cref="Lease"/> if the
+    /// reference outlives the calling method.
+    /// </summary>
     internal void AddReference()
     {
         bool added = false;
         try
         {
-            // SafeHandle itself gives out new references as long as an old one exists.
+            // Check explicitly: even after Dispose, SafeHandle grants new references as long as an old one is held.
             ObjectDisposedException.ThrowIf(_isDisposed, this);
             DangerousAddRef(ref added);
         }
@@ -132,7 +137,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
         }
     }
 
-    /// <summary>Needs a reference.</summary>
+    /// <summary>Looks up a key without copying its value. The caller must keep the database open.</summary>
     internal PinnedValue Get(Family family, nint readOptions, ReadOnlySpan<byte> key)
     {
         fixed (byte* start = key)
@@ -143,31 +148,33 @@ internal sealed unsafe class TableDatabase : SafeHandle
         }
     }
 
-    /// <summary>Reads the flushed data, without unflushed writes. Needs a reference.</summary>
+    /// <summary>Reads the flushed data, without unflushed writes. The caller must keep the database open.</summary>
     internal PinnedValue GetPersisted(Family family, ReadOnlySpan<byte> key) => Get(family, _persistedOptions, key);
 
-    /// <summary>Needs a reference; the caller destroys the iterator, then the options.</summary>
+    /// <summary>
+    /// Creates a native iterator. The caller must keep the database open, and destroy the iterator before its read options.
+    /// </summary>
     internal nint NewIterator(Family family, nint readOptions) => rocksdb_create_iterator_cf(handle, readOptions, Handle(family));
 
     internal nint NewSnapshot() => rocksdb_create_snapshot(handle);
 
     internal void ReleaseSnapshot(nint snapshot) => rocksdb_release_snapshot(handle, snapshot);
 
-    /// <summary>Writes a batch without the WAL. Needs a reference.</summary>
+    /// <summary>Writes a batch without the WAL. The caller must keep the database open.</summary>
     internal void Write(nint batch)
     {
         rocksdb_write(handle, _writeOptions, batch, out nint error);
         if (error != 0) RocksError.Throw(error, Directory);
     }
 
-    /// <summary>Brings all families to disk in one atomic step and waits for it. Needs a reference.</summary>
+    /// <summary>Flushes all column families atomically and waits for completion. The caller must keep the database open.</summary>
     internal void Flush()
     {
         rocksdb_flush_cfs(handle, _flushOptions, _families, _families.Length, out nint error);
         if (error != 0) RocksError.Throw(error, Directory);
     }
 
-    /// <summary>Needs a reference.</summary>
+    /// <summary>Creates a RocksDB checkpoint in a new directory. The caller must keep the database open.</summary>
     internal void Checkpoint(string directory)
     {
         nint checkpoint = rocksdb_checkpoint_object_create(handle, out nint error);
@@ -177,7 +184,10 @@ internal sealed unsafe class TableDatabase : SafeHandle
         if (error != 0) RocksError.Throw(error, Directory);
     }
 
-    /// <summary>Deletes files that only contain keys in [start, end): durable at once. Needs a reference.</summary>
+    /// <summary>
+    /// Deletes the SST files that contain only keys in [start, end). The deletion is durable immediately. The caller must keep the database
+    /// open.
+    /// </summary>
     internal void DeleteFiles(Family family, ReadOnlySpan<byte> start, ReadOnlySpan<byte> end)
     {
         fixed (byte* first = start)
@@ -189,29 +199,38 @@ internal sealed unsafe class TableDatabase : SafeHandle
         }
     }
 
-    /// <summary>As <see cref="DeletedKeys.Compact"/>. Needs a reference.</summary>
+    /// <summary>Compacts a key range to free the disk space of deleted keys. The caller must keep the database open.</summary>
     internal void CompactDeleted(Family family, ReadOnlySpan<byte> first, ReadOnlySpan<byte> last) =>
         DeletedKeys.Compact(handle, Handle(family), first, last);
 
-    /// <summary>RocksDB's number of the last write. Needs a reference.</summary>
+    /// <summary>RocksDB's sequence number of the latest write. The caller must keep the database open.</summary>
     internal long Sequence => (long)rocksdb_get_latest_sequence_number(handle);
 
-    /// <summary>Whether a view is open that does not see this write. Needs a reference.</summary>
+    /// <summary>
+    /// Whether a RocksDB snapshot older than the given sequence number is still open. The caller must keep the database open.
+    /// </summary>
     internal bool HasSnapshotBefore(long sequence) =>
         Property(Family.Data, "rocksdb.oldest-snapshot-sequence") is > 0 and var oldest && oldest < sequence;
 
-    /// <summary>As <see cref="FileRewrite.Run"/>, for all keys. <see cref="EndViews"/> cancels it. Needs a reference.</summary>
+    /// <summary>
+    /// Rewrites all SST files to drop deleted and overwritten records. <see cref="EndViews"/> cancels the rewrite. The caller must keep the
+    /// database open.
+    /// </summary>
     internal void RewriteFiles(CancellationToken cancellationToken)
     {
         using var either = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, Ending);
         foreach (nint family in _families) FileRewrite.Run(handle, family, default, default, either.Token);
     }
 
-    /// <summary>As <see cref="FileRewrite.UnusedFiles"/>. Needs a reference.</summary>
+    /// <summary>
+    /// Lists the files in the database's directory that are obsolete or still being written. The caller must keep the database open.
+    /// </summary>
     internal HashSet<string> UnusedFiles() => FileRewrite.UnusedFiles(handle, Directory);
 
-    /// <summary>Starts a new MANIFEST, which lists only the current files. Needs a reference.</summary>
-    /// <param name="flush">Must write a file: RocksDB checks the size of its MANIFEST only then.</param>
+    /// <summary>Starts a new MANIFEST, which lists only the current files. The caller must keep the database open.</summary>
+    /// <param name="flush">
+    /// A callback that must flush at least one SST file, because RocksDB only checks the MANIFEST's size when it writes one.
+    /// </param>
     internal void RollManifest(Action flush)
     {
         Limit(bytes: 1, growthPercent: 0);
@@ -225,13 +244,13 @@ internal sealed unsafe class TableDatabase : SafeHandle
         }
     }
 
-    /// <summary>Grows with every flush and compaction. Needs a reference.</summary>
+    /// <summary>A counter that increases with every flush and compaction. The caller must keep the database open.</summary>
     internal long FilesVersion => Enum.GetValues<Family>().Sum(family => Property(family, "rocksdb.current-super-version-number"));
 
-    /// <summary>As <see cref="SmallFiles.List"/>. Needs a reference.</summary>
+    /// <summary>Lists the database's live SST files. The caller must keep the database open.</summary>
     internal List<LiveFile> Files() => SmallFiles.List(handle);
 
-    /// <summary>Rewrites adjacent files of one level as one file, on this thread. Needs a reference.</summary>
+    /// <summary>Rewrites adjacent files of one level as one file, on this thread. The caller must keep the database open.</summary>
     /// <returns>False: a background compaction has taken one of the files, and nothing was done.</returns>
     internal bool TryMerge(LiveFile[] run)
     {
@@ -243,14 +262,17 @@ internal sealed unsafe class TableDatabase : SafeHandle
         rocksdb_compaction_options_destroy(options);
         if (error == 0) return true;
         string text = RocksError.Text(error);
-        // The C API has no status codes. Aborted: a file is being compacted. Invalid argument: it is gone, or at another level.
-        // Incomplete: RewriteFiles was cancelled, which ends all manual compactions.
+        // The C API has no status codes, so match the text. These errors are harmless. "Aborted" means that a file is already being
+        // compacted, "invalid argument" that a file is gone or has changed level, and "incomplete" that cancelling RewriteFiles stopped all
+        // manual compactions.
         if (text.Split(':')[0] is "Operation aborted" or "Invalid argument" or "Result incomplete")
             return false;
         throw RocksError.Of(text, Directory);
     }
 
-    /// <summary>Adjusts the limit of open files to the number of data files. One thread at a time. Needs a reference.</summary>
+    /// <summary>
+    /// Adjusts the limit of open files to the number of data files. One thread at a time. The caller must keep the database open.
+    /// </summary>
     internal void ReserveOpenFiles(int files) => LimitOpenFiles(_openFiles.Reserve(this, files));
 
     private void LimitOpenFiles(int limit)
@@ -266,14 +288,14 @@ internal sealed unsafe class TableDatabase : SafeHandle
         if (error != 0) RocksError.Throw(error, Directory);
     }
 
-    /// <summary>Reads every block of every file. Needs a reference.</summary>
+    /// <summary>Reads every block of every file. The caller must keep the database open.</summary>
     internal void VerifyChecksums()
     {
         rocksdb_verify_checksum(handle, out nint error);
         if (error != 0) RocksError.Throw(error, Directory);
     }
 
-    /// <summary>Reads a numeric property of RocksDB. Needs a reference.</summary>
+    /// <summary>Reads a numeric property of RocksDB. The caller must keep the database open.</summary>
     internal long Property(Family family, string name)
     {
         if (rocksdb_property_int_cf(handle, Handle(family), name, out ulong value) != 0)
@@ -282,7 +304,8 @@ internal sealed unsafe class TableDatabase : SafeHandle
     }
 
     /// <summary>
-    /// Throws the error of a read. The files of a dropped table have no names any more, so RocksDB cannot reopen those that it had closed.
+    /// Throws the exception for a failed read. If the table was dropped, reports it as closed rather than damaged, because RocksDB cannot
+    /// reopen its deleted files.
     /// </summary>
     [DoesNotReturn]
     internal void ThrowRead(nint error)

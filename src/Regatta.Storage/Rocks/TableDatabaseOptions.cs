@@ -8,10 +8,12 @@ namespace Regatta.Storage.Rocks;
 /// </summary>
 internal sealed class TableDatabaseOptions : IDisposable
 {
-    /// <summary>Data is RocksDB's default family, which exists in any case; a fourth, empty one would cost memory per table.</summary>
+    /// <summary>
+    /// The column families. User data goes in "default", which always exists, because an unused family would cost memory in every table.
+    /// </summary>
     internal static readonly string[] FamilyNames = ["default", "changelog", "meta"];
 
-    // RocksDB starts a new MANIFEST when the current one exceeds both.
+    // RocksDB starts a new MANIFEST when the current one exceeds both this size and this growth percentage.
     internal const int ManifestBytes = 4 << 20;
     internal const int ManifestGrowthPercent = 500;
 
@@ -26,7 +28,8 @@ internal sealed class TableDatabaseOptions : IDisposable
         _shared = shared;
         _wanted = options;
         Database = DatabaseWide(create ? "true" : "false", maxOpenFiles);
-        // The changelog's keys only increase, so files move to lower levels without being read if both have the same compression: none.
+        // The changelog is uncompressed at every level. Since its keys only increase, RocksDB can then move its files between levels
+        // without rewriting them.
         Families = [Data(), Family(blockBytes: 32 << 10), Family(blockBytes: 4 << 10)];
     }
 
@@ -43,19 +46,20 @@ internal sealed class TableDatabaseOptions : IDisposable
     private nint DatabaseWide(string create, int maxOpenFiles)
     {
         nint options = RocksOptions.Create(_shared.BlockCache, [
-            // Never on a directory that exists: a lost CURRENT file must not look like a new table.
+            // Create a database only for a new table, so that an existing table that lost its CURRENT file is not mistaken for a new one.
             $"create_if_missing={create}", $"create_missing_column_families={create}", $"error_if_exists={create}",
-            // Without it the families reach the disk one by one, and a crash leaves the applied index ahead of the data.
+            // Flush all column families together, or a crash could leave the applied index ahead of the data.
             "atomic_flush=true",
-            // Closing does not flush, like a crash. Callers flush explicitly.
+            // Closing drops unflushed writes, just as a crash does. Callers that need them must flush first.
             "avoid_flush_during_shutdown=true",
             "paranoid_checks=true", "verify_sst_unique_id_in_manifest=true",
             // A failed flush or compaction stops the node, so RocksDB must not resume by itself.
             "max_bgerror_resume_count=0",
             $"max_open_files={maxOpenFiles}",
-            // Each shard of the cache of open files keeps at least one: with the usual 64 a table would have more open than it may.
+            // Use one shard for the open-file cache. Each shard keeps at least one file open, so the default 64 would exceed the table's
+            // limit.
             "table_cache_numshardbits=0",
-            // Syncing a large file in one piece would hold up the Raft log's syncs on the same disk.
+            // Sync incrementally, because syncing a large file all at once would delay the Raft log's syncs on the same disk.
             "bytes_per_sync=1M",
             // One writer per table.
             "allow_concurrent_memtable_write=false",
@@ -78,24 +82,24 @@ internal sealed class TableDatabaseOptions : IDisposable
             "block_based_table_factory.data_block_index_type=kDataBlockBinaryAndHash",
             // Level 0 and the next level contain new and often rewritten data: not worth the CPU time of compression.
             "compression_per_level=kNoCompression:kNoCompression" + string.Concat(Enumerable.Repeat(":kLZ4Compression", 5)));
-        // A range read must skip every deleted record until a compaction has removed it.
+        // Compact files with many tombstones early, because range reads have to step over each tombstone.
         rocksdb_options_add_compact_on_deletion_collector_factory(options, DeletionWindow, DeletionWindow / 2);
         return options;
     }
 
     private nint Family(int blockBytes, params string[] further) => RocksOptions.Create(_shared.BlockCache, [
         $"write_buffer_size={_wanted.TableWriteBufferBytes}", "max_write_buffer_number=4",
-        // The minimum memory of a table in use, for each of the three families.
+        // Keep arena blocks small: a table in use holds at least one for each of its three column families.
         "arena_block_size=32K",
         "compression=kNoCompression", "level_compaction_dynamic_level_bytes=true", "target_file_size_base=64M",
         "force_consistency_checks=true",
-        // RocksDB would write every file of the last level once more, soon after it was made, to save a few bytes. Each
-        // backup would send them again.
+        // Without this delay RocksDB would soon rewrite each new bottommost file to save a few bytes, and the next backup would upload the
+        // file again.
         $"bottommost_file_compaction_delay={30 * TimeSpan.SecondsPerDay}",
         $"block_based_table_factory.block_size={blockBytes}",
-        // Footers and offsets are covered by checksums from 6 on: a block that was moved is found, not only one that was changed.
+        // From format 6 on, checksums also cover footers and block offsets, so RocksDB detects misplaced blocks as well as altered ones.
         "block_based_table_factory.format_version=6",
-        // In the cache, so that memory stays bounded however large the tables grow.
+        // Keep index and filter blocks in the block cache, so that memory stays bounded however large the tables grow.
         "block_based_table_factory.cache_index_and_filter_blocks=true",
         "block_based_table_factory.cache_index_and_filter_blocks_with_high_priority=true",
         "block_based_table_factory.pin_l0_filter_and_index_blocks_in_cache=true",

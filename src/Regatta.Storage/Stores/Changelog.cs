@@ -32,8 +32,8 @@ internal sealed class Changelog
     /// <summary>Bytes of changelog ever written, including compacted ones.</summary>
     internal long TotalBytes => _marks.TotalBytes;
 
-    /// <summary>Needs a reference on the database.</summary>
-    /// <exception cref="StorageCorruptionException">Changelog and applied state do not belong together.</exception>
+    /// <summary>Loads the changelog's oldest revision and its sparse index. The caller must keep the database open.</summary>
+    /// <exception cref="StorageCorruptionException">The changelog does not end at the applied revision.</exception>
     internal static Changelog Load(TableDatabase database, StorageEnvironment environment, long applied)
     {
         long first = StoredFloor(database);
@@ -46,7 +46,9 @@ internal sealed class Changelog
             database, environment.Clock, ChangelogMarks.Load(database, environment.Options.ChangelogMarkBytes, applied), first);
     }
 
-    /// <summary>Adds a changelog mark to a batch if one is due.</summary>
+    /// <summary>
+    /// Adds a mark (an entry in the changelog's sparse index) to the batch, if enough bytes were written since the last mark.
+    /// </summary>
     internal ChangelogMark? Prepare(TableBatch batch, long revision)
     {
         ChangelogMark? mark = batch.ChangelogBytes == 0 ? null : _marks.Due(revision, batch.ChangelogBytes, Now());
@@ -60,10 +62,12 @@ internal sealed class Changelog
     /// <inheritdoc cref="ChangelogMarks.Times"/>
     internal IReadOnlyList<RevisionTime> Times => _marks.Times;
 
-    /// <summary>As <see cref="ChangelogMarks.BytesAfter"/>.</summary>
+    /// <summary>Approximate bytes of changelog written after a revision. Thread-safe.</summary>
     internal long BytesAfter(long revision) => _marks.BytesAfter(revision);
 
-    /// <summary>The new floor for <paramref name="limits"/>; equal to <see cref="Floor"/> if nothing exceeds them.</summary>
+    /// <summary>
+    /// The oldest revision to keep under <paramref name="limits"/>. Equals <see cref="Floor"/> if nothing needs to be compacted.
+    /// </summary>
     internal long FloorFor(ChangelogLimits limits, in AppliedState applied)
     {
         long floor = _floor;
@@ -74,7 +78,10 @@ internal sealed class Changelog
         return floor;
     }
 
-    /// <summary>A mark for revisions without one, so that they have a time; null if not needed.</summary>
+    /// <summary>
+    /// Creates a mark (index entry) that timestamps the newest revisions, for compaction by age. Null if they already have one, or the last
+    /// mark is less than a minute old.
+    /// </summary>
     internal ChangelogMark? AgeMark(long applied)
     {
         ChangelogMark? newest = _marks.Newest;
@@ -105,7 +112,7 @@ internal sealed class Changelog
         MetaRecord.EncodeFloor(record, floor);
         batch.PutRaw(Family.Meta, MetaRecord.FloorKey, record);
 
-        // One by one: range deletions in meta would slow down reads of the applied state.
+        // Delete the obsolete index entries one by one: range tombstones in the meta family would slow down reads of the applied state.
         Span<byte> mark = stackalloc byte[MetaRecord.MarkKeyBytes];
         foreach (long revision in _marks.UselessBelow(floor))
         {
@@ -114,7 +121,10 @@ internal sealed class Changelog
         }
     }
 
-    /// <summary>Raises the floor. Call before the deletion is written, so that readers never see a gap.</summary>
+    /// <summary>
+    /// Raises the oldest readable revision. Call this before deleting older records, so that readers report them as compacted rather than
+    /// lost.
+    /// </summary>
     internal void Raise(long floor)
     {
         Volatile.Write(ref _floor, floor);
@@ -124,8 +134,8 @@ internal sealed class Changelog
     internal void Marked(ChangelogMark? mark) => _marks.Written(0, _marks.Revision, mark);
 
     /// <summary>
-    /// Deletes files that contain only compacted records, without reading them. Only below the floor that is on disk: the deletion of a
-    /// file is durable at once, and after a crash the changelog must not have a gap.
+    /// Deletes the SST files that contain only compacted revisions. Uses the last flushed compaction point rather than the one in memory:
+    /// deleting a file is durable immediately, so a crash could otherwise leave a gap in the changelog.
     /// </summary>
     internal void DeleteFiles()
     {
@@ -143,7 +153,10 @@ internal sealed class Changelog
 
     private long Now() => _clock.GetUtcNow().ToUnixTimeMilliseconds();
 
-    /// <summary>Skipped revisions do not count. 0: too many breaks to tell; the other limits still hold.</summary>
+    /// <summary>
+    /// The oldest revision to keep in order to retain the given number of revisions, not counting skipped revision numbers. Returns 0 (keep
+    /// all) if they span more than one history break, because the exact count is then unknown.
+    /// </summary>
     private static long FloorForCount(long count, in AppliedState applied)
     {
         long floor = applied.Revision - count + 1;
@@ -158,7 +171,10 @@ internal sealed class Changelog
         return floor >= applied.Break.Earlier ? floor : 0;
     }
 
-    /// <summary>The first revision from which a reader gets this record.</summary>
+    /// <summary>
+    /// The lowest revision that can be read if this is the changelog's first record. It includes any revision numbers that the record
+    /// jumped over.
+    /// </summary>
     private static long FloorAt(in FamilyIterator record, string directory) =>
         ChangeCodec.ReadPrevious(ChangelogRecord.Decode(record.Value, record.Key, directory)) + 1
             ?? ChangelogRecord.DecodeKey(record.Key, directory).Revision;

@@ -16,13 +16,15 @@ public sealed record ChangelogLimits(long? Revisions, long? Bytes, TimeSpan? Age
 {
     public static ChangelogLimits Unlimited { get; } = new(null, null, null);
 
-    /// <summary>Only <see cref="Bytes"/> compacts this revision and later ones; null: none is pinned.</summary>
+    /// <summary>
+    /// This revision and later ones are exempt from the count and age limits, but not from <see cref="Bytes"/>. Null if none is exempt.
+    /// </summary>
     public long? Pinned { get; init; }
 
     /// <summary>The same limits with a sixteenth of the bytes, for a full disk.</summary>
     public ChangelogLimits Tightened => this with { Bytes = Bytes / 16 };
 
-    /// <summary>Half as much.</summary>
+    /// <summary>These limits with the count, size and age halved.</summary>
     internal ChangelogLimits Half => new((Revisions + 1) / 2, Bytes / 2, Age / 2);
 
     internal void Validate()

@@ -14,7 +14,7 @@ internal sealed class ChangelogMarks
     private readonly List<ChangelogMark> _marks = [];
     private readonly long _interval;
 
-    // The writer holds it to change the marks, not to read them.
+    // Guards the marks. The table's writer is the only thread that changes them, so it can read them without this lock.
     private readonly Lock _gate = new();
 
     private ChangelogMarks(long interval) => _interval = interval;
@@ -22,12 +22,12 @@ internal sealed class ChangelogMarks
     /// <summary>Bytes of changelog ever written.</summary>
     internal long TotalBytes { get; private set; }
 
-    /// <summary>The newest revision that they include.</summary>
+    /// <summary>The newest revision counted in <c>TotalBytes</c>.</summary>
     internal long Revision { get; private set; }
 
     internal ChangelogMark? Newest => _marks.Count == 0 ? null : _marks[^1];
 
-    /// <summary>Needs a reference on the database.</summary>
+    /// <summary>Loads the changelog's sparse index from the meta column family. The caller must keep the database open.</summary>
     internal static ChangelogMarks Load(TableDatabase database, long interval, long applied)
     {
         var marks = new ChangelogMarks(interval);
@@ -41,17 +41,17 @@ internal sealed class ChangelogMarks
         return marks;
     }
 
-    /// <summary>The mark to store with this write; null if too few bytes were written since the last one.</summary>
+    /// <summary>The mark (index entry) to store with a write. Null if too few bytes were written since the previous mark.</summary>
     internal ChangelogMark? Due(long revision, long addedBytes, long now)
     {
         long bytes = TotalBytes + addedBytes;
         return bytes - (Newest?.Bytes ?? 0) >= _interval ? MarkAt(revision, now, bytes) : null;
     }
 
-    /// <summary>A mark at the current end.</summary>
+    /// <summary>Creates a mark (index entry) for the current end of the changelog.</summary>
     internal ChangelogMark Now(long revision, long now) => MarkAt(revision, now, TotalBytes);
 
-    /// <summary>Adds the mark of a successful write.</summary>
+    /// <summary>Updates the totals after a successful write, and adds the write's mark (index entry) if it has one.</summary>
     internal void Written(long addedBytes, long revision, ChangelogMark? mark)
     {
         lock (_gate)
@@ -90,7 +90,10 @@ internal sealed class ChangelogMarks
         }
     }
 
-    /// <summary>The first revision to keep so that at most <paramref name="limit"/> bytes stay; 0 if all may stay.</summary>
+    /// <summary>
+    /// The oldest revision to keep so that about <paramref name="limit"/> bytes of changelog remain. 0 if the changelog is within the
+    /// limit.
+    /// </summary>
     internal long FloorForBytes(long limit, long floor)
     {
         if (_marks.Count == 0 || TotalBytes - BytesBefore(floor) <= limit) return 0;
@@ -99,8 +102,8 @@ internal sealed class ChangelogMarks
     }
 
     /// <summary>
-    /// The first revision to keep so that none written at or before <paramref name="oldest"/> stays, as far as the marks tell; 0 if all may
-    /// stay.
+    /// The oldest revision to keep when dropping revisions known to have been written at or before <paramref name="oldest"/>. 0 if none is
+    /// known to be that old.
     /// </summary>
     internal long FloorForTime(long oldest)
     {
@@ -108,7 +111,10 @@ internal sealed class ChangelogMarks
         return at < 0 ? 0 : _marks[at].Revision + 1;
     }
 
-    /// <summary>Revisions of the marks that a floor of <paramref name="floor"/> makes obsolete: all but the last one below it.</summary>
+    /// <summary>
+    /// The revisions of the marks (index entries) to delete when compacting to <paramref name="floor"/>: all marks below it except the
+    /// newest.
+    /// </summary>
     internal IEnumerable<long> UselessBelow(long floor) => _marks.Take(Math.Max(LastBefore(floor), 0)).Select(mark => mark.Revision);
 
     internal void Compact(long floor)
@@ -127,7 +133,7 @@ internal sealed class ChangelogMarks
         return at < 0 ? 0 : _marks[at].Bytes;
     }
 
-    // The wall clock may go back; the order of marks must not.
+    // Keep the marks' times in ascending order even if the wall clock goes backwards.
     private ChangelogMark MarkAt(long revision, long now, long bytes) => new(revision, Math.Max(now, Newest?.Time ?? 0), bytes);
 
     private static long Stored(TableDatabase database, long revision)

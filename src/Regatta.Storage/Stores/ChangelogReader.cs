@@ -13,12 +13,12 @@ namespace Regatta.Storage.Stores;
 /// <param name="from">The first revision to read, 1 or more; may be after the newest one.</param>
 public sealed class ChangelogReader(TableStore store, long from, ChangeParts parts) : IChangeReader
 {
-    /// <summary>A read goes over at most so many bytes that the caller does not want.</summary>
+    /// <summary>A read that has found a record returns early once it has skipped this many bytes of unrequested records.</summary>
     private const long MostSkipped = 4 << 20;
 
     private static readonly ChangelogRead.CaughtUp UpToDate = new();
 
-    // The next record. It exists unless it was compacted or its revision is not written yet.
+    // The position of the next record to read. That record exists unless it was compacted or has not been written yet.
     private long _revision = from >= 1 ? from : throw new ArgumentOutOfRangeException(nameof(from), from, "must be 1 or more");
     private int _part;
 
@@ -58,7 +58,7 @@ public sealed class ChangelogReader(TableStore store, long from, ChangeParts par
         {
             store.Database.ThrowIfEnding();
             (long Revision, int Part) at = ChangelogRecord.DecodeKey(records.Key, store.Directory);
-            // Only record 0 of a revision has the number of its parts: after any part the next revision may follow.
+            // Check for missing records. A revision's number of parts is not known here, so the next revision can start after any part.
             long next = any ? expected.Revision + 1 : expected.Revision;
             ReadOnlySpan<byte> record = ChangelogRecord.Decode(records.Value, records.Key, store.Directory);
             bool follows = at == expected || (any && at == (next, 0)) || (at.Part == 0 && ChangeCodec.ReadPrevious(record) < next);

@@ -22,7 +22,9 @@ internal sealed class Durability
         _written = written;
     }
 
-    /// <summary>The first failure; null if there was none. Needs a reference on the database.</summary>
+    /// <summary>
+    /// The message of the first write, flush or compaction failure, or null if there was none. The caller must keep the database open.
+    /// </summary>
     internal string? Failure =>
         _failure ?? (_database.Property(Family.Data, "rocksdb.background-errors") == 0 ? null : AskRocksDb());
 
@@ -31,7 +33,7 @@ internal sealed class Durability
         if (_failure is { } failure) throw new StorageException($"{_database.Directory} accepts no writes since a failure: {failure}");
     }
 
-    /// <summary>Needs a reference on the database.</summary>
+    /// <summary>Writes a batch, and remembers a failure so that later writes are refused. The caller must keep the database open.</summary>
     internal void Write(TableBatch batch)
     {
         try
@@ -45,15 +47,17 @@ internal sealed class Durability
         }
     }
 
-    /// <summary>The flushed state. It is recorded in <c>FLUSHED</c> before it is returned. Needs a reference on the database.</summary>
+    /// <summary>
+    /// The flushed state. It is recorded in <c>FLUSHED</c> before it is returned. The caller must keep the database open.
+    /// </summary>
     internal AppliedState Flushed()
     {
         lock (_gate) return Guard();
     }
 
     /// <summary>
-    /// Flushes, then calls <paramref name="then"/> with the flushed state before another flush can start. Needs a reference on the
-    /// database.
+    /// Flushes, then calls <paramref name="then"/> with the flushed state before another flush can start. The caller must keep the database
+    /// open.
     /// </summary>
     internal void Flush(Action<AppliedState> then)
     {
@@ -61,10 +65,10 @@ internal sealed class Durability
     }
 
     /// <summary>
-    /// As <see cref="Flush"/>, but also blocks writes while <paramref name="then"/> runs. A first flush without the lock keeps that time
-    /// short. Needs a reference on the database.
+    /// Like <see cref="Flush"/>, but blocks writes during the flush and while <paramref name="then"/> runs. It flushes once beforehand, so
+    /// that writes are blocked only briefly. The caller must keep the database open.
     /// </summary>
-    /// <param name="writing">The writers' lock. Its holder must not ask for a flush.</param>
+    /// <param name="writing">The store's write lock. To avoid a deadlock, no thread may request a flush while it holds this lock.</param>
     internal void FlushAll(Lock writing, Action<AppliedState> then)
     {
         lock (_gate)
@@ -106,7 +110,10 @@ internal sealed class Durability
         return state;
     }
 
-    /// <summary>With a full disk RocksDB cannot even write its LOG, and its partial files are already deleted.</summary>
+    /// <summary>
+    /// Guesses from the free space whether a full disk caused a background error. In that case RocksDB leaves no evidence: it cannot write
+    /// its LOG, and has deleted its partial files.
+    /// </summary>
     private string LikelyCause()
     {
         const long roomOfAFlush = 64 << 20;

@@ -29,7 +29,9 @@ internal static class FlushedFile
         return state;
     }
 
-    /// <summary>Throws if the state is older than the flushed one, or does not follow it.</summary>
+    /// <summary>
+    /// Throws if the state found in the database is older than, or inconsistent with, the state recorded in <c>FLUSHED</c>.
+    /// </summary>
     internal static void Verify(string directory, in AppliedState flushed, in AppliedState found)
     {
         bool reached = found.Index >= flushed.Index && found.Term >= flushed.Term && found.Revision >= flushed.Revision;

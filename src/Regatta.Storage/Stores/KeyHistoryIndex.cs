@@ -13,23 +13,25 @@ internal sealed class KeyHistoryIndex(TableDatabase database)
     /// <summary>Records that one call of <see cref="Sweep"/> looks at.</summary>
     private const int SweepRecords = 50_000;
 
-    /// <summary>Fewer useless revisions are not worth a pass.</summary>
+    /// <summary>A cleanup pass over the index starts only after this many more revisions have become unreadable.</summary>
     private const long LeastUseless = 10_000;
 
     private long _start = long.MaxValue;
 
-    /// <summary>Where the present pass goes on; null: none runs.</summary>
+    /// <summary>The key at which the current cleanup pass resumes. Null if no pass is in progress.</summary>
     private byte[]? _next;
     private long _sweptTo;
     private long _sweeps;
 
-    /// <summary>Revisions before this one cannot be read; <see cref="long.MaxValue"/>: none can.</summary>
+    /// <summary>The oldest revision that the index can serve, or <see cref="long.MaxValue"/> if no history is kept.</summary>
     internal long Start => Volatile.Read(ref _start);
 
     internal bool IsKept => Start != long.MaxValue;
 
-    /// <summary>Begins, continues or ends the history when the table is opened. Needs a reference on the database.</summary>
-    /// <returns>True: the batch is to be written.</returns>
+    /// <summary>
+    /// Starts, resumes or stops keeping old key versions when the table is opened. The caller must keep the database open.
+    /// </summary>
+    /// <returns>True if the batch was changed and the caller must write it.</returns>
     internal bool Open(bool isKept, long revision, TableBatch batch)
     {
         using PinnedValue stored = database.Get(Family.Meta, database.PointOptions, HistoryRecord.StartKey);
@@ -40,7 +42,7 @@ internal sealed class KeyHistoryIndex(TableDatabase database)
             return stored.Found;
         }
 
-        // The table was written without its history, or is a copy under another name.
+        // The stored history cannot be trusted if the table was written with history off, or was copied from another table.
         bool hasGap = stored.Found && !StoredState.HasHistory(database);
         long start = stored.Found && !hasGap
             ? HistoryRecord.DecodeNumbers(stored.Bytes, HistoryRecord.StartKey, database.Directory).First
@@ -53,9 +55,12 @@ internal sealed class KeyHistoryIndex(TableDatabase database)
 
     internal bool IsSweeping => _next is not null;
 
-    /// <summary>Adds the deletion of some records that no readable revision needs. Needs a reference on the database.</summary>
+    /// <summary>
+    /// Continues the cleanup: adds to the batch the deletion of some index entries that no readable revision needs. The caller must keep
+    /// the database open.
+    /// </summary>
     /// <param name="oldest">The oldest readable revision.</param>
-    /// <returns>True: the batch is to be written.</returns>
+    /// <returns>True if the caller must write the batch.</returns>
     internal bool Sweep(long oldest, TableBatch batch)
     {
         if (_next is null)
@@ -84,17 +89,21 @@ internal sealed class KeyHistoryIndex(TableDatabase database)
         return any;
     }
 
-    /// <summary>Starts a pass at the first record, also if one is running. <see cref="Sweep"/> continues it.</summary>
+    /// <summary>
+    /// Starts a cleanup pass from the first index entry, restarting any pass in progress. <see cref="Sweep"/> continues it.
+    /// </summary>
     internal void StartSweep(long oldest, TableBatch batch)
     {
         _sweeps = Math.Max(_sweeps, oldest);
         _next = new byte[1];
         HistoryRecord.EncodeBound(_next, []);
-        // Before anything is deleted.
+        // Mark the old revisions as unreadable before any of their index entries are deleted.
         Begin(oldest, batch);
     }
 
-    /// <summary>Revisions before <paramref name="oldest"/> can no longer be read, whatever the limits are after a restart.</summary>
+    /// <summary>
+    /// Makes revisions before <paramref name="oldest"/> permanently unreadable, even if the node restarts with higher retention limits.
+    /// </summary>
     internal void Begin(long oldest, TableBatch batch)
     {
         if (!IsKept || oldest <= _start) return;

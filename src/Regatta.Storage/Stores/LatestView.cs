@@ -12,7 +12,7 @@ internal sealed class LatestView(TableDatabase database, TableStore store) : Tab
 
     protected override nint ReadOptions => Database.PointOptions;
 
-    /// <summary>The store's own: nothing to release.</summary>
+    /// <summary>Does nothing, because the store owns this view.</summary>
     public override void Dispose() { }
 
     protected override void Enter() => Database.AddReference();

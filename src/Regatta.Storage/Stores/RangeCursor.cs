@@ -36,7 +36,7 @@ internal sealed unsafe class RangeCursor : ITableCursor
         _database.ThrowIfEnding();
         if (!_records.MoveNext()) return false;
         Header = ValueRecord.Decode(_records.Value, _records.Key, _database.Directory, out ReadOnlySpan<byte> value);
-        // Native memory, pinned by the iterator until its next step.
+        // Keeping the pointer is safe: the value is in native memory, which stays valid until the iterator moves.
         fixed (byte* start = value) _value = start;
         _valueLength = value.Length;
         _onRecord = true;

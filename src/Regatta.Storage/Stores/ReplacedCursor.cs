@@ -18,20 +18,20 @@ internal sealed class ReplacedCursor : ITableCursor
     private byte[] _bound;
     private ReadOnlyMemory<byte> _key;
 
-    /// <summary>The revision that has replaced the present record.</summary>
+    /// <summary>The revision that overwrote or deleted the current record.</summary>
     private long _replacedBy;
 
     /// <summary>The present record's value; null: it was not read yet.</summary>
     private ReadOnlyMemory<byte>? _found;
     private bool _closed;
 
-    /// <param name="value">Reads the value of a key that was written at the first revision and replaced at the second one.</param>
+    /// <param name="value">Looks up an old value, given its key, the revision that wrote it and the revision that replaced it.</param>
     internal ReplacedCursor(TableView view, TableDatabase database, KeyRange range, long revision,
         Func<ReadOnlyMemory<byte>, long, long, ReadOnlyMemory<byte>> value)
     {
         (_view, _database, _revision, _value) = (view, database, revision, value);
         _bound = new byte[HistoryRecord.MaxKeyBytes(Math.Max(range.Start.Length, range.End.Length))];
-        // Not on the stack: the caller chooses the length.
+        // Allocate on the heap rather than the stack, because the caller controls the key length.
         Span<byte> end = new byte[_bound.Length];
         int start = range.IsSingle
             ? HistoryRecord.EncodeKey(_bound, range.Start.Span, revision + 1)

@@ -14,7 +14,7 @@ internal sealed class SnapshotView : TableView, ITableView
     private readonly nint _readOptions;
     private long _revision;
 
-    /// <summary>The revision is set by <see cref="ShowRevision"/> before the view is returned.</summary>
+    /// <summary>Takes a RocksDB snapshot. The caller must call <see cref="ShowRevision"/> before it hands the view out.</summary>
     internal SnapshotView(TableDatabase database) : base(database)
     {
         database.AddReference();

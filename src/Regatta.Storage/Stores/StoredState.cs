@@ -16,21 +16,25 @@ internal static class StoredState
         batch.PutRaw(Family.Meta, MetaRecord.AppliedKey, AppliedRecord.Encode(stackalloc byte[AppliedRecord.Bytes], state, hasHistory));
     }
 
-    /// <summary>As the newest state was <see cref="Put"/>. Needs a reference on the database.</summary>
+    /// <summary>
+    /// Returns the <c>hasHistory</c> flag stored by the latest <see cref="Put"/>. The caller must keep the database open.
+    /// </summary>
     internal static bool HasHistory(TableDatabase database)
     {
         using PinnedValue stored = database.Get(Family.Meta, database.PointOptions, MetaRecord.AppliedKey);
         return stored.Found && AppliedRecord.HasHistory(stored.Bytes);
     }
 
-    /// <summary>The newest state, or that of the snapshot in <paramref name="readOptions"/>. Needs a reference on the database.</summary>
+    /// <summary>
+    /// The newest state, or that of the snapshot in <paramref name="readOptions"/>. The caller must keep the database open.
+    /// </summary>
     internal static AppliedState Read(TableDatabase database, nint readOptions)
     {
         using PinnedValue stored = database.Get(Family.Meta, readOptions, MetaRecord.AppliedKey);
         return Decode(stored, database.Directory);
     }
 
-    /// <summary>The flushed state. Needs a reference on the database.</summary>
+    /// <summary>The flushed state. The caller must keep the database open.</summary>
     internal static AppliedState ReadPersisted(TableDatabase database)
     {
         using PinnedValue stored = database.GetPersisted(Family.Meta, MetaRecord.AppliedKey);

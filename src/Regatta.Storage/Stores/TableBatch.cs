@@ -11,10 +11,10 @@ namespace Regatta.Storage.Stores;
 /// </summary>
 internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatch> giveBack) : ITableBatch
 {
-    /// <summary>Every table keeps this much for as long as it is idle.</summary>
+    /// <summary>The largest batch that is kept for reuse. It is small because even an idle table holds on to its batch.</summary>
     private const int KeepBytes = 128 << 10;
 
-    /// <summary>Estimated number of deleted records in a range delete, which is used for many keys.</summary>
+    /// <summary>The number of deletions that a range delete counts as. An estimate: range deletes are used only for many keys.</summary>
     private const int DeletionsOfRange = 10_000;
 
     private byte[] _scratch = new byte[4096];
@@ -27,7 +27,7 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
 
     internal TableDatabase Database => database;
 
-    /// <summary>True if anything but the applied state was written.</summary>
+    /// <summary>Whether the batch changes user keys or the changelog, rather than only metadata.</summary>
     internal bool HasChanges { get; private set; }
 
     internal bool HasLeaseChanges { get; private set; }
@@ -65,7 +65,7 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
     public void DeleteRange(ReadOnlySpan<byte> first, ReadOnlySpan<byte> last)
     {
         ThrowIfDisposed();
-        // The first key after `last`.
+        // RocksDB's range end is exclusive, so append a zero byte to get the first key after `last`.
         Span<byte> end = Scratch(last.Length + 1);
         last.CopyTo(end);
         end[^1] = 0;

@@ -35,7 +35,8 @@ internal static class TableDirectory
     }
 
     /// <summary>
-    /// Prepares the temporary name under which <paramref name="directory"/> is created: its parent exists and nothing has that name.
+    /// Returns the temporary path at which to build <paramref name="directory"/>, after creating its parent and deleting leftovers of
+    /// earlier attempts.
     /// </summary>
     internal static string Stage(string directory)
     {
@@ -64,7 +65,7 @@ internal static class TableDirectory
                 Remove(directory);
     }
 
-    // Not synced: the next start deletes leftovers.
+    // The deletion needs no sync: if a crash undoes it, the next start deletes the directory again.
     private static void Remove(string directory)
     {
         if (Directory.Exists(directory)) Directory.Delete(directory, recursive: true);

@@ -10,14 +10,17 @@ namespace Regatta.Storage.Stores;
 /// </summary>
 public sealed class TableLoader : IDisposable
 {
-    /// <summary>The <see cref="TableLease.Granted"/> of the leases. A later grant has a higher index than the installation.</summary>
+    /// <summary>
+    /// The Raft index recorded as having granted the loaded leases. It cannot collide with a real grant, which comes after the entry that
+    /// installs this table.
+    /// </summary>
     private const long Granted = 1;
 
     private readonly TableDatabase _database;
     private readonly Incarnation _incarnation;
 
-    /// <param name="directory">For the work; it must not exist, and the caller deletes it.</param>
-    /// <exception cref="StorageException">The disk cannot be written, as with all members.</exception>
+    /// <param name="directory">A temporary working directory. It must not exist yet, and the caller deletes it afterwards.</param>
+    /// <exception cref="StorageException">The disk cannot be written. The other methods can throw this too.</exception>
     public TableLoader(string directory, Incarnation incarnation, StorageEnvironment environment)
     {
         ArgumentNullException.ThrowIfNull(environment);
@@ -26,7 +29,9 @@ public sealed class TableLoader : IDisposable
         _incarnation = incarnation;
     }
 
-    /// <param name="records">A key without a lease may be repeated; its last record counts.</param>
+    /// <param name="records">
+    /// The records to add. A key without a lease can appear more than once, in which case its last record wins.
+    /// </param>
     public void Add(IEnumerable<LoadedRecord> records) => Write(batch =>
     {
         foreach (((ReadOnlyMemory<byte> key, RecordHeader header, ReadOnlyMemory<byte> value), long ttl) in records)
@@ -39,10 +44,10 @@ public sealed class TableLoader : IDisposable
     });
 
     /// <summary>Writes the state to a new directory, in the form of a <see cref="TableStore.Checkpoint"/>.</summary>
-    /// <param name="revision">At least that of every record.</param>
+    /// <param name="revision">The table's revision. Must be at least the mod revision of every record.</param>
     public void Complete(long revision, SiteEpoch epoch, string directory)
     {
-        // The changes up to the revision are not known, so the chain begins here. No other state has it.
+        // The earlier changes are unknown, so start the history hash from a random value that no other table shares.
         ChainHash chain = ChainHash.Next(ChainHash.Seed(_incarnation), revision, Guid.NewGuid().ToByteArray());
         AppliedState state = new(0, 0, revision, _incarnation, chain) { Epoch = epoch };
         Write(batch => StoredState.Put(batch, state, hasHistory: false));

@@ -14,7 +14,10 @@ public sealed partial class TableStore
     private long _purged;
     private long _skippedIndex;
 
-    /// <summary>The revision of the last <see cref="TryMarkPurged"/> in this directory; null: there was none. Thread-safe.</summary>
+    /// <summary>
+    /// The revision up to which history has been physically removed, as recorded by <see cref="TryMarkPurged"/>. Null if no purge is
+    /// recorded. Thread-safe.
+    /// </summary>
     public long? PurgedThrough => Volatile.Read(ref _purged) is not NotPurged and var revision ? revision : null;
 
     /// <summary>Makes the changes up to a revision unreadable. Their bytes stay until <see cref="TryRewriteFiles"/>. Idempotent.</summary>
@@ -32,7 +35,7 @@ public sealed partial class TableStore
             long floor = Math.Max(_changelog.Floor, through + 1);
             Volatile.Write(ref _savesBefore, Math.Max(_savesBefore, floor));
             _history.StartSweep(through, batch);
-            // From 0: DeleteFiles may have dropped an earlier range tombstone, and left some of the records that it covered.
+            // Delete from revision 0, because DeleteFiles might have dropped an earlier range tombstone but left records that it covered.
             _changelog.PrepareCompaction(batch, from: 0, floor);
             _changelog.Raise(floor);
             _durability.Write(batch);
@@ -48,9 +51,12 @@ public sealed partial class TableStore
         purge.Sequence = _database.Sequence;
     }
 
-    /// <summary>Rewrites all files after <see cref="DeleteHistory"/>, once. Blocks meanwhile; reads and writes continue.</summary>
-    /// <returns>False: a reader still holds deleted records or former files. Call again later.</returns>
-    /// <exception cref="StorageException">It failed: the node must stop.</exception>
+    /// <summary>
+    /// Rewrites all SST files to physically remove what <see cref="DeleteHistory"/> deleted. Blocks the caller, but not reads and writes. A
+    /// repeated call does not rewrite them again.
+    /// </summary>
+    /// <returns>False if a reader still holds deleted records or old files. Call again later.</returns>
+    /// <exception cref="StorageException">The rewrite failed, and the node must stop.</exception>
     public bool TryRewriteFiles(CancellationToken cancellationToken)
     {
         Purge purge = _purge ?? throw new InvalidOperationException("No history was deleted.");
@@ -59,7 +65,7 @@ public sealed partial class TableStore
         {
             if (_database.HasSnapshotBefore(purge.Sequence)) return false;
             _database.RewriteFiles(cancellationToken);
-            // The MANIFEST lists the first and last key of each former file.
+            // Start a new MANIFEST, because the old one still contains the first and last key of each old file.
             _database.RollManifest(FlushAppliedState);
             purge.FormerFiles = _database.UnusedFiles();
         }
@@ -68,9 +74,9 @@ public sealed partial class TableStore
         return purge.FormerFiles.Count == 0;
     }
 
-    /// <summary>Records that this node has no other copy of that history either. Durable when it returns.</summary>
+    /// <summary>Durably records that this node no longer has any copy of the table's history up to a revision.</summary>
     /// <param name="logIndex">The Raft log's files have no entry up to this index.</param>
-    /// <returns>False: a later entry may repeat that history.</returns>
+    /// <returns>False if a later Raft entry holds a skipped batch, which might contain purged values.</returns>
     public bool TryMarkPurged(long through, long logIndex)
     {
         lock (_marking)
@@ -84,15 +90,16 @@ public sealed partial class TableStore
     }
 
     /// <summary>
-    /// Notes a Raft log entry whose batch was not applied. A late duplicate brings purged values back into the log, so the table no longer
-    /// counts as purged. Durable when it returns. Thread-safe.
+    /// Records that a Raft entry holds a replicated batch that was skipped. If the batch repeats purged revisions, their values are back on
+    /// disk in the Raft log, so the table's purge record is durably cleared. Thread-safe.
     /// </summary>
     public void NoteSkipped(long index, ReplicatedBatch batch)
     {
         lock (_marking)
         {
             _skippedIndex = index;
-            // An erased table is purged through revision 0, and may have no batch at all.
+            // Keep the purge record if the batch has only later revisions. _purged == 0 marks an erased table, whose log must not contain
+            // any batch.
             if (_purged != 0 && _purged <= batch.Before) return;
             PurgedFile.Write(Directory, []);
             Volatile.Write(ref _purged, NotPurged);
@@ -117,7 +124,7 @@ public sealed partial class TableStore
         /// <summary>RocksDB's sequence number after all deletions; 0 until they are flushed.</summary>
         public long Sequence { get; set; }
 
-        /// <summary>Null until the files are rewritten.</summary>
+        /// <summary>The old files that RocksDB has yet to delete after the rewrite. Null before the rewrite.</summary>
         public HashSet<string>? FormerFiles { get; set; }
     }
 }

@@ -17,7 +17,7 @@ namespace Regatta.Storage.Stores;
 /// </remarks>
 public sealed partial class TableStore : ITableStore, IDisposable
 {
-    /// <summary>A range read needs some milliseconds to skip this many deleted records.</summary>
+    /// <summary>The number of tombstones that slows a range read down by a few milliseconds.</summary>
     private const int ManyDeletions = 10_000;
 
     private readonly TableDatabase _database;
@@ -31,8 +31,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
     private volatile PublishedState _applied;
     private volatile SizeCounter? _size;
 
-    // The revision that readers see. _pending is set before a write starts, _published after it is done. Both only increase: published <=
-    // pending.
+    // A write sets _pending to its revision before it starts, and _published (which readers see) when it is done. Both only increase, and
+    // _published <= _pending.
     private long _pending;
     private long _published;
 
@@ -40,7 +40,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
     private long _savesBefore;
     private long _leaseChanges;
 
-    // The version of the files in which MergeSmallFiles last found nothing to do.
+    // The database's FilesVersion when MergeSmallFiles last found nothing to merge.
     private long _mergedVersion = -1;
 
     private TableStore(TableDatabase database, Changelog changelog, Durability durability, PointReadCache reads, in AppliedState applied)
@@ -67,7 +67,9 @@ public sealed partial class TableStore : ITableStore, IDisposable
 
     public bool KeepsHistory => _history.IsKept;
 
-    /// <summary>Further calls of <see cref="CompactChangelog"/> have old history to delete, also without any write.</summary>
+    /// <summary>
+    /// Whether a cleanup of old key versions is in progress. If so, keep calling <see cref="CompactChangelog"/>, even if the table is idle.
+    /// </summary>
     public bool IsSweepingHistory => _history.IsSweeping;
 
     public long Compacted => _applied.State.Compacted;
@@ -92,10 +94,10 @@ public sealed partial class TableStore : ITableStore, IDisposable
     public long OldestRevision => _changelog.Floor is var floor && floor <= Revision ? floor : 0;
 
     /// <summary>
-    /// The flushed state, read back from disk. It survives any crash, so the log may be compacted up to it. It is recorded before it is
-    /// returned: a store that later opens with less is refused.
+    /// The applied index and revision that are on disk. They survive any crash, so the Raft log can be compacted up to that index. They are
+    /// also recorded in <c>FLUSHED</c>, so that the store refuses to open with an older state.
     /// </summary>
-    /// <exception cref="StorageException">It cannot be read or recorded.</exception>
+    /// <exception cref="StorageException">The flushed state cannot be read or recorded.</exception>
     public AppliedState Flushed
     {
         get
@@ -123,8 +125,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
     public bool HasManyDeletions => Volatile.Read(ref _deletions) >= ManyDeletions;
 
     /// <summary>
-    /// The failure after which nothing can be written: of a write, a flush, or RocksDB's background work; null if there is none. It stays
-    /// set, and the node must stop, because its data in memory can never be flushed.
+    /// The message of the first failed write, flush or RocksDB background job, or null if none has failed. After a failure the node must
+    /// stop, because its data in memory can never be flushed.
     /// </summary>
     public string? BackgroundError
     {
@@ -139,7 +141,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
     /// Opens a table's directory, or creates it if it does not exist. An existing directory must contain a complete table.
     /// </summary>
     /// <exception cref="StorageCorruptionException">Something is missing or damaged. Nothing was changed.</exception>
-    /// <exception cref="StorageRefusedException">Open elsewhere, or of another incarnation.</exception>
+    /// <exception cref="StorageRefusedException">The directory is already open, or belongs to another table.</exception>
     public static TableStore Open(string directory, Incarnation incarnation, StorageEnvironment environment)
     {
         ArgumentNullException.ThrowIfNull(environment);
@@ -167,22 +169,26 @@ public sealed partial class TableStore : ITableStore, IDisposable
     }
 
     /// <summary>
-    /// Assigns a snapshot of another site to an index of this group's log. The table in <paramref name="directory"/> must be closed.
-    /// Durable when it returns; can be repeated after a crash.
+    /// Durably sets the applied index and term of a snapshot from another site, so that they refer to this site's Raft log. The table in
+    /// <paramref name="directory"/> must be closed. Safe to repeat after a crash.
     /// </summary>
     /// <param name="index">Index of the entry that installs the snapshot.</param>
     /// <param name="term">The term of that entry.</param>
-    /// <exception cref="StorageException">It is damaged, or the disk cannot be written.</exception>
+    /// <exception cref="StorageException">The snapshot is damaged, or the disk cannot be written.</exception>
     public static void Rebase(string directory, long index, long term, StorageEnvironment environment) =>
         Rewrite(directory, environment, state => state with { Index = index, Term = term });
 
     /// <summary>
-    /// Makes a copy of a table one of another incarnation, at the beginning of a new log. Otherwise as <see cref="Rebase"/>.
+    /// Durably turns a closed copy of a table into a different table: gives it a new incarnation, and resets its applied index, term and
+    /// site epoch.
     /// </summary>
     public static void Rename(string directory, Incarnation incarnation, StorageEnvironment environment) =>
         Rewrite(directory, environment, state => state with { Index = 0, Term = 0, Incarnation = incarnation, Epoch = default });
 
-    /// <summary>Creates the state that follows <paramref name="former"/> when it is erased by the entry at that index.</summary>
+    /// <summary>
+    /// Creates the empty store that replaces a table when the given Raft entry erases this site's copy. The revision of
+    /// <paramref name="former"/> is kept as the compacted revision.
+    /// </summary>
     public static void CreateErased(string directory, AppliedState former, long index, long term, StorageEnvironment environment)
     {
         TableDirectory.Create(Path.GetFullPath(directory), former.Incarnation, environment);
@@ -197,7 +203,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
         using DatabaseLease lease = database.Lease();
         AppliedState rebased = change(StoredState.Read(database, database.PointOptions)) with { IsRetiring = false };
         var batch = new TableBatch(database, static _ => { });
-        // A ring takes over the readers of its staged table, including those that read at an earlier revision.
+        // Keep the key history for staged releases: a ring (a copy of the staged table) takes over that table's clients, including those
+        // that read at past revisions.
         StoredState.Put(batch, rebased, hasHistory: rebased.Staging.IsStaged && StoredState.HasHistory(database));
         try
         {
@@ -220,16 +227,20 @@ public sealed partial class TableStore : ITableStore, IDisposable
     /// </summary>
     public Task Closed => _database.Released;
 
-    /// <summary>The flushed state of the table in <paramref name="directory"/>, closed or open; for a checkpoint its state.</summary>
+    /// <summary>
+    /// Reads the flushed index and revision of the table or checkpoint in <paramref name="directory"/>, whether or not it is open.
+    /// </summary>
     /// <exception cref="StorageCorruptionException">The record is missing or damaged.</exception>
     public static AppliedState ReadFlushed(string directory) => FlushedFile.Read(Path.GetFullPath(directory));
 
-    /// <summary>Deletes a closed table's directory; no error if there is none. A crash in between is completed at the next start.</summary>
+    /// <summary>
+    /// Deletes a closed table's directory, if it exists. If a crash interrupts the deletion, the next start completes it.
+    /// </summary>
     public static void Drop(string directory) => TableDirectory.Drop(Path.GetFullPath(directory));
 
     public ITableBatch NewBatch()
     {
-        // The batch has handles of the database, so it takes a reference.
+        // Keep the database open until the batch is disposed, because the batch uses its column family handles.
         _database.AddReference();
         TableBatch batch = Interlocked.Exchange(ref _shelf, null) ?? new TableBatch(_database, GiveBack);
         batch.Begin();
@@ -276,7 +287,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
         long published = Volatile.Read(ref _published);
         using (PinnedValue found = _database.Get(Family.Data, _database.PointOptions, key))
         {
-            // If the record changed after `published`, its own revision says so.
+            // If a concurrent write changed the key after `published`, report the read at the key's mod revision.
             if (found.Found)
             {
                 RecordHeader header = ValueRecord.Decode(found.Bytes, key, Directory, out ReadOnlySpan<byte> value);
@@ -284,7 +295,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
             }
         }
 
-        // Absent at `published`, unless a concurrent write has deleted it.
+        // If no write has started since `published`, the key was absent at that revision. Otherwise it might just have been deleted, so
+        // read again from a snapshot.
         return Volatile.Read(ref _pending) == published
             ? new PointRead(published, false, default, default)
             : GetFromSnapshot(key, withValue);
@@ -322,7 +334,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
         long stored = Staging.Stored(revision);
         if (stored < OldestReadable) return null;
         var view = (TableView)OpenView();
-        // Records that it needs may have been deleted before the view was opened.
+        // Check again: a concurrent compaction might have deleted the revision's history before the view was opened.
         if (stored < OldestReadable)
         {
             view.Dispose();
@@ -378,7 +390,9 @@ public sealed partial class TableStore : ITableStore, IDisposable
         return keys;
     }
 
-    /// <summary>What <see cref="KeepHistory"/> was last told, also before the table was closed.</summary>
+    /// <summary>
+    /// Returns the setting last passed to <see cref="KeepHistory"/>. The setting is stored, so it survives reopening the table.
+    /// </summary>
     public bool HasKeptHistory()
     {
         using DatabaseLease lease = _database.Lease();
@@ -386,8 +400,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
     }
 
     /// <summary>
-    /// Whether earlier revisions can be read from now on. To be called when the table was opened, before anything is written: changes that
-    /// are not noted leave a gap.
+    /// Turns support for reads at past revisions on or off. Call this right after opening the table, because writes made before the call
+    /// would be missing from the history.
     /// </summary>
     public void KeepHistory(bool isKept)
     {
@@ -401,7 +415,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
                 _durability.Write(batch);
             }
 
-            // Nonzero if there are leases already: their times must be counted.
+            // Start with a nonzero value if the table already has leases, so that their expiry is tracked.
             Volatile.Write(ref _leaseChanges, ReadLeases(withKeys: false).Count > 0 ? Applied.Index + 1 : 0);
         }
     }
@@ -409,7 +423,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
     public ChainRead ReadChain(long revision)
     {
         ArgumentOutOfRangeException.ThrowIfNegative(revision);
-        // Read the published revision first: published <= applied.
+        // Read Revision before _applied. A write updates them in the opposite order, so revision <= applied.Revision holds below.
         ArgumentOutOfRangeException.ThrowIfGreaterThan(revision, Revision);
         AppliedState applied = _applied.State;
         long oldest = Math.Min(_changelog.Floor, applied.Revision);
@@ -424,14 +438,15 @@ public sealed partial class TableStore : ITableStore, IDisposable
     public IChangeReader OpenChanges(long from, ChangeParts parts) => new ChangelogReader(this, from, parts);
 
     /// <summary>Flushes all column families atomically and waits for it. Writes continue meanwhile.</summary>
-    /// <exception cref="StorageException">It failed: the node must stop.</exception>
+    /// <exception cref="StorageException">The flush failed, and the node must stop.</exception>
     public void Flush()
     {
         using DatabaseLease lease = _database.Lease();
         Volatile.Write(ref _deletions, 0);
         _durability.Flush(_ =>
         {
-            // Not during a purge: deleting files could drop its range tombstone before a compaction has removed the covered records.
+            // Do not delete files during a purge: that could drop the purge's range tombstone before a compaction removes the records it
+            // covers.
             if (_purge is null) _changelog.DeleteFiles();
         });
     }
@@ -440,14 +455,15 @@ public sealed partial class TableStore : ITableStore, IDisposable
     /// Creates a copy that can be opened as a separate table, with the state at the call or a later one. Uses hard links if the file system
     /// has them. The directory must not exist; it is created atomically.
     /// </summary>
-    /// <exception cref="StorageException">It failed. If that was the flush, the node must stop.</exception>
+    /// <exception cref="StorageException">The checkpoint failed. If its flush failed, the node must stop.</exception>
     /// <exception cref="IOException">The directory exists, or cannot be written.</exception>
     public void Checkpoint(string directory)
     {
         string full = Path.GetFullPath(directory);
         if (Path.Exists(full)) throw new IOException($"{full} exists: a checkpoint goes into a new directory");
         using DatabaseLease lease = _database.Lease();
-        // RocksDB flushes again while it creates the checkpoint. A write in between would be in the files, but not in the recorded state.
+        // Block writes, because RocksDB flushes again for the checkpoint. A concurrent write would end up in its files but not in the
+        // recorded state.
         _durability.FlushAll(_writing, flushed =>
         {
             string staging = TableDirectory.Stage(full);
@@ -468,7 +484,10 @@ public sealed partial class TableStore : ITableStore, IDisposable
         _database.VerifyChecksums();
     }
 
-    /// <summary>The changelog has the values of its newer half, and while nothing was compacted those of all revisions.</summary>
+    /// <summary>
+    /// The oldest revision that can be read. Once the changelog has been compacted, old values are only guaranteed from <c>SavesBefore</c>
+    /// on, which is about its newer half.
+    /// </summary>
     private long OldestReadable => Math.Max(_history.Start, _changelog.Floor <= 1 ? 0 : Math.Min(SavesBefore, Revision));
 
     /// <summary>Announces the limits of future compactions, so that replaced values are saved before the changelog drops them.</summary>
@@ -480,9 +499,10 @@ public sealed partial class TableStore : ITableStore, IDisposable
     }
 
     /// <summary>
-    /// Compacts the changelog to <paramref name="limits"/>. Call periodically, also without limits: revisions get their times by it.
+    /// Compacts the changelog to <paramref name="limits"/>. Call it periodically even if there are no limits, because it also timestamps
+    /// recent revisions.
     /// </summary>
-    /// <returns><see cref="OldestRevision"/> after it.</returns>
+    /// <returns>The value of <see cref="OldestRevision"/> after the compaction.</returns>
     public long CompactChangelog(ChangelogLimits limits)
     {
         ArgumentNullException.ThrowIfNull(limits);
@@ -513,12 +533,14 @@ public sealed partial class TableStore : ITableStore, IDisposable
     }
 
     /// <summary>
-    /// Merges some small files, so that their number follows from the table's size, and adjusts the table's limit of open files. Call it
-    /// after flushes, from one thread at a time. It is cheap if no file has changed.
+    /// Merges small SST files, so that the file count depends on the table's size rather than on the number of flushes. Also adjusts the
+    /// table's limit of open files. Call it after flushes, from one thread at a time. It is cheap if no file has changed.
     /// </summary>
-    /// <param name="freeBytes">Measures the free disk space. A merge needs room for a copy of its files, and may use half of it.</param>
+    /// <param name="freeBytes">
+    /// Measures the free disk space. A merge copies its files, and is skipped if they exceed half of that space.
+    /// </param>
     /// <returns>True: there may be more to merge.</returns>
-    /// <exception cref="StorageException">It failed: the node must stop.</exception>
+    /// <exception cref="StorageException">The merge failed, and the node must stop.</exception>
     public bool MergeSmallFiles(Func<long> freeBytes)
     {
         using DatabaseLease lease = _database.Lease();
@@ -538,7 +560,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
     /// Frees as much disk space as possible now: compacts the changelog to <paramref name="limits"/>, flushes, so that the log can be
     /// compacted, and compacts files with deleted keys.
     /// </summary>
-    /// <exception cref="StorageException">It failed: the node must stop.</exception>
+    /// <exception cref="StorageException">A write, flush or compaction failed, and the node must stop.</exception>
     public void ReleaseSpace(ChangelogLimits limits)
     {
         using DatabaseLease lease = _database.Lease();
@@ -549,7 +571,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
     }
 
     /// <summary>
-    /// Cancels open views, see <see cref="ITableView.Ending"/>. Call before <see cref="Dispose"/> to wait for <see cref="Closed"/>.
+    /// Tells open views to end (see <see cref="ITableView.Ending"/>). Call this before <see cref="Dispose"/> if you will wait for
+    /// <see cref="Closed"/>.
     /// </summary>
     public void EndViews() => _database.EndViews();
 
@@ -586,7 +609,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
         bool forward = next.Index >= now.Index && next.Term >= now.Term && next.Revision >= now.Revision
             && next.Incarnation == now.Incarnation;
         if (!forward) throw new ArgumentException($"A step cannot lead from {now} to {next}.", nameof(next));
-        // Readers identify states by their revision.
+        // Every change needs a new revision, because readers assume that equal revisions mean equal contents.
         if (batch.HasChanges && next.Revision == now.Revision)
             throw new ArgumentException($"Changes need a revision after {now.Revision}.", nameof(next));
         bool inStep = batch.LastRevision == 0 || (batch.FirstRevision > now.Revision && batch.LastRevision <= next.Revision);
@@ -602,7 +625,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
         _database.DangerousRelease();
         bool kept = batch.IsReusable() && Interlocked.CompareExchange(ref _shelf, batch, null) is null;
         if (!kept) batch.Destroy();
-        // After Dispose no one would use it.
+        // If the store was disposed meanwhile, free the cached batch now, or it would leak.
         if (_database.IsDisposed) Interlocked.Exchange(ref _shelf, null)?.Destroy();
     }
 }

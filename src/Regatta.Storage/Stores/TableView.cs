@@ -76,7 +76,7 @@ internal abstract class TableView(TableDatabase database) : ITableView
 
     public abstract void Dispose();
 
-    /// <summary>Releases a cursor.</summary>
+    /// <summary>Called when one of this view's cursors is disposed. Releases the view if it is disposed and has no other cursor.</summary>
     internal void CursorClosed()
     {
         _cursors--;

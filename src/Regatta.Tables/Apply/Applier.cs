@@ -16,7 +16,7 @@ namespace Regatta.Tables.Apply;
 /// </summary>
 internal sealed class Applier : IThreadPoolWorkItem
 {
-    /// <summary>A table applies this much between two calls of <see cref="Throttle"/>.</summary>
+    /// <summary>The number of payload bytes that a table applies between two calls of <see cref="Throttle"/>.</summary>
     private const int ThrottleBytes = 32 << 10;
 
     private readonly Lock _step = new();
@@ -39,7 +39,7 @@ internal sealed class Applier : IThreadPoolWorkItem
     private bool _hasPaused;
     private Task? _pause;
 
-    /// <param name="site">As for <see cref="TableMachine"/>.</param>
+    /// <param name="site">The id of this site, which is passed to <see cref="TableMachine"/>.</param>
     /// <param name="needState">
     /// Called when the staged snapshot that the entry at this index installs is missing on this node and must be fetched. May be called
     /// repeatedly; must be cheap.
@@ -61,33 +61,36 @@ internal sealed class Applier : IThreadPoolWorkItem
         _maxBytes = maxBytes;
     }
 
-    /// <summary>Scheduled runs pause until its task completes, so that tables do not fill memtables faster than they are flushed.</summary>
+    /// <summary>
+    /// Returns a task that the applier waits for before it continues, so that tables do not fill memtables faster than they are flushed.
+    /// </summary>
     public Func<Task>? Throttle { get; init; }
 
     /// <summary>True while the next entry installs a snapshot that this node does not have yet.</summary>
     public bool IsStalled { get; private set; }
 
     /// <summary>
-    /// Index of the last entry that installed a snapshot, or a later one. Earlier states of the table are not known. From any thread.
+    /// An upper bound on the index of the last entry that installed a snapshot. The table's states before this index are unknown. May be
+    /// read from any thread.
     /// </summary>
     public long Installed => Volatile.Read(ref _installed);
 
-    /// <summary>Schedules a run if there may be committed entries.</summary>
+    /// <summary>Schedules the applier on the thread pool. Call this whenever new entries may have been committed.</summary>
     public void Schedule()
     {
-        // On the local queue: the committing thread is about to finish, and has the entries in its cache.
+        // Prefer this thread's local queue: the committing thread is about to finish, and has the entries in its CPU cache.
         if (Interlocked.Increment(ref _requests) == 1)
             ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: true);
     }
 
-    /// <summary>See <see cref="ITableGroup.OpenViewAsync"/>. Waits for the step that runs.</summary>
+    /// <summary>Implements <see cref="ITableGroup.OpenViewAsync"/>. Blocks while a batch of entries is being applied.</summary>
     public ValueTask<ExactView?> OpenViewAsync(long revision, CancellationToken cancellationToken)
     {
         lock (_step)
             return _views.OpenAsync(revision, cancellationToken);
     }
 
-    /// <summary>Returns when no step runs and none will.</summary>
+    /// <summary>Stops the applier permanently. Blocks until the batch that is being applied is done.</summary>
     public void Stop()
     {
         lock (_step)
@@ -111,7 +114,7 @@ internal sealed class Applier : IThreadPoolWorkItem
             Drain();
             if (Interlocked.Exchange(ref _pause, null) is { } pause)
             {
-                // The requests stay counted, so no other run begins meanwhile.
+                // _requests stays above zero, so Schedule() starts no second run during the pause.
                 pause.GetAwaiter().UnsafeOnCompleted(() => ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false));
                 return;
             }
@@ -119,7 +122,7 @@ internal sealed class Applier : IThreadPoolWorkItem
         while (Interlocked.Add(ref _requests, -seen) > 0);
     }
 
-    /// <summary>At most once before each step.</summary>
+    /// <summary>Whether the applier must wait for the throttle before it applies these entries. Never true twice in a row.</summary>
     private bool MustPause(List<StoredEntry> entries)
     {
         foreach (StoredEntry entry in entries)
@@ -166,7 +169,8 @@ internal sealed class Applier : IThreadPoolWorkItem
     }
 
     /// <summary>
-    /// The installation in the first entry. If a later entry is one, it and all entries after it are removed from the list.
+    /// Returns the first entry's snapshot installation command, or null if it has none. If a later entry installs a snapshot instead, the
+    /// list is truncated before that entry.
     /// </summary>
     private static InstallCommand? FirstInstall(List<StoredEntry> entries)
     {
@@ -183,7 +187,7 @@ internal sealed class Applier : IThreadPoolWorkItem
         return null;
     }
 
-    /// <returns>True: it was installed or skipped.</returns>
+    /// <returns>True if the snapshot was installed or skipped; false if this node must fetch it first.</returns>
     private bool TryInstall(in StoredEntry entry, InstallCommand install)
     {
         AppliedState now = _store.Applied;
@@ -199,7 +203,7 @@ internal sealed class Applier : IThreadPoolWorkItem
                 return false;
             }
 
-            // The old machine has cached headers of the replaced state.
+            // Recreate the state machine, because the old one has cached record headers from the replaced data.
             _machine = NewMachine();
         }
         else

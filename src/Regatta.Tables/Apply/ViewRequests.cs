@@ -19,13 +19,14 @@ internal sealed class ViewRequests(ITableStore store)
     private int _count;
     private Exception? _failure;
 
-    /// <summary>True if there are requests. A volatile read, for every batch of the applier.</summary>
+    /// <summary>Whether any request is pending. Lock-free, because the applier checks this for every batch.</summary>
     public bool Any => Volatile.Read(ref _count) > 0;
 
     /// <summary>
-    /// Must be called between two batches of the applier: only then is it certain that the revision is not passed meanwhile.
+    /// Opens a view once the table reaches the given revision. Must be called between two batches of the applier, so that the table cannot
+    /// pass the revision while the request is being queued.
     /// </summary>
-    /// <returns>Null: the table has passed that revision. Otherwise the caller disposes the view.</returns>
+    /// <returns>The view, which the caller disposes; or null if the table is already past the requested revision.</returns>
     public async ValueTask<ExactView?> OpenAsync(long revision, CancellationToken cancellationToken)
     {
         cancellationToken.ThrowIfCancellationRequested();
@@ -51,7 +52,7 @@ internal sealed class ViewRequests(ITableStore store)
         return await waiter.Task.ConfigureAwait(false);
     }
 
-    /// <summary>Removes the entries after the next requested revision from a batch.</summary>
+    /// <summary>Truncates a batch after the first entry that reaches the lowest revision for which a view is requested.</summary>
     /// <param name="entries">The entries after the applied index, in order.</param>
     /// <exception cref="InvalidDataException">An entry is garbled.</exception>
     public void Shorten(List<StoredEntry> entries)

@@ -12,7 +12,7 @@ internal sealed class CandidacyDelay(SiteDisks disks, GroupOptions options, Time
     private long? _since;
     private long _last;
 
-    /// <summary>Asked before each election that this node would start.</summary>
+    /// <summary>Whether this node should postpone its election. Called each time the node is about to become a candidate.</summary>
     public bool Applies()
     {
         if (!disks.ShouldYield)
@@ -20,7 +20,8 @@ internal sealed class CandidacyDelay(SiteDisks disks, GroupOptions options, Time
         long now = time.GetTimestamp();
         lock (_gate)
         {
-            // Without a leader, a follower asks once per election timeout. After a longer pause there was a leader in between.
+            // A follower without a leader calls this once per election timeout. A longer interval means that the group had a leader in
+            // between, so the delay starts over.
             if (_since is null || time.GetElapsedTime(_last, now) > 2 * options.MaxElectionTimeout)
                 _since = now;
             _last = now;

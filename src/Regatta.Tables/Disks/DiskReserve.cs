@@ -8,13 +8,13 @@ namespace Regatta.Tables.Disks;
 internal static class DiskReserve
 {
     /// <summary>
-    /// Commands that cannot add data, and all commands from the leader site. Their order is fixed: deletes that free space may come after
-    /// puts.
+    /// Whether a command is accepted while disk space is low. Commands replicated from the leader site always are: they must be applied in
+    /// order, so refusing a put would block later deletes that free space.
     /// </summary>
     public static bool Admits(TableCommand command) => command switch
     {
         DeleteRangeCommand or DummyCommand or ReplicatedBatch or InstallCommand or EpochCommand or BreakCommand or RetireCommand => true,
-        // A full disk must not prevent an abort or a hotfix. The server starts no release while space is low.
+        // A full disk must not prevent the abort of a staged release, or a hotfix. The server starts no new release while space is low.
         ReleaseCommand => true,
         TxnCommand txn => !txn.Operations.Any(static operation => operation is TxnOp.Put),
         _ => false,

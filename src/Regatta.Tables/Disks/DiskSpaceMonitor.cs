@@ -2,7 +2,8 @@ namespace Regatta.Tables.Disks;
 
 /// <summary>Measures the free space on this node's disk and classifies it as normal, low or full. Thread-safe.</summary>
 /// <remarks>
-/// Called by a timer, not by every write, so the gap between the thresholds must exceed what a node writes between two measurements.
+/// Space is measured on a timer, not on every write, so the distance between the "low" and "full" thresholds must exceed what a node writes
+/// between two measurements.
 /// </remarks>
 /// <param name="lowWater">
 /// The threshold of free bytes: the level is <see cref="DiskLevel.Low"/> below it, and <see cref="DiskLevel.Full"/> below a quarter of it.
@@ -16,7 +17,7 @@ internal sealed class DiskSpaceMonitor(long lowWater, Func<long> available)
 
     public long LowWaterBytes => lowWater;
 
-    /// <summary>What must stay free for flushes and compactions.</summary>
+    /// <summary>The number of bytes that must stay free for flushes and compactions.</summary>
     public long LeastBytes => lowWater / 4;
 
     public DiskLevel Level => _level;
@@ -36,6 +37,8 @@ internal sealed class DiskSpaceMonitor(long lowWater, Func<long> available)
         return changed;
     }
 
-    /// <summary>The level improves only when 10 % more than the mark is free, so that it does not flap.</summary>
+    /// <summary>
+    /// Compares free space with a threshold. To avoid flapping, the disk leaves a level only once free space is 10 % above its threshold.
+    /// </summary>
     private bool IsBelow(long free, long mark, DiskLevel level) => free < mark || (_level >= level && free < mark + (mark / 10));
 }

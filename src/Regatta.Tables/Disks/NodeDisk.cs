@@ -7,15 +7,15 @@ public enum DiskLevel : byte
     Normal = 0,
 
     /// <summary>
-    /// Below the low-water mark. What is left is the reserve: for deletes, flushes and compactions, and for entries
-    /// that a majority with more space commits.
+    /// Free space is below the low-water mark. The remaining space is reserved for deletes, flushes, compactions, and entries that a
+    /// majority of nodes with more space commits.
     /// </summary>
     Low = 1,
 
-    /// <summary>The reserve is nearly used up: even deletes are refused.</summary>
+    /// <summary>Free space is below a quarter of the low-water mark. Even deletes are refused.</summary>
     Full = 2,
 }
 
 /// <summary>The free disk space of one node of the site.</summary>
-/// <param name="FreeBytes">On the file system of the data directory.</param>
+/// <param name="FreeBytes">The free bytes on the file system that holds the node's data directory.</param>
 public readonly record struct NodeDisk(long NodeId, DiskLevel Level, long FreeBytes);

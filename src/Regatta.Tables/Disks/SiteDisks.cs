@@ -12,7 +12,7 @@ namespace Regatta.Tables.Disks;
 /// </summary>
 internal sealed class SiteDisks(SiteMembers members, DiskSpaceMonitor own, TimeProvider time)
 {
-    /// <summary>How long a report is valid. Longer than a short loss of the connection.</summary>
+    /// <summary>How long another node's disk report stays valid. Long enough to outlast a brief disconnection.</summary>
     private static readonly TimeSpan Validity = TimeSpan.FromSeconds(10);
 
     private static readonly TimeSpan TellTimeout = TimeSpan.FromSeconds(1);
@@ -23,7 +23,7 @@ internal sealed class SiteDisks(SiteMembers members, DiskSpaceMonitor own, TimeP
     /// <summary>The disks of all nodes with a valid report, including this one, ascending by id.</summary>
     public NodeDisk[] Nodes => [.. members.Ids.Select(Find).OfType<NodeDisk>()];
 
-    /// <summary>Other nodes that are connected, those with more space first.</summary>
+    /// <summary>The candidates for a leadership transfer: the other connected nodes, with those short of disk space last.</summary>
     public long[] Successors => [.. members.Ids.Where(IsConnected).OrderBy(id => Find(id)?.Level ?? DiskLevel.Normal)];
 
     /// <summary>Other nodes that are connected and above the low-water mark.</summary>
@@ -33,9 +33,11 @@ internal sealed class SiteDisks(SiteMembers members, DiskSpaceMonitor own, TimeP
     public bool ShouldYield => own.Level != DiskLevel.Normal && WithSpace.Length > 0;
 
     /// <summary>
-    /// The reason why a command may not be proposed because of missing disk space; null: it may. Cheap while no disk is low.
+    /// Returns an error message if the command must be refused for lack of disk space, otherwise null. Cheap while no disk is low.
     /// </summary>
-    /// <param name="usesReserve">See <see cref="GroupSpec.UsesReserve"/>.</param>
+    /// <param name="usesReserve">
+    /// Selects the commands that are accepted while space is low. See <see cref="GroupSpec.UsesReserve"/>.
+    /// </param>
     public string? Refusal(TableCommand command, Func<TableCommand, bool> usesReserve)
     {
         if (own.Level == DiskLevel.Normal && !_othersAreLow)
@@ -47,7 +49,9 @@ internal sealed class SiteDisks(SiteMembers members, DiskSpaceMonitor own, TimeP
         return $"Disk space is short: {shortage}; nothing was written. {advice}; writes resume by themselves when there is enough space.";
     }
 
-    /// <summary>The disks that prevent a majority from accepting commands, as a clause; null: none do.</summary>
+    /// <summary>
+    /// Describes the nodes whose lack of disk space blocks writes, for use in an error message. Null if writes are accepted.
+    /// </summary>
     /// <param name="usesReserve">True for commands that are accepted below the low-water mark.</param>
     public string? Shortage(bool usesReserve)
     {
@@ -55,10 +59,10 @@ internal sealed class SiteDisks(SiteMembers members, DiskSpaceMonitor own, TimeP
             ? (DiskLevel.Low, own.LeastBytes, "a quarter of disk.low-water-bytes")
             : (DiskLevel.Normal, own.LowWaterBytes, "disk.low-water-bytes");
         NodeDisk[] lacking = [.. Nodes.Where(disk => disk.Level > worst)];
-        // A node that has just connected has not reported yet.
+        // A node that has just connected has not reported its disk yet; assume that it has enough space.
         int able = members.Ids.Count(id => Find(id) is { } disk ? disk.Level <= worst : IsConnected(id));
         bool hasMajority = able > members.Ids.Length / 2;
-        // A leader has to write each entry itself.
+        // A majority with space is not enough if this node's disk is full, because a leader must write each entry itself.
         if (lacking.Length == 0 || (hasMajority && own.Level != DiskLevel.Full))
             return null;
         string nodes = string.Join(" and ", lacking.Select(static disk => $"node {disk.NodeId} ({disk.FreeBytes >> 20} MiB free)"));
@@ -90,13 +94,13 @@ internal sealed class SiteDisks(SiteMembers members, DiskSpaceMonitor own, TimeP
         }
         catch (Exception e) when (e is PeerUnavailableException or PeerCallException or OperationCanceledException or InvalidDataException)
         {
-            // The next exchange follows within a second.
+            // Ignore the failure: disk reports are exchanged again within a second.
         }
     }
 
     private bool IsConnected(long id) => members.Peer(id) is { IsConnected: true };
 
-    /// <summary>Null: there is no valid report.</summary>
+    /// <summary>Returns a node's disk status, or null if the node has not reported it recently.</summary>
     private NodeDisk? Find(long id)
     {
         if (members.Peer(id) is null)

@@ -13,7 +13,7 @@ internal sealed class GroupSet
 
     public IEnumerable<TableGroup> Running => Slots.Select(static slot => slot.Group?.Current).OfType<TableGroup>();
 
-    /// <summary>Null: it does not run here.</summary>
+    /// <summary>Returns the group with the given id, or null if it is not running on this node.</summary>
     public TableGroup? Find(long groupId) => _slots.GetValueOrDefault(groupId)?.Group?.Current;
 
     public bool TryGetSlot(long groupId, [NotNullWhen(true)] out GroupSlot? slot) => _slots.TryGetValue(groupId, out slot);

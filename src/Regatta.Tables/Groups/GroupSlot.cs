@@ -12,7 +12,7 @@ internal sealed class GroupSlot
 
     public SemaphoreSlim Lock { get; } = new(1);
 
-    /// <summary>Null: the group does not run.</summary>
+    /// <summary>The running group, or null if the group is not running.</summary>
     public HostedGroup? Group
     {
         get => _group;
@@ -22,16 +22,18 @@ internal sealed class GroupSlot
     /// <summary>The specification of the started group.</summary>
     public GroupSpec? Spec { get; set; }
 
-    /// <summary>State of the group. Stays open while the group is restarted.</summary>
+    /// <summary>The table's storage. It stays open while the group is restarted.</summary>
     public StoredGroupState? State { get; set; }
 
-    /// <summary>Held while a staged snapshot is fetched.</summary>
+    /// <summary>Held while this node fetches a snapshot for staging, that is, to store it until a log entry installs it.</summary>
     public SemaphoreSlim Staging { get; } = new(1);
 
     /// <summary>Held while a snapshot is fetched from the group's leader.</summary>
     public SemaphoreSlim Fetching { get; } = new(1);
 
-    /// <summary>Timestamp since when a state of another history is being replaced; null if none is.</summary>
+    /// <summary>
+    /// The timestamp at which this node began to replace its diverged copy of the table. Null if no replacement is under way.
+    /// </summary>
     public long? OtherHistorySince { get; set; }
 
     /// <summary>Cancelled when the group is dropped, to end its fetches.</summary>

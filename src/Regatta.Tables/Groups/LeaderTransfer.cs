@@ -16,8 +16,8 @@ internal sealed class LeaderTransfer(GroupContext context, IConsensus consensus,
 
     private int _isRunning;
 
-    /// <summary>Can be called on any node. Returns when this node sees the new leader.</summary>
-    /// <returns>Null: the target is the leader. Otherwise the reason why not.</returns>
+    /// <summary>Makes the given node the leader, and returns once this node sees it as leader. Can be called on any node.</summary>
+    /// <returns>Null if the target node is now the leader; otherwise the reason for the failure.</returns>
     public async ValueTask<string?> MoveAsync(long nodeId, CancellationToken cancellationToken)
     {
         if (!context.Members.Ids.Contains(nodeId))
@@ -41,7 +41,10 @@ internal sealed class LeaderTransfer(GroupContext context, IConsensus consensus,
     }
 
     /// <summary>Transfers the leadership from this node.</summary>
-    /// <returns>Null: the target leads now. Otherwise the reason; this node may still be the leader, or there may be none.</returns>
+    /// <returns>
+    /// Null if the target node is now the leader; otherwise the reason for the failure. After a failure, this node may still be the leader,
+    /// or the group may have none.
+    /// </returns>
     public async Task<string?> TransferLeadershipAsync(long nodeId, CancellationToken cancellationToken)
     {
         if (!consensus.Leads)

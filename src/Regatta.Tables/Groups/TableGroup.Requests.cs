@@ -3,7 +3,7 @@ using Regatta.RaftLog;
 
 namespace Regatta.Tables.Groups;
 
-// Serves writes, linearizable reads and exact views. The first two are forwarded if another node leads.
+// This part serves writes, linearizable reads and views at an exact revision. A follower forwards writes and ReadIndex to the leader.
 internal sealed partial class TableGroup
 {
     public ValueTask<ExactView?> OpenViewAsync(long revision, CancellationToken cancellationToken) =>
@@ -30,7 +30,7 @@ internal sealed partial class TableGroup
         _views.Fail(failure);
     }
 
-    /// <summary>This node leads the group.</summary>
+    /// <summary>Whether this node is the group's Raft leader.</summary>
     public bool Leads() => _consensus.Leads;
 
     private ValueTask<ProposalOutcome> ProposeAsLeaderAsync(TableCommand command, CancellationToken cancellationToken) => Leads()
@@ -38,7 +38,10 @@ internal sealed partial class TableGroup
         : new ValueTask<ProposalOutcome>(
             ProposalOutcome.Failed(GroupFailure.NoLeader, "This node is not the table's leader; nothing was written."));
 
-    /// <summary>Proposes at the leader, wherever it is. Follows leader changes as long as nothing has happened.</summary>
+    /// <summary>
+    /// Proposes a command locally or forwards it to the leader. Retries after a leader change if the command is known to have had no
+    /// effect.
+    /// </summary>
     private async ValueTask<ProposalOutcome> ProposeAnywhereAsync(TableCommand command, CancellationToken cancellationToken)
     {
         long began = _context.Time.GetTimestamp();
@@ -66,7 +69,9 @@ internal sealed partial class TableGroup
         return _fault is { } fault ? ProposalOutcome.Failed(GroupFailure.NoLeader, fault) : null;
     }
 
-    /// <summary>A linearizable read on any node: confirmed here if this node leads, else by the leader.</summary>
+    /// <summary>
+    /// Waits until this node can serve a linearizable read. A leader confirms its leadership; a follower asks the leader for a read index.
+    /// </summary>
     private async Task<BarrierOutcome> CatchUpAsync()
     {
         if (_context.FailStop.Cause is not null || _stopToken.IsCancellationRequested)
@@ -78,13 +83,13 @@ internal sealed partial class TableGroup
             {
                 BarrierOutcome outcome = await _leader.ReadIndexAsync(Leads, deadline.Token).ConfigureAwait(false)
                     ?? await _leaderBarrier.WaitAsync(deadline.Token).ConfigureAwait(false);
-                // The index proves nothing if this node's state is not the leader's.
+                // Reaching the read index is not enough if this node's copy has diverged from the leader's, so check that too.
                 if (outcome.Succeeded)
                     await _history.ConfirmAsync(deadline.Token).ConfigureAwait(false);
-                // The shared deadline has passed, not the caller's own.
+                // "Cancelled" here means that the deadline shared by all waiting reads has passed, not that a caller cancelled.
                 if (outcome.Failure == GroupFailure.Cancelled)
                     deadline.Token.ThrowIfCancellationRequested();
-                // The leader has changed. Try again with the next one.
+                // NoLeader means that the leader has changed, so retry with the new one. Return any other outcome.
                 if (outcome.Failure != GroupFailure.NoLeader || _fault is not null)
                     return outcome;
             }
@@ -110,8 +115,9 @@ internal sealed partial class TableGroup
                 return new BarrierOutcome(GroupFailure.NoLeader, "This node is not the table's leader.");
             if (!await _consensus.ConfirmLeadershipAsync(deadline.Token).ConfigureAwait(false))
                 return new BarrierOutcome(GroupFailure.NoLeader, "The table has no leader.");
-            // Read after the confirmation: followers can apply an entry while the leader still syncs it, and only then does its log count
-            // it as committed. A leader's commit index includes everything committed before its term.
+            // Read the commit index only after confirming leadership: followers can apply an entry while the leader is still syncing it,
+            // and the leader's log counts the entry as committed only after that sync. A leader's commit index also covers all earlier
+            // terms.
             await _progress.WaitForIndexAsync(_entries.Commit, deadline.Token).ConfigureAwait(false);
             return default;
         }

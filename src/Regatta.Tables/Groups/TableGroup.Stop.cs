@@ -5,10 +5,10 @@ using Regatta.Storage;
 
 namespace Regatta.Tables.Groups;
 
-// Stops a group.
+// This part of the class shuts the group down.
 internal sealed partial class TableGroup
 {
-    /// <summary>Enough for a checkpoint or a count on a slow disk.</summary>
+    /// <summary>How long a stop waits for running reads. Long enough to finish a checkpoint or a key count on a slow disk.</summary>
     private static readonly TimeSpan ReleaseTime = TimeSpan.FromSeconds(30);
 
     /// <summary>
@@ -35,7 +35,7 @@ internal sealed partial class TableGroup
     /// <summary>
     /// Stops the group: refuses queued writes and completes proposed ones. The state stays open, and may be given to a new group.
     /// </summary>
-    /// <returns>False: it has stopped before.</returns>
+    /// <returns>False if the group was already stopped.</returns>
     public async ValueTask<bool> StopAsync()
     {
         await _maintenance.WaitAsync().ConfigureAwait(false);
@@ -64,8 +64,8 @@ internal sealed partial class TableGroup
     }
 
     /// <summary>
-    /// Waits until all appended entries are synced. A follower may stop while some are still being written. The log may be reopened at
-    /// once, and must contain them: otherwise they would be written after newer entries and be taken for part of the log at the next start.
+    /// Waits until all appended entries are synced, because a follower can stop while some are still being written. If the log were
+    /// reopened without those entries, they would be written after newer ones and be mistaken for part of the log at the next start.
     /// </summary>
     private async Task SettleAsync()
     {
@@ -79,7 +79,7 @@ internal sealed partial class TableGroup
         }
     }
 
-    /// <summary>Waits until all reads have ended: the files may be moved or opened again.</summary>
+    /// <summary>Waits, with a time limit, until all reads have ended, so that the table's files can be moved or reopened.</summary>
     private async Task ReleaseAsync()
     {
         try
@@ -119,7 +119,7 @@ internal sealed partial class TableGroup
         }
     }
 
-    /// <summary>Callers get their results when entries are applied, not when they are committed.</summary>
+    /// <summary>Waits until pending entries are applied, not just committed, because only then do their proposers get results.</summary>
     private async Task FinishAsync()
     {
         await _batcher.DrainAsync().ConfigureAwait(false);

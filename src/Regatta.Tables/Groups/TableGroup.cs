@@ -109,7 +109,7 @@ internal sealed partial class TableGroup : ITableGroup
 
     public string? Withheld => _history.Withheld;
 
-    /// <summary>The group's consensus has failed. The group must be restarted.</summary>
+    /// <summary>Whether the group's Raft instance has failed, so that the group must be restarted.</summary>
     public bool IsBroken => _fault is not null && _context.FailStop.Cause is null;
 
     public GroupStatus Status
@@ -139,11 +139,13 @@ internal sealed partial class TableGroup : ITableGroup
     /// <summary>
     /// Opens the group's log, checks it against the state, and starts the group. Owns the state from then on, even if the start fails.
     /// </summary>
-    /// <param name="isCompared">The state is known to be a part of a leader's history, see <see cref="HistoryCheck"/>.</param>
-    /// <param name="first">
-    /// The members with which a new group begins; null: those that the site was founded with, or the log has them.
+    /// <param name="isCompared">
+    /// Whether this node's copy is already known to match a Raft leader's history. See <see cref="HistoryCheck"/>.
     /// </param>
-    /// <exception cref="InvalidDataException">The log is damaged, or it and the state do not fit together.</exception>
+    /// <param name="first">
+    /// The initial members of a new group. Null to use the members recorded in the log, or else the site's original nodes.
+    /// </param>
+    /// <exception cref="InvalidDataException">The log is damaged, or does not match the table's applied state.</exception>
     public static async Task<TableGroup> StartAsync(
         GroupSpec spec, GroupContext context, IGroupState state, bool isCompared, GroupMembers? first = null)
     {
@@ -180,7 +182,9 @@ internal sealed partial class TableGroup : ITableGroup
     public ValueTask WaitForRevisionAsync(long revision, CancellationToken cancellationToken) =>
         _progress.WaitForRevisionAsync(revision, cancellationToken);
 
-    /// <summary>Transfers the leadership to the first of these nodes that can take it, so that no election timeout passes.</summary>
+    /// <summary>
+    /// Transfers the leadership to the first of the given nodes that can take it, which avoids waiting for an election timeout.
+    /// </summary>
     public async Task TransferLeadershipAsync(long[] nodes, CancellationToken cancellationToken)
     {
         foreach (long node in nodes)
@@ -198,19 +202,21 @@ internal sealed partial class TableGroup : ITableGroup
         FailWaiters($"The node is stopping after a failure. {cause}");
     }
 
-    /// <summary>Replicates the group's log.</summary>
+    /// <summary>The Raft instance that replicates the group's log.</summary>
     internal IConsensus Consensus => _consensus;
 
     /// <inheritdoc cref="HistoryCheck.Tick"/>
     public bool CheckHistory(long now) => _history.Tick(now);
 
-    /// <summary>The next entry installs a snapshot that this node does not have yet. Maintenance retries it.</summary>
+    /// <summary>
+    /// Whether the next entry to apply installs a snapshot that this node does not have yet. Periodic maintenance retries the entry.
+    /// </summary>
     public bool AwaitsSnapshot => _applier.IsStalled;
 
     /// <inheritdoc cref="HistoryCheck.DiffersFrom"/>
     public bool DiffersFrom(long leader) => _history.DiffersFrom(leader);
 
-    /// <summary>Retries an installation: the staged snapshot may have arrived.</summary>
+    /// <summary>Wakes the applier to retry a snapshot installation, because the missing snapshot may have arrived.</summary>
     public void Resume() => _applier.Schedule();
 
     /// <summary>Flushes and compacts the log if due, and checks that the group works. See GroupMaintenance.</summary>
@@ -220,7 +226,7 @@ internal sealed partial class TableGroup : ITableGroup
     public Task FlushAsync() => MaintainAsync(flush: true);
 
     /// <summary>Flushes, and deletes all applied entries from the log. A node that lacks them will need a snapshot.</summary>
-    /// <returns>False: the group has stopped.</returns>
+    /// <returns>False if the log was not compacted because the group has stopped.</returns>
     public async Task<bool> TryCompactLogAsync()
     {
         long applied = _state.Store.Applied.Index;
@@ -244,7 +250,7 @@ internal sealed partial class TableGroup : ITableGroup
             Supervise();
             if (_applier.IsStalled)
                 Resume();
-            // Alone, this node has nobody to send its log to.
+            // A single-node site retains no flushed entries, because it has no followers that could need them.
             retainsLog &= !_context.Members.IsAlone;
             await _flusher.RunAsync(flush, (flushed, retain) => _consensus.CompactAsync(flushed, retainsLog ? retain : 0))
                 .ConfigureAwait(false);

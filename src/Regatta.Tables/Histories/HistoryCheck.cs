@@ -19,7 +19,7 @@ namespace Regatta.Tables.Histories;
 /// Called if this node's copy has diverged, with the leader's node id and the last log index that this node has acknowledged. Must be
 /// cheap; called repeatedly, on any thread.
 /// </param>
-/// <param name="agrees">Called when a copy that was withheld turns out to be part of the leader's history.</param>
+/// <param name="agrees">Called when a copy that this node has not been serving turns out to match the leader's history.</param>
 /// <param name="isCompared">
 /// True if this node's applied state is known to be part of a leader's history, so it may be served at once.
 /// </param>
@@ -27,26 +27,28 @@ internal sealed partial class HistoryCheck(
     GroupSpec spec, GroupContext context, ITableStore store, EntryLog entries, Func<long> leaderNodeId, Func<bool> leads,
     Func<long, long> acknowledgedIn, Action<long, long> differs, Action agrees, bool isCompared) : ILeaderCheck
 {
-    /// <summary>Interval of comparisons while new entries are applied.</summary>
+    /// <summary>The interval between divergence checks against the leader while new entries are being applied.</summary>
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(20);
 
     private readonly ILogger _logger = context.Loggers.CreateLogger<HistoryCheck>();
     private volatile Comparison? _last;
 
-    // An empty group is part of every history.
+    // An empty group cannot have diverged from the leader, so it is served without a check.
     private volatile string? _withheld = isCompared || context.Members.IsAlone || (store.Applied.Index == 0 && entries.Last == 0)
         ? null
         : "its state on this node has not been compared with the leader's since the node started";
     private int _isAsking;
     private long _askedAt;
 
-    /// <summary>Why this node must not serve the table; null: it may.</summary>
+    /// <summary>The reason why this node must not serve the table, or null if serving is allowed.</summary>
     public string? Withheld => _withheld;
 
-    /// <summary>Starts a comparison if one is due; returns at once.</summary>
-    /// <param name="now">A time stamp.</param>
-    /// <returns>True: the present state is not compared with the present leader's yet; call again.</returns>
+    /// <summary>Starts a divergence check against the leader in the background, if one is due.</summary>
+    /// <param name="now">The current timestamp.</param>
+    /// <returns>
+    /// True if the applied state has not been checked against the current leader yet, so the caller must call again later.
+    /// </returns>
     public bool Tick(long now)
     {
         if (context.Members.IsAlone)
@@ -63,11 +65,11 @@ internal sealed partial class HistoryCheck(
         return true;
     }
 
-    /// <summary>Completes when this node's state was compared with the current leader's and is equal.</summary>
-    /// <exception cref="OperationCanceledException">Cancelled before it was.</exception>
+    /// <summary>Completes once this node's applied state is confirmed to match the current leader's history.</summary>
+    /// <exception cref="OperationCanceledException">The call was cancelled before the state was confirmed.</exception>
     public async ValueTask ConfirmAsync(CancellationToken cancellationToken)
     {
-        // Later reads see at least this index.
+        // Confirm the state up to the current applied index, which is the least that a subsequent read will see.
         long index = store.Applied.Index;
         while (!IsConfirmed(index))
         {
@@ -80,7 +82,8 @@ internal sealed partial class HistoryCheck(
     public bool Refuses(long leader, long term)
     {
         Comparison? last = _last;
-        // Restored nodes may elect two leaders in one term. Entries of the other leader were not compared.
+        // Nodes restored from backups can elect a second leader in the same term. The last check says nothing about that leader's entries,
+        // so discard its result.
         if (last is { IsSame: true } && last.Leader != leader && last.Term == term)
             _last = null;
         return last is { IsSame: false } && last.Leader == leader && last.Term == term && last.Connection == Connection(leader);
@@ -90,14 +93,14 @@ internal sealed partial class HistoryCheck(
         OnDifferent(new Comparison(leader, Connection(leader), term, store.Applied.Index, entries.Last, IsSame: false));
 
     /// <summary>
-    /// Whether this node still differs from the leader that it was compared with. False after a new term has started: its leader may be
-    /// this node, or one with the same history. Also valid for a stopped group.
+    /// Whether this node's copy was found to differ from the given leader's in the current term. A new term resets the answer, because its
+    /// leader may share this node's history. Also works after the group has stopped.
     /// </summary>
     public bool DiffersFrom(long leader) => _last is { IsSame: false } last && last.Leader == leader && last.Term == entries.Term;
 
     /// <summary>
-    /// The last comparison, if it was with the current leader. The term alone does not identify the leader: restored nodes use terms again,
-    /// but they have restarted.
+    /// Returns the last check's result if it was made against the current leader, otherwise null. The connection is compared too: a node
+    /// restored from a backup can reuse a term, but its restart gives it a new connection.
     /// </summary>
     private Comparison? Present() =>
         _last is { } last && last.Term == entries.Term && last.Leader == leaderNodeId() && last.Connection == Connection(last.Leader)
@@ -127,12 +130,12 @@ internal sealed partial class HistoryCheck(
 
     private async Task CompareAsync(CancellationToken cancellationToken)
     {
-        // Read in this order: entries applied now were committed in this term or an earlier one.
+        // Read the applied state before the term, so that all applied entries were committed in that term or an earlier one.
         AppliedState applied = store.Applied;
         long term = entries.Term;
         long leader = leaderNodeId();
         object? connection = Connection(leader);
-        // Later entries come from this leader, otherwise the comparison is invalid.
+        // Entries after the index "received" come from this leader and need no check. A leader change invalidates the whole result.
         long received = Present() is { IsSame: true } before ? before.Received : entries.Last;
         Comparison same = new(leader, connection, term, applied.Index, received, IsSame: true);
         if (leads())
@@ -169,7 +172,8 @@ internal sealed partial class HistoryCheck(
 
     private void OnSame(Comparison same)
     {
-        // Histories with equal content may still differ in entries without commands. Only the leader's state, or another leader, ends that.
+        // Keep an earlier "different" result: copies with equal content can still differ in log entries that carry no commands. Only a
+        // snapshot from the leader, or a new leader, clears that result.
         if (same.Connection is not null && Present() is { IsSame: false })
             return;
         _last = same;
@@ -185,7 +189,7 @@ internal sealed partial class HistoryCheck(
         _withheld =
             $"its state on this node differs from that of its leader, node {difference.Leader}; the node is fetching the leader's state";
         differs(difference.Leader, acknowledgedIn(difference.Term));
-        // If the fetch fails, the next comparison starts another.
+        // Schedule another divergence check, which restarts the snapshot fetch if this one fails.
         context.Changed(spec.GroupId);
     }
 

@@ -9,14 +9,14 @@ namespace Regatta.Tables.Histories;
 /// </summary>
 internal static class HistoryFork
 {
-    /// <param name="own">This node's state; nothing is applied to it meanwhile.</param>
-    /// <param name="other">The node with the other history.</param>
+    /// <param name="own">This node's copy of the table, which must not change during the search.</param>
+    /// <param name="other">The node whose copy differs from this node's.</param>
     /// <returns>The first revision that is known to differ; one above this node's revision if none is.</returns>
     /// <exception cref="IOException">The other node cannot be reached.</exception>
-    /// <exception cref="OperationCanceledException">It did not answer in time.</exception>
+    /// <exception cref="OperationCanceledException">The other node did not answer in time.</exception>
     public static async Task<long> FindAsync(ITableReader own, long group, IPeer other, CancellationToken cancellationToken)
     {
-        // same < first difference <= different
+        // Invariant: same < first differing revision <= different.
         long same = 0;
         long different = own.Revision + 1;
         while (different - same > 1)

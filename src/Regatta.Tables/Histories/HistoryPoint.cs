@@ -54,13 +54,14 @@ internal readonly record struct HistoryPoint(long Term, long Index, long Revisio
 internal enum HistoryVerdict : byte
 {
     /// <summary>
-    /// The node is not the leader in that term, has not applied that index, or its changelog no longer has that revision.
+    /// The receiver cannot tell: it is not the leader in the sender's term, has not applied the sender's index, or no longer has the
+    /// sender's revision in its changelog.
     /// </summary>
     Unknown = 0,
 
-    /// <summary>The point is part of its own history.</summary>
+    /// <summary>The sender's revision and hash are part of the receiver's history.</summary>
     Same = 1,
 
-    /// <summary>The point is not part of its history and never will be.</summary>
+    /// <summary>The sender's revision and hash are not part of the receiver's history, and never will be.</summary>
     Different = 2,
 }

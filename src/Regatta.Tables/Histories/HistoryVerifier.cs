@@ -23,7 +23,8 @@ internal sealed class HistoryVerifier(ITableStore store, Func<long, bool> leads,
         AppliedState here = store.Applied;
         if (here.Index < point.Index)
         {
-            // applied by a follower => committed => in the log of every later leader, which has applied it after a barrier.
+            // An entry that a follower has applied is committed, so the leader must have applied it too after a read barrier. If the leader
+            // is still behind then, the histories differ.
             if (!(await barrier.WaitAsync(cancellationToken).ConfigureAwait(false)).Succeeded || !leads(point.Term))
                 return HistoryVerdict.Unknown;
             here = store.Applied;

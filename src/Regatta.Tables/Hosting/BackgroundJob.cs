@@ -20,7 +20,7 @@ internal sealed partial class BackgroundJob : IAsyncDisposable
     private bool _isDisposed;
     private TaskCompletionSource? _running;
 
-    /// <param name="work">Returns whether to run again. After an exception it runs again, too.</param>
+    /// <param name="work">The job's work. It is run again if it returns true or throws.</param>
     public BackgroundJob(TimeSpan delay, Func<CancellationToken, Task<bool>> work, TimeProvider time, ILogger logger)
     {
         (_delay, _work, _time, _logger) = (delay, work, time, logger);

@@ -11,7 +11,10 @@ namespace Regatta.Tables.Hosting;
 /// <remarks>See docs/design/decisions/0017.</remarks>
 internal static partial class CopiedDirectory
 {
-    /// <summary>Completes when the directory may be opened; waits for other nodes as long as it takes. Nothing in it may be open.</summary>
+    /// <summary>
+    /// Decides whether to keep or discard a copied data directory, waiting for the other nodes without a time limit. Must be called before
+    /// any database in the directory is opened.
+    /// </summary>
     public static async Task SettleAsync(
         NodeDirectory directory, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time, CancellationToken cancellationToken)
     {
@@ -35,7 +38,7 @@ internal static partial class CopiedDirectory
     {
         if (options.Site is not { } site)
             return false;
-        // Nodes that have left would never answer.
+        // Prefer the stored node list to the configured one, which may name removed nodes that would never answer.
         if (!directory.Identity.Nodes.IsEmpty)
             site = site with { Members = directory.Identity.Nodes };
         if (site.Members.Count == 1)

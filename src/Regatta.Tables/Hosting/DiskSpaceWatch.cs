@@ -24,7 +24,7 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
     /// <summary>Number of group commits when the log last released disk space.</summary>
     private long _releasedAt;
 
-    /// <param name="interval">Between two measurements while tables are written.</param>
+    /// <param name="interval">The time between two measurements of free space while tables are being written.</param>
     public DiskSpaceWatch(GroupContext context, GroupSet groups, TimeSpan interval)
     {
         _context = context;
@@ -37,7 +37,10 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
 
     public void OnWrite() => _measure.Schedule();
 
-    /// <summary>To be called every second, because other processes may fill the disk, too.</summary>
+    /// <summary>
+    /// Measures free space and reports it to the other nodes. Call this every second even without writes, because other processes can fill
+    /// the disk.
+    /// </summary>
     public Task ReportAsync()
     {
         Measure();

@@ -21,7 +21,9 @@ namespace Regatta.Tables.Hosting;
 /// </summary>
 public sealed class GroupHost : IGroupHost
 {
-    /// <summary>Interval of an idle node's only timer, which sends disk reports and polls for changes that raise no signal.</summary>
+    /// <summary>
+    /// The interval of the only timer that runs on an idle node. The timer sends disk reports and polls for changes that raise no event.
+    /// </summary>
     private static readonly TimeSpan TickInterval = TimeSpan.FromSeconds(1);
 
     private readonly CancellationTokenSource _stopping = new();
@@ -101,7 +103,7 @@ public sealed class GroupHost : IGroupHost
 
     public IReadOnlyList<ReplacedState> Replaced => ReplacedHistory.All(_directory);
 
-    /// <summary>Shared by all groups; tests crash a node with it.</summary>
+    /// <summary>The dependencies that all groups share. Exposed so that tests can simulate a crash of the node.</summary>
     internal GroupContext Context { get; }
 
     internal GroupSet Groups { get; } = new();
@@ -114,7 +116,7 @@ public sealed class GroupHost : IGroupHost
     /// </summary>
     /// <exception cref="InvalidDataException">The log is damaged; the message names it and says what to do.</exception>
     /// <exception cref="IOException">The log cannot be opened, or the node cannot listen on its address for other nodes.</exception>
-    /// <exception cref="OperationCanceledException">The node does not belong to a site yet.</exception>
+    /// <exception cref="OperationCanceledException">The call was cancelled before the node had joined a site.</exception>
     public static async Task<GroupHost> OpenAsync(
         NodeDirectory dir, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time,
         CancellationToken cancellationToken = default)
@@ -264,7 +266,8 @@ public sealed class GroupHost : IGroupHost
         if (Context.Log.BackgroundError() is { } error)
             Context.FailStop.Trigger(error);
         Maintenance.Tick();
-        // Only a site whose nodes were changed has a list. A follower gets a new one without a commit.
+        // Poll for membership changes, because a follower can receive a new node list without a commit event. The list exists only if the
+        // site's nodes have ever been changed.
         if (Membership.Catalogue?.Entries.NewestMembers is not null)
             _members?.Schedule();
         await _disks.ReportAsync().ConfigureAwait(false);

@@ -17,7 +17,7 @@ public sealed record GroupHostOptions
 
     public ChangelogLimits Changelog { get; init; } = ChangelogLimits.Unlimited;
 
-    /// <summary>Null: a site of one node.</summary>
+    /// <summary>How this node connects to the other nodes of its site. Null for a single-node site.</summary>
     public SiteOptions? Site { get; init; }
 
     /// <summary>Maximum bytes per second of snapshots that this node sends, to its site and to follower sites; 0: unlimited.</summary>
@@ -26,15 +26,15 @@ public sealed record GroupHostOptions
     /// <summary>Directory for traces of all groups, see <see cref="GroupTrace"/>; null: no traces.</summary>
     public string? TracePath { get; init; }
 
-    /// <summary>Receives what the start is waiting for.</summary>
+    /// <summary>Receives status messages that say what the node is waiting for during startup.</summary>
     public StartProgress Progress { get; init; } = new();
 
     /// <summary>Low-water mark: with fewer free bytes on the data directory's disk only deletes are accepted; 0: no check.</summary>
     public long LowWaterBytes { get; init; } = 256L << 20;
 
     /// <summary>
-    /// How often free space is measured while tables are written. At full speed a node writes about 100 MB/s, several times over with
-    /// compaction: see <see cref="LowWaterBytes"/>.
+    /// How often free space is measured while tables are being written. The <see cref="LowWaterBytes"/> reserve must cover one interval: a
+    /// node writes up to about 100 MB/s, and several times that including compaction.
     /// </summary>
     public TimeSpan DiskInterval { get; init; } = TimeSpan.FromMilliseconds(250);
 

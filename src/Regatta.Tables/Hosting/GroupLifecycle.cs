@@ -25,7 +25,7 @@ internal sealed partial class GroupLifecycle(
     NodeDirectory directory, GroupHostOptions options, StorageEnvironment environment, GroupContext context, GroupSet groups,
     SiteMembership membership, SiteNetwork? network, CancellationToken stopping)
 {
-    /// <summary>Groups that are stopped in parallel. Each may flush.</summary>
+    /// <summary>The maximum number of groups that are stopped in parallel. Stopping a group can involve a flush.</summary>
     private const int StopParallelism = 8;
 
     private static readonly TimeSpan TransferTime = TimeSpan.FromSeconds(3);
@@ -55,7 +55,7 @@ internal sealed partial class GroupLifecycle(
                 return running;
             // From here on the group may have files on disk, even if the start fails.
             _onDisk.TryAdd(spec.GroupId, 0);
-            // On the thread pool: opening reads and checks the group's whole log, and many groups are opened in parallel.
+            // Use the thread pool, because opening a group reads and checks its whole log, and many groups are opened in parallel.
             slot.Group = new HostedGroup(
                 await Task.Run(() => OpenGroupAsync(slot, spec, cancellationToken), cancellationToken).ConfigureAwait(false));
             AbortIfFailed(slot.Group);
@@ -92,7 +92,7 @@ internal sealed partial class GroupLifecycle(
         }
         catch (Exception e) when (e is StorageException or InvalidDataException)
         {
-            // The start of the group reports the damage.
+            // The damage is reported later, when the group is started.
             return false;
         }
     }
@@ -146,7 +146,7 @@ internal sealed partial class GroupLifecycle(
 
             string target = await Task.Run(() => GroupQuarantine.MoveAsync(directory, context.Log, groupId), CancellationToken.None)
                 .ConfigureAwait(false);
-            // Partly fetched snapshots. Other nodes have the originals.
+            // Delete partly fetched snapshots instead of quarantining them, because other nodes have the originals.
             SnapshotPaths.RemoveAll(directory, groupId);
             _onDisk.TryRemove(groupId, out _);
             return target;
@@ -186,7 +186,7 @@ internal sealed partial class GroupLifecycle(
 
                     return await TableGroup.StartAsync(slot.Spec!, context, slot.State!, isCompared).ConfigureAwait(false);
                 },
-                // Without this group the node would serve only a part of its tables.
+                // Stop the node if the restart fails, because it would otherwise serve only some of its tables.
                 e => context.FailStop.Trigger($"Group {slot.Spec?.GroupId} could not be started again: {(refused ?? e).Message}"))
                     .ConfigureAwait(false);
             AbortIfFailed(group);
@@ -254,7 +254,7 @@ internal sealed partial class GroupLifecycle(
         bool isLost = MustFetch(spec.GroupId);
         if (isLost && network is not null)
         {
-            // This may wait for other nodes without a limit. It must end when the host closes or the disk fails.
+            // Recovery can wait for other nodes indefinitely, so cancel it when the host closes or the disk fails.
             using CancellationTokenSource any = CancellationTokenSource.CreateLinkedTokenSource(
                 cancellationToken, stopping, context.FailStop.Token);
             try
@@ -276,7 +276,9 @@ internal sealed partial class GroupLifecycle(
         return await TableGroup.StartAsync(spec, context, slot.State, isLost || spec.IsServedUncompared, first).ConfigureAwait(false);
     }
 
-    /// <summary>The name of the table's state; null: the log does not know the group.</summary>
+    /// <summary>
+    /// Returns the id of the database directory that the table currently uses, or null if the Raft log has no record of the group.
+    /// </summary>
     private UInt128? StateOf(long groupId) => context.Log.ReadHardState(groupId)?.State;
 
     private void Remove(long groupId)
@@ -285,7 +287,7 @@ internal sealed partial class GroupLifecycle(
         SnapshotPaths.RemoveAll(directory, groupId);
     }
 
-    /// <summary>Ids of the groups that have a directory there.</summary>
+    /// <summary>Returns the ids of the groups that have a subdirectory under the given path.</summary>
     private static IEnumerable<long> Numbers(string path)
     {
         if (!Directory.Exists(path))
@@ -311,7 +313,7 @@ internal sealed partial class GroupLifecycle(
         }
     }
 
-    /// <summary>Aborts a group that was opened while AbortAll ran.</summary>
+    /// <summary>Aborts a newly opened group if the node has failed, because a concurrent AbortAll may have missed the group.</summary>
     private void AbortIfFailed(HostedGroup group)
     {
         if (context.FailStop.Cause is { } cause)

@@ -12,12 +12,15 @@ namespace Regatta.Tables.Hosting;
 /// </summary>
 internal sealed class GroupMaintenance : IAsyncDisposable
 {
-    /// <summary>Covers what follows a write: RocksDB's compactions, and the mark that gives the revision a time within a minute.</summary>
+    /// <summary>
+    /// How long a group gets frequent maintenance after a write. Long enough for RocksDB's compactions, and for the changelog to record a
+    /// timestamp for the revision, which takes up to a minute.
+    /// </summary>
     private static readonly TimeSpan DirtyTime = TimeSpan.FromSeconds(62);
 
     private static readonly TimeSpan MaxIdleInterval = TimeSpan.FromMinutes(1);
 
-    /// <summary>Group ids, with the timestamp from which they are idle.</summary>
+    /// <summary>Maps each recently active group's id to the timestamp from which the group counts as idle.</summary>
     private readonly ConcurrentDictionary<long, long> _dirty = new();
     private readonly GroupContext _context;
     private readonly GroupSet _groups;
@@ -34,7 +37,7 @@ internal sealed class GroupMaintenance : IAsyncDisposable
         GroupContext context, GroupHostOptions options, StorageEnvironment environment, GroupSet groups, GroupLifecycle lifecycle)
     {
         (_context, _groups, _lifecycle) = (context, groups, lifecycle);
-        // A short age limit of the changelog is exceeded by at most a tenth.
+        // Visit idle groups often enough that a changelog exceeds its age limit by at most a tenth.
         _idleInterval = new[] { MaxIdleInterval, options.Changelog.Age / 10 ?? MaxIdleInterval }.Min();
         _idlePassAt = context.Time.GetTimestamp();
         _memtables = new MemtableFlusher(environment, groups);
@@ -44,7 +47,7 @@ internal sealed class GroupMaintenance : IAsyncDisposable
         _histories = new BackgroundJob(options.Groups.HeartbeatInterval, _ => Task.FromResult(CheckHistories()), context.Time, logger);
     }
 
-    /// <summary>Cheap enough for every commit.</summary>
+    /// <summary>Marks a group as recently active and schedules its maintenance. Cheap enough to call on every commit.</summary>
     public void MarkDirty(long groupId)
     {
         _dirty[groupId] = _context.Time.GetTimestamp() + (long)(DirtyTime.TotalSeconds * _context.Time.TimestampFrequency);
@@ -54,11 +57,14 @@ internal sealed class GroupMaintenance : IAsyncDisposable
             _histories.Schedule();
     }
 
-    /// <summary>Gives all groups one pass if something concerns them all. To be called every second, by one thread at a time.</summary>
+    /// <summary>
+    /// Schedules maintenance for all groups, including idle ones, when needed: for example after a peer reconnects or while disk space is
+    /// low. Call this every second, from one thread at a time.
+    /// </summary>
     public void Tick()
     {
         long now = _context.Time.GetTimestamp();
-        // A node that has restarted has a new connection, and its history must be compared again.
+        // A new connection can mean that the peer has restarted, so all groups must repeat their divergence check.
         object?[] connections = [.. _context.Members.Others.Select(static peer => peer.Connection)];
         bool isDue = _context.Time.GetElapsedTime(_idlePassAt, now) >= _idleInterval || !connections.SequenceEqual(_connections);
         if (!isDue && _context.Disk.Level == DiskLevel.Normal && !_context.Options.Engine.NeedsPolling)
@@ -94,16 +100,16 @@ internal sealed class GroupMaintenance : IAsyncDisposable
 
     private async Task<bool> MaintainDirtyAsync(CancellationToken cancellationToken)
     {
-        // A backlog of entries may be applied without any further commit.
+        // Check memtable usage here too, because applying a backlog of entries fills memtables without any new commit.
         _memory.Schedule();
-        // One by one: parallel flushes would only compete for the disk.
+        // Maintain the groups one by one, because parallel flushes would only compete for the disk.
         foreach (KeyValuePair<long, long> dirty in _dirty)
         {
             cancellationToken.ThrowIfCancellationRequested();
             await MaintainAsync(dirty.Key).ConfigureAwait(false);
             long now = _context.Time.GetTimestamp();
             TableGroup? group = _groups.Find(dirty.Key);
-            // The removal fails if the group was marked again meanwhile.
+            // TryRemove also compares the timestamp, so a group that was marked dirty again in the meantime stays dirty.
             if (group?.CheckHistory(now) == true)
                 _histories.Schedule();
             else if (group is null || (now >= dirty.Value && !group.AwaitsSnapshot))
@@ -113,7 +119,7 @@ internal sealed class GroupMaintenance : IAsyncDisposable
         return !_dirty.IsEmpty;
     }
 
-    /// <returns>True: some group has not been compared with its leader yet.</returns>
+    /// <returns>True if some group's copy has yet to be checked against its leader's.</returns>
     private bool CheckHistories()
     {
         long now = _context.Time.GetTimestamp();

@@ -6,7 +6,10 @@ using Regatta.Tables.Snapshots;
 
 namespace Regatta.Tables.Hosting;
 
-/// <summary>Purges a group's state, then its snapshots, then its Raft log. A snapshot that is made after the first step is clean.</summary>
+/// <summary>
+/// Erases old revisions from a table's database, then from its snapshots, then from its Raft log. In this order, a snapshot taken after the
+/// first step cannot contain the erased data.
+/// </summary>
 internal sealed class GroupPurges(
     NodeDirectory directory, GroupContext context, GroupSet groups, SnapshotSource served, SnapshotCatchUp catchUp) : IGroupPurges
 {
@@ -33,7 +36,7 @@ internal sealed class GroupPurges(
     public async Task<string?> PurgeAsync(long groupId, long through, CancellationToken cancellationToken)
     {
         GroupSlot slot = groups.RunningSlot(groupId);
-        // All steps concern this store. A state that replaces it meanwhile gets no mark.
+        // Use the same store for all steps, so that a snapshot that replaces it in the meantime is not marked as purged.
         TableStore store = slot.State!.Current;
         if (store.Revision < through)
             return $"the table has not reached revision {through}";
@@ -66,14 +69,16 @@ internal sealed class GroupPurges(
         return null;
     }
 
-    // A large table takes minutes, which is too long for a thread of the pool.
+    // Uses a dedicated thread, because purging a large table takes minutes, which is too long to block the thread pool.
     private static Task RunBlockingAsync(Action work) => Task.Factory.StartNew(
         work, CancellationToken.None, TaskCreationOptions.LongRunning | TaskCreationOptions.RunContinuationsAsynchronously,
         TaskScheduler.Default);
 
     private TableStore? StoreOf(long groupId) => groups.TryGetSlot(groupId, out GroupSlot? slot) ? slot.State?.Current : null;
 
-    /// <summary>A compaction that fills the disk would stop the node.</summary>
+    /// <summary>
+    /// Whether the disk has room for a second copy of the database. A compaction that filled the disk would stop the node.
+    /// </summary>
     private bool HasRoomToRewrite(string database) => FreeSpace.BytesAvailable(directory.Root) - context.Disk.LeastBytes
         > new DirectoryInfo(database).EnumerateFiles().Sum(static file => file.Exists ? file.Length : 0);
 
@@ -84,13 +89,13 @@ internal sealed class GroupPurges(
             return NoRoom;
         await context.Log.Settled().WaitAsync(cancellationToken).ConfigureAwait(false);
         await RunBlockingAsync(() => context.Log.RewriteFiles(groupIds.Min(), groupIds.Max(), cancellationToken)).ConfigureAwait(false);
-        // Reads of the log are short.
+        // Wait until the log's obsolete files are deleted. Running reads keep them alive, but only briefly.
         for (HashSet<string> former = context.Log.UnusedFiles(); former.Count > 0; former.IntersectWith(context.Log.UnusedFiles()))
             await Task.Delay(TimeSpan.FromMilliseconds(50), context.Time, cancellationToken).ConfigureAwait(false);
         return null;
     }
 
-    /// <summary>Deletes what interrupted fetches have left.</summary>
+    /// <summary>Deletes the files left by interrupted snapshot fetches. Returns false if a fetch is still running.</summary>
     private async Task<bool> TryDeleteFetchedAsync(long groupId, GroupSlot slot) =>
         await TryDeleteAsync(groupId, slot.Staging, SnapshotPaths.OfStaged(directory, groupId)).ConfigureAwait(false)
         && await TryDeleteAsync(groupId, slot.Fetching, SnapshotPaths.OfLeader(directory, groupId)).ConfigureAwait(false);
@@ -101,7 +106,7 @@ internal sealed class GroupPurges(
             return false;
         try
         {
-            // A catch-up installs its files after it has released the lock.
+            // Holding the lock is not enough: a snapshot catch-up releases it before installing the fetched files.
             if (catchUp.IsRunning(groupId))
                 return false;
             paths.Remove();

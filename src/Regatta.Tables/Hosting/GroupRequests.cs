@@ -20,7 +20,7 @@ internal sealed class GroupRequests(GroupContext context, GroupSet groups, SiteM
     public ReadOnlyMemory<byte> TellMembers(long groupId, ReadOnlyMemory<byte> request)
     {
         TableGroup group = Find(groupId) ?? throw new IOException($"group {groupId} does not run on this node");
-        // Read the commit index first, so that the members are at least as new.
+        // Read the commit index first, so that the reported membership is at least as recent as that index.
         long commit = group.Entries.Commit;
         return MembersRequest.Answer(request, membership.MembersFor(group), commit);
     }

@@ -25,7 +25,9 @@ public interface IGroupHost : IAsyncDisposable
     /// <summary>Changes the nodes of the site.</summary>
     ISiteMembership Membership { get; }
 
-    /// <summary>What the changelogs keep for other sites, beyond their limits of count and age.</summary>
+    /// <summary>
+    /// Tracks the revisions that other sites still need, which the changelogs keep even beyond their count and age limits.
+    /// </summary>
     ChangelogPins Pins { get; }
 
     /// <summary>Removes deleted data from this node's files.</summary>
@@ -44,18 +46,18 @@ public interface IGroupHost : IAsyncDisposable
     IReadOnlyList<NodeDisk> Disks { get; }
 
     /// <summary>
-    /// The reason why writes that add data are refused because of missing disk space, as a clause; null: they are accepted.
+    /// Describes the lack of disk space that blocks writes which add data, for use in an error message. Null if such writes are accepted.
     /// </summary>
     string? DiskShortage { get; }
 
     /// <summary>
-    /// States of tables that were replaced by those of another history. The site no longer has the revisions that only they contain. Listed
-    /// until their directories are deleted.
+    /// Former copies of tables that were replaced because their history had diverged. They may hold revisions that the site no longer has.
+    /// Each is listed until its directory is deleted.
     /// </summary>
     IReadOnlyList<ReplacedState> Replaced { get; }
 
-    /// <summary>Opens a former state for reading, until the result is disposed.</summary>
-    /// <exception cref="StorageException">It is damaged, or already open.</exception>
+    /// <summary>Opens a replaced copy of a table for reading. Dispose the result to close the copy.</summary>
+    /// <exception cref="StorageException">The copy is damaged, or already open.</exception>
     IDisposable OpenReplaced(ReplacedState replaced, out ITableReader table);
 
     /// <summary>Opens the group's state and log, replays what is not applied yet and joins the group. Idempotent.</summary>
@@ -68,10 +70,10 @@ public interface IGroupHost : IAsyncDisposable
     ValueTask<ITableGroup> StartAsync(GroupSpec spec, CancellationToken cancellationToken);
 
     /// <summary>
-    /// Whether this node has a state of the group that it may serve while there is no leader to compare it with: one that is not empty, is
-    /// no copy, and is not known to differ from a leader's. It may be older than what the node has served before a crash.
+    /// Whether this node's data for the group is fit to serve while there is no leader to check it against. The data must not be empty,
+    /// come from a copied data directory, or be known to have diverged. It can be older than what the node served before a crash.
     /// </summary>
-    /// <param name="withWholeLog">The state must also contain every command of this node's log.</param>
+    /// <param name="withWholeLog">If true, the flushed data must also include every command in this node's Raft log.</param>
     bool HasUsableState(long groupId, bool withWholeLog);
 
     /// <summary>Whether this node began with an empty disk, and cannot start the group until it has fetched it from a leader.</summary>
@@ -85,13 +87,13 @@ public interface IGroupHost : IAsyncDisposable
     ValueTask DropAsync(long groupId, CancellationToken cancellationToken);
 
     /// <summary>
-    /// Stages a snapshot of another site on a majority of this site's nodes. A later call continues an interrupted fetch. The caller
-    /// proposes the installation.
+    /// Fetches a snapshot from another site and stores it on a majority of this site's nodes, without installing it. The caller then
+    /// proposes the installation. Calling again resumes an interrupted fetch.
     /// </summary>
     /// <param name="remote">Sends a request to the other site; throws an IOException if it is unreachable.</param>
     /// <param name="leastRevision">Minimum revision of the snapshot.</param>
-    /// <param name="copied">The incarnation in the files, if they are a copy of another table; null: the group's.</param>
-    /// <returns>The command to propose to the group. It may be older than the other site's current state.</returns>
+    /// <param name="copied">If the files are a copy of another table, that table's incarnation (unique identity); otherwise null.</param>
+    /// <returns>The installation command to propose to the group. Its snapshot can be older than the other site's current state.</returns>
     /// <exception cref="IOException">
     /// The other site has no snapshot now or is unreachable, or this node's disk failed; call again later.
     /// </exception>
@@ -102,8 +104,10 @@ public interface IGroupHost : IAsyncDisposable
         long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken);
 
     /// <summary>Builds the files of a table from its content, for <see cref="StageAsync"/>. The caller disposes them.</summary>
-    /// <param name="revision">The table's revision: 1 or more, and at least that of every record. Its history begins after it.</param>
-    /// <param name="epoch">The site epoch of that state.</param>
+    /// <param name="revision">
+    /// The new table's revision: at least 1, and no lower than any record's. The table's history begins after this revision.
+    /// </param>
+    /// <param name="epoch">The site epoch (the period of one leader site) to record in the new table.</param>
     /// <param name="pages">The records in any order. A key without a lease may be repeated; its last record counts.</param>
     /// <exception cref="IOException">Disk space is low.</exception>
     /// <exception cref="StorageException">The disk cannot be written.</exception>
@@ -112,15 +116,17 @@ public interface IGroupHost : IAsyncDisposable
         CancellationToken cancellationToken);
 
     /// <summary>
-    /// Copies a table's files at their present revision: hard links, which cost only the disk space that compaction would free.
+    /// Copies a table's files at its current revision. The copy uses hard links, so it costs only the space that compaction would free.
     /// </summary>
-    /// <param name="leastRevision">The least revision of the copy; the group has applied it.</param>
-    /// <exception cref="IOException">The node makes too many copies now, or its disk failed.</exception>
+    /// <param name="leastRevision">The minimum revision of the copy. The group must have applied this revision already.</param>
+    /// <exception cref="IOException">Too many copies are in progress on this node, or its disk failed.</exception>
     /// <exception cref="TimeoutException">The disk was too slow; call again.</exception>
     /// <exception cref="TableClosedException">The group does not run on this node.</exception>
     Task<ITableFiles> CopyAsync(long groupId, long leastRevision, CancellationToken cancellationToken);
 
-    /// <summary>Serves the calls of <see cref="StageAsync"/> of another site: the files of one snapshot, in checked pieces.</summary>
+    /// <summary>
+    /// Serves a snapshot's files, in checksummed chunks, to a node of another site that is running <see cref="StageAsync"/>.
+    /// </summary>
     /// <param name="asker">Identifies the fetching node in all its calls.</param>
     /// <exception cref="InvalidDataException">The request is malformed.</exception>
     /// <exception cref="InvalidOperationException">The group is not on this node.</exception>
@@ -132,7 +138,8 @@ public interface IGroupHost : IAsyncDisposable
     /// free again. Can be repeated after a crash.
     /// </summary>
     /// <param name="epoch">
-    /// Number of the site epoch whose leader site does not have the table, see <see cref="ReplacedHistory.Epoch"/>; 0: none.
+    /// If the table is quarantined because a new leader site lacks it, the number of that leader site's epoch; otherwise 0. See
+    /// <see cref="ReplacedHistory.Epoch"/>.
     /// </param>
     /// <returns>The directory that contains the group now.</returns>
     /// <exception cref="IOException">The group could not be moved; its id is still in use.</exception>

@@ -9,22 +9,27 @@ public interface IGroupPurges
     /// <summary>The directories in quarantine, which no purge touches.</summary>
     IEnumerable<string> Quarantined { get; }
 
-    /// <summary>Up to which revision a running group is purged. Null: not at all, or not since a snapshot replaced its state.</summary>
+    /// <summary>
+    /// The revision up to which a running group's history is purged. Null if it was never purged, or not since a snapshot replaced its
+    /// data.
+    /// </summary>
     long? PurgedThrough(long groupId);
 
-    /// <summary>Whether a deleted group has left all files.</summary>
+    /// <summary>Whether a deleted group's data has been purged from this node's files.</summary>
     bool IsGone(long groupId);
 
-    /// <summary>A running group's former states and incoming snapshots, as paths relative to the data directory.</summary>
+    /// <summary>
+    /// Lists the directories with a running group's former databases and incoming snapshots, relative to the data directory.
+    /// </summary>
     IEnumerable<string> OtherStates(long groupId);
 
     /// <summary>Removes the changes up to a revision from a group's state, changelog, Raft log and snapshots.</summary>
-    /// <returns>Null: done. Otherwise what the purge waits for, as a clause; call again later.</returns>
+    /// <returns>Null if the purge is done. Otherwise a description of what blocks it; call again later.</returns>
     /// <exception cref="Core.TableClosedException">The group does not run, or its state was replaced.</exception>
     Task<string?> PurgeAsync(long groupId, long through, CancellationToken cancellationToken);
 
     /// <summary>Removes what <see cref="IGroupHost.DropAsync"/> has left in the files of the Raft log and in snapshots.</summary>
     /// <param name="deleted">All groups that were ever deleted and are no longer <see cref="IGroupHost.OnDisk"/>.</param>
-    /// <returns>As <see cref="PurgeAsync"/>.</returns>
+    /// <returns>Null if the purge is done, otherwise what blocks it, as for <see cref="PurgeAsync"/>.</returns>
     Task<string?> PurgeDeletedAsync(IReadOnlySet<long> deleted, CancellationToken cancellationToken);
 }

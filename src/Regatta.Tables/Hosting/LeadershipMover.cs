@@ -6,17 +6,18 @@ namespace Regatta.Tables.Hosting;
 /// <summary>Transfers the Raft leaderships of a node that is low on disk space to nodes with more space. Runs must not overlap.</summary>
 internal sealed class LeadershipMover(SiteDisks disks, GroupSet groups, TimeProvider time)
 {
-    /// <summary>Groups at a time. Writes to a group wait while its leadership moves.</summary>
+    /// <summary>The maximum number of concurrent leadership transfers. Writes to a group wait during its transfer.</summary>
     private const int Parallelism = 8;
 
     /// <summary>
-    /// How long to wait before the same group is tried again: the transfer may have failed, or only this node may reach the leader site.
+    /// The minimum time between two transfers of the same group. A transfer can fail, or the leadership can come back because no other node
+    /// can reach the leader site.
     /// </summary>
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(20);
 
     private readonly Dictionary<long, long> _moved = [];
 
-    /// <returns>False: this node may keep its leaderships.</returns>
+    /// <returns>False if this node has no need to give up its leaderships.</returns>
     public async Task<bool> RunAsync(CancellationToken cancellationToken)
     {
         if (!disks.ShouldYield)

@@ -12,7 +12,9 @@ namespace Regatta.Tables.Hosting;
 /// </remarks>
 internal sealed class MemtableFlusher(StorageEnvironment environment, GroupSet groups)
 {
-    /// <summary>Smaller flushes free almost no memory, because a table in use keeps its smallest buffers.</summary>
+    /// <summary>
+    /// The smallest memtable size worth flushing. Smaller flushes free almost nothing, because an active table keeps minimal buffers.
+    /// </summary>
     private const long LeastBytes = 128 << 10;
 
     /// <summary>
@@ -25,7 +27,10 @@ internal sealed class MemtableFlusher(StorageEnvironment environment, GroupSet g
 
     private bool IsWithinBound => environment.WriteBufferUsage <= environment.Options.WriteBufferBytes;
 
-    /// <summary>To be called a few times a second while tables are written. Concurrent callers share one pass.</summary>
+    /// <summary>
+    /// Flushes tables until the memtables are within their limit. Call this a few times per second while tables are being written.
+    /// Concurrent callers share one pass.
+    /// </summary>
     /// <returns>True: the memtables are still above their limit.</returns>
     public Task<bool> RunAsync()
     {
@@ -35,7 +40,10 @@ internal sealed class MemtableFlusher(StorageEnvironment environment, GroupSet g
             return _pass = _pass.IsCompleted ? Task.Run(FlushAsync) : _pass;
     }
 
-    /// <summary>Waits for a pass if the periodic ones do not keep up: the memtables are a quarter above their limit.</summary>
+    /// <summary>
+    /// Makes the caller wait for a flush if the memtables exceed their limit by a quarter, which means that periodic flushes are not
+    /// keeping up.
+    /// </summary>
     public async Task ThrottleAsync(TimeProvider time)
     {
         long excess = environment.WriteBufferUsage - (environment.Options.WriteBufferBytes * 5 / 4);
@@ -45,7 +53,8 @@ internal sealed class MemtableFlusher(StorageEnvironment environment, GroupSet g
 
     private async Task<bool> FlushAsync()
     {
-        // Each table once: there may be nothing to flush yet, and a stopping node does not flush.
+        // Try each table only once instead of looping, because a flush can be a no-op: there may be nothing to flush yet, or the node may
+        // be stopping.
         foreach (TableGroup victim in groups.Running.Where(static group => group.UnflushedBytes >= LeastBytes)
             .OrderByDescending(static group => group.UnflushedBytes * (1 + group.UnflushedFor.TotalSeconds)))
         {

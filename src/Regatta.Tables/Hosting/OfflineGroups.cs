@@ -16,7 +16,8 @@ namespace Regatta.Tables.Hosting;
 public sealed class OfflineGroups : IDisposable
 {
     /// <summary>
-    /// The node's limits are not known here. With these, changes save all values that reads of earlier revisions may need.
+    /// Stands in for the node's changelog limits, which are unknown offline. With the shortest limit, applied changes save every old value
+    /// that a read at an earlier revision could need.
     /// </summary>
     private static readonly ChangelogLimits Shortest = new(Revisions: 1, null, null);
 
@@ -25,7 +26,7 @@ public sealed class OfflineGroups : IDisposable
     private readonly RaftLogStore _log;
     private readonly StorageEnvironment _environment;
 
-    /// <param name="directory">Stays the caller's.</param>
+    /// <param name="directory">The node's data directory. The caller keeps ownership of it.</param>
     /// <exception cref="InvalidDataException">The log is damaged.</exception>
     public OfflineGroups(NodeDirectory directory, TimeProvider time)
     {
@@ -36,14 +37,14 @@ public sealed class OfflineGroups : IDisposable
     }
 
     /// <summary>
-    /// Applies the group's whole log to its table, flushes the table, and deletes the log with the members that it names. The group then
-    /// has the members that its site is founded with. Can be repeated after a crash.
+    /// Applies the group's whole log to its table, flushes the table, and deletes the log and the stored membership. The group's members
+    /// then default to the site's founding nodes. Can be repeated after a crash.
     /// </summary>
     /// <remarks>
-    /// This node cannot know which entries were committed, and any of them may have been acknowledged. Entries are applied with the site id
-    /// of the directory, which decides whether a client's write takes effect: so the id may change only after this call.
+    /// All entries are applied, because this node cannot know which of them were committed and acknowledged. Change the directory's site id
+    /// only after this call: that id decides whether a client's write takes effect when it is applied.
     /// </remarks>
-    /// <returns>The table's state; null: this node never had it.</returns>
+    /// <returns>The table's applied state, or null if this node never had the table.</returns>
     /// <exception cref="InvalidDataException">The log is damaged, or an entry could not be applied.</exception>
     /// <exception cref="StorageException">The table is damaged.</exception>
     public async Task<AppliedState?> DetachAsync(GroupSpec spec)
@@ -54,12 +55,12 @@ public sealed class OfflineGroups : IDisposable
         bool keepsHistory = _directory.States(spec.GroupId).Holds(hard.State) && Read(spec, static store => store.HasKeptHistory());
         using StoredGroupState state = StoredGroupState.Open(
             spec with { KeepsHistory = keepsHistory }, _directory, hard.State, _environment, Shortest, static () => false);
-        // Entries after a missing snapshot cannot be applied. The table keeps the state that it had before.
+        // Applying stops at an entry that installs a missing snapshot. The table keeps the state that it had before that entry.
         if (!await ApplyAllAsync(spec, state).ConfigureAwait(false) && state.Store.Revision == 0)
             return null;
         state.Flush();
         AppliedState flushed = state.Flushed;
-        // Read again: an entry may have installed another state.
+        // Read the hard state again, because an applied entry may have changed it by installing a snapshot.
         hard = _log.ReadHardState(spec.GroupId)!.Value with { SnapshotIndex = flushed.Index, SnapshotTerm = flushed.Term, Members = null };
         await _log.Enqueue(LogOp.Delete(spec.GroupId, 1, long.MaxValue - 1), LogOp.Put(spec.GroupId, hard)).ConfigureAwait(false);
         SnapshotPaths.RemoveAll(_directory, spec.GroupId);
@@ -70,7 +71,7 @@ public sealed class OfflineGroups : IDisposable
     public bool HasDiverged(long groupId) =>
         _log.ReadHardState(groupId) is { } hard && DivergedMark.IsIn(_directory.States(groupId).PathOf(hard.State));
 
-    /// <summary>Opens the group's table for the time of one read.</summary>
+    /// <summary>Opens the group's table, runs the given read, and closes the table again.</summary>
     /// <exception cref="StorageException">The table is damaged.</exception>
     public T Read<T>(GroupSpec spec, Func<TableStore, T> read)
     {
@@ -88,13 +89,15 @@ public sealed class OfflineGroups : IDisposable
         {
             Guid id = Guid.NewGuid();
             string path = Path.Combine(_directory.ScratchPath, id.ToString("N"));
-            // The hashes would hide the damage.
+            // Verify first: the manifest's hashes would be computed from already damaged files, and make them look intact.
             store.Verify();
             store.Checkpoint(path);
             return (path, SnapshotManifest.Of(id, path, () => store.Applied.Term, cancellationToken));
         });
 
-    /// <summary>Moves what this node has of a group to quarantine, so that the group begins empty. Can be repeated after a crash.</summary>
+    /// <summary>
+    /// Moves this node's data of a group to the quarantine directory, so that the group starts empty. Can be repeated after a crash.
+    /// </summary>
     public async Task QuarantineAsync(long groupId)
     {
         SnapshotPaths.RemoveAll(_directory, groupId);
@@ -105,7 +108,7 @@ public sealed class OfflineGroups : IDisposable
         }
         catch (InvalidDataException)
         {
-            // A damaged log cannot be copied. The table's files are kept.
+            // A damaged log cannot be copied, so drop it and quarantine only the table's files.
             await _log.DropAsync(groupId).ConfigureAwait(false);
             await GroupQuarantine.MoveAsync(_directory, _log, groupId).ConfigureAwait(false);
         }

@@ -31,10 +31,10 @@ internal sealed partial class SnapshotCatchUp(
     /// <inheritdoc cref="GroupContext.NeedSnapshot"/>
     public void Begin(SnapshotNeed need)
     {
-        // The leader repeats this with every AppendEntries. One fetch is enough.
+        // Every AppendEntries from the leader triggers this call again, but only one fetch per group is started.
         if (stopping.IsCancellationRequested || !groups.TryGetSlot(need.GroupId, out GroupSlot? slot))
             return;
-        // A staged snapshot is being fetched already. If that fails, the group asks again.
+        // The snapshot that the group is waiting for is already being fetched. If that fetch fails, the group asks again.
         if (need.LeaderNodeId == 0 && staging.IsFetching(need.GroupId))
             return;
         if (need.LeaderNodeId == 0 && context.Members.IsAlone)
@@ -48,7 +48,7 @@ internal sealed partial class SnapshotCatchUp(
 
         TaskCompletionSource done = new(TaskCreationOptions.RunContinuationsAsynchronously);
         if (_catchingUp.TryAdd(need.GroupId, done.Task))
-            // Not on the log's thread, which may have called this: fetching begins with work on files.
+            // Switch to the thread pool: the caller may be the Raft log's thread, and the fetch begins with file I/O.
             _ = Task.Run(() => CatchUpAsync(slot, need, done));
     }
 
@@ -72,7 +72,8 @@ internal sealed partial class SnapshotCatchUp(
                     _ =>
                     {
                         SnapshotInstall.Run(slot.State!, context.Log, fetched, replaced: null);
-                        // A missing staged snapshot may have come from any node, not only from the leader.
+                        // Only a snapshot from the leader is known to match the leader's history. With id 0, it may have come from any
+                        // node.
                         return need.LeaderNodeId != 0;
                     }).ConfigureAwait(false);
                 LogCaughtUp(need.GroupId, fetched.Applied.Index, need.LeaderNodeId);
@@ -84,7 +85,7 @@ internal sealed partial class SnapshotCatchUp(
         }
         catch (Exception e)
         {
-            // The next attempt continues this fetch; the leader triggers it.
+            // The leader's next message triggers another attempt, which resumes this fetch.
             fetches.StopIfUnsynced(e);
             LogNotCaughtUp(e, need.GroupId, need.LeaderNodeId);
         }
@@ -96,19 +97,20 @@ internal sealed partial class SnapshotCatchUp(
     }
 
     /// <summary>
-    /// Entries that this node acknowledged may be committed because of that, so the leader's state must contain them. After BarrierTimeout
-    /// any state is accepted: a leader that has no quorum without this node would never commit them.
+    /// Decides how recent the snapshot that replaces a diverged copy must be. It must contain the entries that this node has acknowledged,
+    /// because they may have been committed. After BarrierTimeout any snapshot is accepted, because a leader that has no quorum without
+    /// this node would never commit them.
     /// </summary>
     private SnapshotNeed BeginOtherHistory(GroupSlot slot, SnapshotNeed need)
     {
-        // An earlier fetch may contain the history that is to be replaced.
+        // Delete the files of an earlier fetch, because they may contain the diverged history.
         if (slot.OtherHistorySince is null)
             SnapshotPaths.OfLeader(directory, need.GroupId).Remove();
         long since = slot.OtherHistorySince ??= context.Time.GetTimestamp();
         return context.Time.GetElapsedTime(since) < context.Options.BarrierTimeout ? need : need with { LeastIndex = 0 };
     }
 
-    /// <summary>Replaces a state that differs from the leader's history by the leader's, and moves it to quarantine.</summary>
+    /// <summary>Replaces this node's diverged copy with the leader's snapshot, and moves the old copy to quarantine.</summary>
     private async Task ReplaceHistoryAsync(GroupSlot slot, SnapshotNeed need, FetchedSnapshot fetched, CancellationToken cancellationToken)
     {
         if (slot.State?.Store is not { } former || context.Members.Peer(need.LeaderNodeId) is not { } leader)
@@ -125,8 +127,8 @@ internal sealed partial class SnapshotCatchUp(
             slot,
             group =>
             {
-                // The group has stopped, so the answer cannot change any more. During the fetch this node may have become the leader, or
-                // follow another one.
+                // Check for divergence again, because the leader may have changed during the fetch. The group is stopped now, so the result
+                // is final.
                 isReplaced = group.DiffersFrom(need.LeaderNodeId);
                 if (!isReplaced)
                 {

@@ -15,7 +15,7 @@ internal sealed class SnapshotServer : IAsyncDisposable
     private readonly TimeProvider _time;
     private long _lastReader = SnapshotSource.FirstBackupReader;
 
-    /// <param name="bytesPerSecond">0: unlimited.</param>
+    /// <param name="bytesPerSecond">The rate limit for sending snapshots, or 0 for no limit.</param>
     public SnapshotServer(GroupContext context, GroupSet groups, long bytesPerSecond)
     {
         (_groups, _time) = (groups, context.Time);
@@ -28,7 +28,7 @@ internal sealed class SnapshotServer : IAsyncDisposable
     /// <inheritdoc cref="IGroupHost.ServeFilesAsync"/>
     public ValueTask<ReadOnlyMemory<byte>> ServeFilesAsync(
         Guid asker, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken) =>
-        // Nodes of this site have positive numbers.
+        // Give the remote reader a negative id, so that it cannot collide with the node ids of this site.
         ServeAsync(BitConverter.ToInt64(asker.ToByteArray()) | long.MinValue, groupId, call, request, cancellationToken);
 
     /// <inheritdoc cref="IGroupHost.CopyAsync"/>
@@ -52,7 +52,9 @@ internal sealed class SnapshotServer : IAsyncDisposable
         return await Source.HandleAsync(reader, groupId, method, request, cancellationToken).ConfigureAwait(false);
     }
 
-    /// <param name="staged">As <see cref="SnapshotOpenRequest.Staged"/>.</param>
+    /// <param name="staged">
+    /// The id of the staged snapshot to serve, or 0 for the table's current state. See <see cref="SnapshotOpenRequest.Staged"/>.
+    /// </param>
     private SnapshotOrigin? Origin(long groupId, UInt128 staged)
     {
         if (!_groups.TryGetSlot(groupId, out GroupSlot? slot) || slot is not { Group: { } group, State: { } state })

@@ -61,7 +61,7 @@ internal sealed partial class SnapshotStaging(
     }
 
     /// <summary>Fetches a staged snapshot from another node in the background.</summary>
-    /// <returns>The node has the staged snapshot.</returns>
+    /// <returns>True if this node already has the snapshot.</returns>
     public bool StageFrom(long fromNode, long groupId, UInt128 files)
     {
         if (!groups.TryGetSlot(groupId, out GroupSlot? slot) || slot.Group is null || context.Members.Peer(fromNode) is not { } peer)
@@ -103,7 +103,7 @@ internal sealed partial class SnapshotStaging(
             await slot.Staging.WaitAsync(ending.Token).ConfigureAwait(false);
             try
             {
-                // It may have been fetched while this call waited.
+                // The snapshot may have been fetched while this call waited for the lock.
                 if (!Holds(slot, files))
                     await fetches
                         .RunAsync(() => FetchStateAsync(slot, peer, wanted, copied: null, static _ => { }, ending.Token), ending.Token)
@@ -132,7 +132,9 @@ internal sealed partial class SnapshotStaging(
         }
     }
 
-    /// <param name="copied">As for <see cref="StageAsync"/>.</param>
+    /// <param name="copied">
+    /// The source table's incarnation if the files are a copy of another table, as in <see cref="StageAsync"/>; otherwise null.
+    /// </param>
     /// <param name="check">Validates the fetched snapshot; throws to reject it.</param>
     private async Task<InstallCommand> FetchStateAsync(
         GroupSlot slot, IPeer peer, SnapshotOpenRequest wanted, Incarnation? copied, Action<FetchedSnapshot> check,
@@ -140,7 +142,7 @@ internal sealed partial class SnapshotStaging(
     {
         GroupSpec spec = slot.Spec!;
         SnapshotPaths paths = SnapshotPaths.OfStaged(directory, spec.GroupId);
-        // A client may first have to fetch a file from elsewhere.
+        // Allow more time for a copied table: the client that supplies its files may first have to download them from elsewhere.
         SnapshotFetchOptions options = copied is null ? fetches.Options : fetches.Options with { CallTimeout = LongestFetchOfFile };
         SnapshotFetch fetch = new(
             paths, spec.GroupId, copied ?? spec.Incarnation, options, context.Time, context.Loggers.CreateLogger<SnapshotFetch>());
@@ -161,7 +163,7 @@ internal sealed partial class SnapshotStaging(
         }
         catch (Exception e) when (e is SnapshotUnavailableException or InvalidDataException)
         {
-            // Otherwise the next attempt would find it complete and reject it again.
+            // Delete the rejected snapshot. Otherwise the next attempt would reuse its files and reject it again.
             paths.Remove();
             throw;
         }
@@ -174,8 +176,8 @@ internal sealed partial class SnapshotStaging(
     }
 
     /// <summary>
-    /// Opens a copy of a snapshot of another site (hard links). If an installation cannot be applied, every node stops, again after each
-    /// restart. So a snapshot is confirmed only if it can be opened and contains what its manifest says.
+    /// Checks that a snapshot from another site can be opened and matches its manifest, using a hard-linked copy. A committed installation
+    /// that cannot be applied would stop every node, and do so again after each restart.
     /// </summary>
     private void Verify(FetchedSnapshot fetched)
     {
@@ -198,7 +200,9 @@ internal sealed partial class SnapshotStaging(
         }
     }
 
-    /// <summary>Makes a copy of another table one of this incarnation. All nodes get the changed files.</summary>
+    /// <summary>
+    /// Rewrites a copy of another table so that it has this table's incarnation (unique identity). All nodes get the rewritten files.
+    /// </summary>
     private FetchedSnapshot Rename(FetchedSnapshot fetched, Incarnation incarnation, CancellationToken cancellationToken)
     {
         string copy = Path.Combine(directory.ScratchPath, $"rename{fetched.Group}");

@@ -24,7 +24,10 @@ internal sealed class Batcher : IThreadPoolWorkItem
     private readonly List<Proposal> _taken = [];
     private readonly List<Task> _proposed = [];
 
-    /// <summary>Runs that have dequeued writes and not yet added their entry to <see cref="_proposed"/>. Two runs may overlap.</summary>
+    /// <summary>
+    /// The number of Execute calls that have dequeued writes but not yet added their entry to <see cref="_proposed"/>. Two calls can
+    /// overlap.
+    /// </summary>
     private int _making;
     private TaskCompletionSource? _made;
     private int _waiting;
@@ -35,9 +38,11 @@ internal sealed class Batcher : IThreadPoolWorkItem
 
     /// <param name="revision">Returns the table's applied revision.</param>
     /// <param name="propose">Hands an entry to the log and completes when it is applied, or with a failure.</param>
-    /// <param name="refuse">Returns the reason why a command may not be proposed now (such as a full disk); null: it may.</param>
+    /// <param name="refuse">
+    /// Returns a failure if a command must be refused now (for example because the disk is full), otherwise null.
+    /// </param>
     /// <param name="idle">Called when an entry was committed and the next one is not proposed at once.</param>
-    /// <param name="schedule">Runs the batcher when an entry may be proposed.</param>
+    /// <param name="schedule">Schedules the batcher to build and propose its next entry.</param>
     public Batcher(
         GroupOptions options,
         TimeProvider time,
@@ -56,7 +61,7 @@ internal sealed class Batcher : IThreadPoolWorkItem
         _pace = new RevisionPace(time, revision, OnPaced);
     }
 
-    /// <summary>Callers that have no outcome yet.</summary>
+    /// <summary>The number of writes that are still waiting for their outcome.</summary>
     public int Waiting
     {
         get
@@ -76,7 +81,7 @@ internal sealed class Batcher : IThreadPoolWorkItem
         }
     }
 
-    /// <summary>The next entry lingers for further writes.</summary>
+    /// <summary>Whether the next entry is being delayed so that more writes can join it.</summary>
     internal bool IsLingering
     {
         get
@@ -117,7 +122,7 @@ internal sealed class Batcher : IThreadPoolWorkItem
     }
 
     /// <summary>
-    /// A command that is not in an entry yet is withdrawn. After that its outcome is unknown, and the caller gets that answer.
+    /// Cancels a write. A write that is still queued is withdrawn; one that is already in a log entry completes with an unknown outcome.
     /// </summary>
     public void Cancel(Proposal proposal)
     {
@@ -158,7 +163,7 @@ internal sealed class Batcher : IThreadPoolWorkItem
             proposal.Complete(new ProposalOutcome(failure == GroupFailure.None ? proposal.Result : null, failure, reason));
     }
 
-    /// <summary>The entry is committed or has failed: proposes the next one.</summary>
+    /// <summary>Lets the next entry be proposed. Called when the previous entry is committed or has failed.</summary>
     public void FreeSlot()
     {
         bool go;
@@ -228,7 +233,7 @@ internal sealed class Batcher : IThreadPoolWorkItem
         await Task.WhenAll(proposed).ConfigureAwait(false);
     }
 
-    /// <summary>Builds and proposes the next entry. Only one run at a time: the one that has set _isBusy.</summary>
+    /// <summary>Builds and proposes the next entry. The _isBusy flag ensures that only one entry is built at a time.</summary>
     void IThreadPoolWorkItem.Execute()
     {
         if (_pace.Delay())
@@ -274,7 +279,7 @@ internal sealed class Batcher : IThreadPoolWorkItem
         }
         finally
         {
-            // The node stops after an exception, and must not wait for this entry.
+            // If _propose threw, the node is about to stop. Fail the batch so that the shutdown does not wait for it.
             if (proposed is null)
                 batch.Lost("the node has failed");
             Made(proposed);
@@ -335,7 +340,7 @@ internal sealed class Batcher : IThreadPoolWorkItem
     private static ProposalOutcome Unknown() =>
         ProposalOutcome.Failed(GroupFailure.Unknown, "The call was cancelled after the write was proposed: it may or may not be applied.");
 
-    /// <summary>Under the lock.</summary>
+    /// <summary>Marks a proposal as done and stops counting it as waiting. The caller must hold the lock.</summary>
     private void Finish(Proposal proposal)
     {
         proposal.Stage = ProposalStage.Done;
@@ -359,7 +364,7 @@ internal sealed class Batcher : IThreadPoolWorkItem
         lock (_gate)
         {
             _making++;
-            // Hold() was called after this run was scheduled: Resume() continues with these writes.
+            // Take nothing if Hold() was called after this run was scheduled. The writes stay queued until Resume().
             while (!_isHeld && _taken.Count < _options.EntryCommands && _queue.TryPeek(out Proposal? proposal))
             {
                 bool isLive = proposal.Stage == ProposalStage.Waiting;
@@ -377,7 +382,10 @@ internal sealed class Batcher : IThreadPoolWorkItem
         }
     }
 
-    /// <summary>The commands are encoded now. Cancelled callers get their buffers back.</summary>
+    /// <summary>
+    /// Marks the proposals as encoded, and completes those that were cancelled during encoding, now that their buffers are no longer in
+    /// use.
+    /// </summary>
     private void ReleaseBuffers(Proposal[] callers)
     {
         List<Proposal>? cancelled = null;

@@ -16,7 +16,9 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
 {
     private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(20);
 
-    /// <summary>How long a deposed leader may take to answer for a write, counted from its last message.</summary>
+    /// <summary>
+    /// How long to wait for a deposed leader's reply to a forwarded write, counted from the last message received from that node.
+    /// </summary>
     private static readonly TimeSpan TimeToAnswer = TimeSpan.FromSeconds(1);
 
     /// <summary>Why the last attempt failed.</summary>
@@ -24,7 +26,8 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
 
     /// <param name="leads">Returns whether this node is the leader now; then the caller serves the request itself.</param>
     /// <returns>
-    /// Null if this node is the leader. An applied command is also applied on this node, unless the caller's deadline has passed.
+    /// The write's outcome, or null if this node is the leader. A successful write is already visible on this node, unless the caller's
+    /// deadline passed first.
     /// </returns>
     public async ValueTask<ProposalOutcome?> ProposeAsync(TableCommand command, Func<bool> leads, CancellationToken cancellationToken)
     {
@@ -77,8 +80,8 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
         + $"nothing was written, try again. {_lastFailure}";
 
     /// <summary>
-    /// Null also if the leader has been silent for longer than heartbeats allow. A write that was not sent to an unresponsive node can go
-    /// to the next leader, instead of ending with an unknown outcome.
+    /// Returns the leader to forward to, or null if there is none or it has been silent for half an election timeout. A write that is held
+    /// back from an unresponsive leader can go to the next one, instead of ending with an unknown outcome.
     /// </summary>
     private IPeer? Leader()
     {
@@ -97,12 +100,12 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
         return null;
     }
 
-    /// <returns>Null: nothing happened, and another leader may be found.</returns>
+    /// <returns>The write's outcome, or null if the write had no effect and can be retried with another leader.</returns>
     private async Task<ProposalOutcome?> TryProposeAsync(IPeer leader, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
         using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        // After a leadership transfer the old leader answers at once that nothing happened. Only an unresponsive leader leaves the outcome
-        // unknown.
+        // When the leader changes, wait briefly instead of cancelling: after a leadership transfer, the old leader replies at once that the
+        // write had no effect. Only an unresponsive leader leaves the outcome unknown.
         void Hurry() =>
             limit.CancelAfter(TimeToAnswer > leader.TimeSinceLastMessage ? TimeToAnswer - leader.TimeSinceLastMessage : TimeSpan.Zero);
         using CancellationTokenRegistration deposed = leadership.TokenOf(leader.NodeId).UnsafeRegister(_ => Hurry(), null);
@@ -148,7 +151,7 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
         }
     }
 
-    // The write is applied. Waiting until this node shows it is optional, and the caller's time may be up.
+    // Waits until a forwarded write is visible on this node. The write has already succeeded, so cancellation is not an error.
     private async Task AppliedHereAsync(long revision, CancellationToken cancellationToken)
     {
         try

@@ -14,17 +14,20 @@ namespace Regatta.Tables.Proposals;
 /// </param>
 internal sealed class Linger(TimeProvider time, Action over)
 {
-    /// <summary>With more callers the fixed cost of an entry is negligible.</summary>
+    /// <summary>Entries are not delayed with more concurrent writers than this, because an entry's fixed cost is then negligible.</summary>
     private const int MostCallers = 8;
 
-    /// <summary>Entries proposed without lingering after it failed too often.</summary>
+    /// <summary>The number of entries that are proposed without a delay after delays have timed out too often.</summary>
     private const int Pause = 64;
 
-    /// <summary>Lingering continues as long as it fails in less than a third of the cases.</summary>
+    /// <summary>
+    /// A delay that collects all expected writes earns one credit, up to this limit; a timeout costs two. So entries keep being delayed as
+    /// long as fewer than a third of the delays time out.
+    /// </summary>
     private const int MostCredit = 4;
     private const int CostInVain = 2;
 
-    /// <summary>Below this commit time a timer costs more than it saves.</summary>
+    /// <summary>Entries are not delayed if commits are faster than this, because the timer would cost more than batching saves.</summary>
     private static readonly TimeSpan ShortestCommit = TimeSpan.FromMilliseconds(2);
 
     private static readonly TimeSpan Wait = TimeSpan.FromMilliseconds(20);
@@ -39,8 +42,8 @@ internal sealed class Linger(TimeProvider time, Action over)
 
     public void EntryBegins() => _entryBegan = time.GetTimestamp();
 
-    /// <summary>An entry is committed.</summary>
-    /// <param name="callers">Writes without an outcome: those of the entry, and those that wait for the next one.</param>
+    /// <summary>Decides whether to delay the next entry. Called when the previous entry is committed.</summary>
+    /// <param name="callers">The number of pending writes: those in the committed entry plus those queued for the next one.</param>
     /// <param name="waiting">Writes that wait for the next entry.</param>
     /// <returns>Whether the next entry waits, until <see cref="IsComplete"/> or the time limit.</returns>
     public bool Begin(int callers, int waiting)
@@ -59,7 +62,7 @@ internal sealed class Linger(TimeProvider time, Action over)
         return true;
     }
 
-    /// <returns>True if the entry was waiting for exactly these writes and can be proposed now.</returns>
+    /// <returns>True if an entry was being delayed and all expected writes have now arrived, so that it can be proposed.</returns>
     public bool IsComplete(int waiting)
     {
         if (!IsOn || waiting < _expected)
@@ -69,7 +72,7 @@ internal sealed class Linger(TimeProvider time, Action over)
         return true;
     }
 
-    /// <returns>Whether an entry was waiting.</returns>
+    /// <returns>True if an entry was still being delayed; this call ends the delay.</returns>
     public bool GiveUp()
     {
         if (!IsOn)

@@ -45,7 +45,9 @@ internal sealed class Proposal : IValueTaskSource<ProposalOutcome>
 
     public ProposalStage Stage { get; set; }
 
-    /// <summary>The caller cancelled while its buffers were being encoded. It is completed right after that.</summary>
+    /// <summary>
+    /// Whether the caller cancelled while its command was being encoded. The cancellation takes effect right after encoding.
+    /// </summary>
     public bool CancelRequested { get; set; }
 
     /// <summary>Set while the entry is applied; shown to the caller when the write has succeeded.</summary>
@@ -76,16 +78,18 @@ internal sealed class Proposal : IValueTaskSource<ProposalOutcome>
             this);
     }
 
-    /// <summary>Called once, without locks. The caller continues on another thread.</summary>
+    /// <summary>Delivers the outcome to the caller, which resumes on another thread. Call this once, with no locks held.</summary>
     public void Complete(in ProposalOutcome outcome) => _completion.SetResult(outcome);
 
-    /// <summary>Called once, without locks: the command could not even be encoded, for a bug or for lack of memory.</summary>
+    /// <summary>
+    /// Fails a command that could not be encoded, because of a bug or lack of memory. Call this once, with no locks held.
+    /// </summary>
     public void Fail(Exception cause) => _completion.SetException(cause);
 
     ProposalOutcome IValueTaskSource<ProposalOutcome>.GetResult(short token)
     {
         ProposalOutcome outcome = _completion.GetResult(token);
-        // False: the callback has run or is running on another thread and holds this object, which then is not used again.
+        // Unregister fails if the cancellation callback has started. The callback may still use this object, so it must not be pooled.
         bool isFree = _cancellation == default || _cancellation.Unregister();
         // Only successful proposals can be reused: a failed one may still be referenced by the queue or an entry.
         if (isFree && outcome.Result is not null)

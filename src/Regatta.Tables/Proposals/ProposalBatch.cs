@@ -29,7 +29,9 @@ internal sealed class ProposalBatch(Batcher owner, Proposal[] callers) : IPropos
     /// <summary>Fails all callers that are still waiting. Does nothing if the entry's outcome was reported before.</summary>
     public void Fail(GroupFailure failure, string reason) => Settle(failure, reason);
 
-    /// <summary>Runs once: after it, the proposals may already be reused by other callers.</summary>
+    /// <summary>
+    /// Completes the proposals on the first call only, because they are pooled and may belong to other callers afterwards.
+    /// </summary>
     private void Settle(GroupFailure failure, string? reason)
     {
         if (Interlocked.Exchange(ref _settled, 1) == 0)
@@ -41,7 +43,7 @@ internal sealed class ProposalBatch(Batcher owner, Proposal[] callers) : IPropos
         FreeSlot();
     }
 
-    /// <summary>The next entry may be built.</summary>
+    /// <summary>Lets the batcher build the next entry. Only the first call has an effect.</summary>
     public void FreeSlot()
     {
         if (Interlocked.Exchange(ref _slotFreed, 1) == 0)

@@ -80,7 +80,7 @@ internal sealed class ReadBarrier(Func<Task<BarrierOutcome>> confirm)
         private readonly List<TaskCompletionSource<BarrierOutcome>> _parts = [];
         private int _count;
 
-        /// <summary>Under the barrier's lock.</summary>
+        /// <summary>Adds a read to this leadership check. The caller must hold the barrier's lock.</summary>
         public Task<BarrierOutcome> Join()
         {
             if (_count++ % OnOneThread == 0)
@@ -88,7 +88,7 @@ internal sealed class ReadBarrier(Func<Task<BarrierOutcome>> confirm)
             return _parts[^1].Task;
         }
 
-        /// <summary>Not on this thread, which goes on with the next check.</summary>
+        /// <summary>Resumes the waiting reads on the thread pool, so that the calling thread can start the next leadership check.</summary>
         public void Complete(BarrierOutcome outcome)
         {
             foreach (TaskCompletionSource<BarrierOutcome> part in _parts)

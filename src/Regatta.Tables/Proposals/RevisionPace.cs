@@ -3,15 +3,17 @@ using Regatta.Core;
 namespace Regatta.Tables.Proposals;
 
 /// <summary>
-/// Keeps a table from outrunning the <see cref="RevisionClock"/>. A table that is near that clock or ahead of it, as after a history break,
-/// takes revisions at half the clock's rate at most. Other tables never wait. Not thread-safe: only the current run of its
-/// <see cref="Batcher"/> uses it.
+/// Keeps a table's revision from outrunning the <see cref="RevisionClock"/>, which derives a revision from the time of day. A table near or
+/// ahead of that clock, as after a recovery made its revision jump, is limited to half the clock's rate. Other tables never wait. Not
+/// thread-safe: only the current run of the table's <see cref="Batcher"/> uses it.
 /// </summary>
 /// <param name="revision">The table's applied revision.</param>
 /// <param name="over">Called without locks when a delay has passed.</param>
 internal sealed class RevisionPace(TimeProvider time, Func<long> revision, Action over)
 {
-    /// <summary>Timers are too coarse to delay each small entry.</summary>
+    /// <summary>
+    /// Delays accumulate up to this length before an entry has to wait, because timers are too coarse to delay each small entry.
+    /// </summary>
     private static readonly TimeSpan Burst = TimeSpan.FromMilliseconds(10);
 
     private ITimer? _timer;
@@ -20,27 +22,27 @@ internal sealed class RevisionPace(TimeProvider time, Func<long> revision, Actio
 
     private TimeSpan Debt => _debt > TimeSpan.Zero && _debt - time.GetElapsedTime(_countedAt) is { Ticks: > 0 } left ? left : TimeSpan.Zero;
 
-    /// <summary>Counts the revisions that an entry may take.</summary>
+    /// <summary>Charges the revisions that an entry can consume against the table's rate limit.</summary>
     public void Count(ReadOnlySpan<Proposal> entry)
     {
         long present = revision();
         if (present < HistoryBreak.Lowest || present < RevisionClock.At(time.GetUtcNow()) - RevisionClock.Skew)
             return;
-        // A replicated batch counts once: its source has set the pace.
+        // A batch replicated from another site counts as one revision, because that site has already limited the rate.
         long taken = 0;
         foreach (Proposal proposal in entry)
             taken += proposal.Command is ReleaseCommand ? Staging.Stride : 1;
         (_debt, _countedAt) = (Debt + RevisionClock.Duration(2 * taken), time.GetTimestamp());
     }
 
-    /// <returns>Whether the next entry must wait for the callback.</returns>
+    /// <returns>True if the rate limit delays the next entry. The constructor's callback is invoked when the delay ends.</returns>
     public bool Delay()
     {
         TimeSpan debt = Debt;
         if (debt <= Burst)
             return false;
         _timer ??= time.CreateTimer(static over => ((Action)over!)(), over, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
-        // Early, so that a late timer costs no throughput.
+        // Set the timer slightly early, so that no throughput is lost if it fires late.
         _timer.Change(debt - (Burst / 2), Timeout.InfiniteTimeSpan);
         return true;
     }

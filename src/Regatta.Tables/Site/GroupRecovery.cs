@@ -29,16 +29,17 @@ internal sealed partial class GroupRecovery(
 
     private readonly ILogger _logger = loggers.CreateLogger<GroupRecovery>();
 
-    /// <summary>The site lists this disk as the one with which the node has joined.</summary>
+    /// <summary>Whether this node joined the site with its current data directory, and so cannot have lost any votes or entries.</summary>
     private volatile bool _hasJoined;
 
     /// <summary>Completes when the group's state and log are on this node's disk; waits for the others as long as it takes.</summary>
     /// <param name="begins">
-    /// The group has to begin with this node, see <see cref="SiteMembership.Begins"/>: there may be nothing to fetch.
+    /// Returns whether this node is an initial member of a new group, in which case recovery ends without a fetch. See
+    /// <see cref="SiteMembership.Begins"/>.
     /// </param>
     public async Task RunAsync(GroupSpec spec, Func<bool> begins, CancellationToken cancellationToken)
     {
-        // An interrupted attempt may have left a state that no log names.
+        // An interrupted attempt may have left a table database that the Raft log does not refer to.
         directory.States(spec.GroupId).Drop();
         string? said = null;
         progress.Say($"fetching table '{spec.Name}' to replace a lost disk");
@@ -66,11 +67,11 @@ internal sealed partial class GroupRecovery(
         }
     }
 
-    /// <summary>What this node answers to <see cref="TermAsync"/> of another one.</summary>
-    /// <param name="term">The group's term on this node, if it has taken part in it since its disk is this one.</param>
+    /// <summary>Encodes this node's reply to another node's <see cref="TermAsync"/> request.</summary>
+    /// <param name="term">The group's term on this node. Null if the node has not taken part in the group with its current disk.</param>
     public static ReadOnlyMemory<byte> Answer(long? term) => PeerMessages.Numbers(term is null ? 0 : 1, term ?? 0);
 
-    /// <returns>Null when it is done, else what is missing.</returns>
+    /// <returns>Null if the group was recovered; otherwise a description of what the recovery is waiting for.</returns>
     private async Task<string?> TryAsync(GroupSpec spec, CancellationToken cancellationToken)
     {
         // A node that was added with this disk has no earlier votes or acknowledgements to honour.
@@ -86,8 +87,8 @@ internal sealed partial class GroupRecovery(
             if (await LeadershipAsync(peer, spec.GroupId, cancellationToken).ConfigureAwait(false) is not { } confirmed
                 || confirmed.Term < least)
                 continue;
-            // Ask again. Until it was confirmed, the leader may have committed entries with an acknowledgement from the lost disk, and only
-            // the second answer includes them.
+            // Ask for the read index again. Until its leadership was confirmed, the leader may have committed entries using an
+            // acknowledgement that this node sent before it lost its disk. Only the second answer includes those entries.
             if (await LeadershipAsync(peer, spec.GroupId, cancellationToken).ConfigureAwait(false) is not { } leadership
                 || leadership.Term != confirmed.Term)
                 continue;
@@ -95,7 +96,7 @@ internal sealed partial class GroupRecovery(
                 new SnapshotFetchOptions(), time, loggers.CreateLogger<SnapshotFetch>());
             FetchedSnapshot fetched = await fetch.RunAsync(peer, new SnapshotOpenRequest(leadership.Index), cancellationToken)
                 .ConfigureAwait(false);
-            // The lost disk may have voted in the new term.
+            // Reject a snapshot from a newer term, because this node may have voted in that term before it lost its disk.
             if (fetched.Applied.Term > leadership.Term)
                 return $"node {peer.NodeId}, the leader in term {leadership.Term}, no longer leads the table";
             GroupMembers? groupMembers = await MembersRequest.AskAsync(
@@ -110,7 +111,8 @@ internal sealed partial class GroupRecovery(
     }
 
     /// <param name="mayMeet">
-    /// This node's configuration may be older than the site's present nodes, and the catalogue, which has them, is not here yet.
+    /// Whether to also connect to the nodes that the peers list. Needed until the catalogue, which records the site's current nodes, has
+    /// been fetched, because this node's configuration can be out of date.
     /// </param>
     private async Task<bool> HasJoinedAsync(bool mayMeet, CancellationToken cancellationToken)
     {

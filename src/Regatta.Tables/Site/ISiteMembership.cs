@@ -6,31 +6,31 @@ namespace Regatta.Tables.Site;
 public interface ISiteMembership
 {
     /// <summary>
-    /// Greatest id of the tables' groups; null: not every table runs on this node. To be set by the layer that knows the tables.
+    /// Returns the highest group id of any table, or null if some table is not running on this node. Set by the layer that manages tables.
     /// </summary>
     Func<long?> LastGroup { get; set; }
 
     /// <summary>This node was removed from the site: it gets no changes any more.</summary>
     bool IsRemoved { get; }
 
-    /// <summary>Completes when no group needs this node any more. The node then stops.</summary>
+    /// <summary>Completes when this node has been removed from the site and no group needs it any more. The node then stops.</summary>
     Task Dismissed { get; }
 
     /// <summary>The site's nodes as this one knows them, also those that are leaving; ascending by id.</summary>
     ImmutableArray<MemberNode> Nodes { get; }
 
-    /// <summary>Adds a node, or gives one another address. Can be called on any node, and repeated.</summary>
-    /// <param name="address">HOST:PORT for the other nodes.</param>
-    /// <returns>Null: done; a new node joins as soon as it runs. Otherwise why not, and nothing was changed.</returns>
-    /// <exception cref="OperationCanceledException">The change may still be made.</exception>
-    /// <exception cref="TimeoutException">No leader has confirmed the change in time. It may still be made.</exception>
+    /// <summary>Adds a node, or changes an existing node's address. Idempotent, and can be called on any node.</summary>
+    /// <param name="address">The HOST:PORT at which the other nodes reach the node.</param>
+    /// <returns>Null on success; a new node then joins as soon as it runs. Otherwise the reason why the change was refused.</returns>
+    /// <exception cref="OperationCanceledException">The call was cancelled, but the change might still take effect.</exception>
+    /// <exception cref="TimeoutException">No leader confirmed the change in time, but it might still take effect.</exception>
     Task<string?> AddAsync(int id, string address, CancellationToken cancellationToken);
 
-    /// <summary>Removes a node, which may be lost. Can be called on any node, and repeated.</summary>
+    /// <summary>Removes a node, even one that is permanently down. Idempotent, and can be called on any node.</summary>
     /// <returns>
-    /// Null: the other nodes go on without it, and <see cref="Nodes"/> shows when it has left. Otherwise why not, and nothing was changed.
+    /// Null if the removal was accepted; <see cref="Nodes"/> shows when the node has left. Otherwise the reason why it was refused.
     /// </returns>
-    /// <exception cref="OperationCanceledException">The change may still be made.</exception>
-    /// <exception cref="TimeoutException">No leader has confirmed the change in time. It may still be made.</exception>
+    /// <exception cref="OperationCanceledException">The call was cancelled, but the change might still take effect.</exception>
+    /// <exception cref="TimeoutException">No leader confirmed the change in time, but it might still take effect.</exception>
     Task<string?> RemoveAsync(int id, CancellationToken cancellationToken);
 }

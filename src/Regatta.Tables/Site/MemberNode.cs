@@ -3,13 +3,13 @@ namespace Regatta.Tables.Site;
 /// <summary>Whether a node is a full member of the site, is joining it, or is leaving it.</summary>
 public enum MemberState
 {
-    /// <summary>It votes in all groups.</summary>
+    /// <summary>The node is a voter in all Raft groups.</summary>
     Member = 1,
 
-    /// <summary>It was added, and is not up, or has yet to fetch tables.</summary>
+    /// <summary>The node was added, but is not running yet or still has tables to fetch.</summary>
     Joining,
 
-    /// <summary>It was removed, and some groups still have it.</summary>
+    /// <summary>The node was removed, but is still a member of some Raft groups.</summary>
     Leaving,
 }
 

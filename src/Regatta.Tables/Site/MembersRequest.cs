@@ -19,8 +19,8 @@ internal static class MembersRequest
     public static bool Is(ReadOnlyMemory<byte> request) => request.Length == RequestBytes;
 
     /// <param name="least">The other node must know all entries up to this index.</param>
-    /// <returns>Null: those that the site was founded with.</returns>
-    /// <exception cref="IOException">The node cannot be reached, or does not know them either.</exception>
+    /// <returns>The group's members, or null if they are still the site's original nodes.</returns>
+    /// <exception cref="IOException">The other node cannot be reached, or does not know the group's members yet.</exception>
     /// <exception cref="InvalidDataException">The answer is malformed.</exception>
     public static async Task<GroupMembers?> AskAsync(IPeer peer, long group, long least, CancellationToken cancellationToken)
     {
@@ -36,7 +36,10 @@ internal static class MembersRequest
             : members;
     }
 
-    /// <summary>The same for a node that is to take part in the group.</summary>
+    /// <summary>
+    /// Asks a peer for the members of a group that this node will take part in. Throws if the peer answers "the site's original nodes" and
+    /// this node does not know which those are.
+    /// </summary>
     public static async Task<GroupMembers?> AskAsync(
         IPeer peer, long group, long least, SiteMembers site, CancellationToken cancellationToken) =>
         await AskAsync(peer, group, least, cancellationToken).ConfigureAwait(false)
@@ -44,9 +47,9 @@ internal static class MembersRequest
             ? throw new IOException($"Node {peer.NodeId} has not heard yet that the site's nodes have changed")
             : null);
 
-    /// <param name="members">Null: those that the site was founded with.</param>
-    /// <param name="commit">Up to where they are known.</param>
-    /// <exception cref="IOException">This node lags.</exception>
+    /// <param name="members">The group's members, or null if they are still the site's original nodes.</param>
+    /// <param name="commit">This node's commit index, up to which it knows the membership.</param>
+    /// <exception cref="IOException">This node's commit index is below the requested index.</exception>
     public static ReadOnlyMemory<byte> Answer(ReadOnlyMemory<byte> request, GroupMembers? members, long commit) =>
         PeerMessages.DecodeNumber(request) > commit
             ? throw new IOException("this node lags")

@@ -17,8 +17,8 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
 {
     private readonly ILogger _logger = context.Loggers.CreateLogger<MembershipReconciler>();
 
-    /// <summary>Brings connections and groups nearer to the list. One call at a time.</summary>
-    /// <returns>True: they have not reached it yet.</returns>
+    /// <summary>Moves connections and group memberships one step closer to the site's node list. Calls must not overlap.</summary>
+    /// <returns>True if more changes are pending, so that another pass is needed.</returns>
     public async Task<bool> PassAsync(CancellationToken cancellationToken)
     {
         if (site.Catalogue is not { } catalogue)
@@ -47,8 +47,8 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
         return due.Length > 0 || !isSettled || list.Nodes.Any(static node => node.Store is null);
     }
 
-    /// <summary>Gives this node another address in the list, if the site has one.</summary>
-    /// <returns>False: it has to be tried again.</returns>
+    /// <summary>Updates this node's address in the site's node list, if such a list exists.</summary>
+    /// <returns>False if the update must be retried.</returns>
     private async Task<bool> MoveAsync(TableGroup catalogue, string address, CancellationToken cancellationToken)
     {
         try
@@ -63,7 +63,9 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
         }
     }
 
-    /// <summary>A node that is still a member of some group stays connected.</summary>
+    /// <summary>
+    /// Updates the connections to match the node list. A removed node stays connected while it is still a member of some group.
+    /// </summary>
     private async Task ConnectAsync(NodeList list, CancellationToken cancellationToken)
     {
         NodeSet used = NodeSet.Of((int)context.NodeId);
@@ -97,11 +99,13 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
         }
         catch (Exception e) when (e is IOException or OperationCanceledException && !cancellationToken.IsCancellationRequested)
         {
-            // It may have stopped already. If it starts again it finds out by itself.
+            // The removed node may have stopped already. If it starts again, it detects its removal by itself.
         }
     }
 
-    /// <summary>A new node has connected: from now on it can be a member, with the disk that it has.</summary>
+    /// <summary>
+    /// Records the data directory id of each added node that has connected, which allows the node to become a member of groups.
+    /// </summary>
     private async Task AdmitAsync(NodeList list, CancellationToken cancellationToken)
     {
         foreach (ListedNode node in list.Nodes.Where(static node => node.Store is null))
@@ -130,7 +134,7 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
             return;
         if (list.Find(context.NodeId) is null)
         {
-            // Hand over instead of removing this node here. The next leader removes it.
+            // This node is being removed. Transfer the leadership, and let the next leader remove it from the group.
             await group.TransferLeadershipAsync(
                 [.. context.Disks.Successors.Where(id => list.Find(id) is not null && now.Voters.Contains((int)id))],
                 cancellationToken).ConfigureAwait(false);
@@ -153,7 +157,7 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
             LogMembers(group.Spec.Name, group.GroupId, next);
     }
 
-    /// <returns>As <see cref="IConsensus.ChangeMembersAsync"/>.</returns>
+    /// <returns>Null on success, otherwise the reason for the failure. See <see cref="IConsensus.ChangeMembersAsync"/>.</returns>
     private async Task<string?> ProposeAsync(TableGroup group, Membership next, long lastGroup, CancellationToken cancellationToken)
     {
         if (group.GroupId != SiteMembership.CatalogueGroup)
@@ -161,7 +165,7 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
         await site.Turn.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
         {
-            // An operator may have changed it meanwhile.
+            // Read the node list again, because an operator may have changed it in the meantime.
             NodeList? newest = NodeList.Of(group.Entries.NewestMembers);
             return newest is null ? SiteMembership.LeaderChanged.Reason
                 : await group.Consensus.ChangeMembersAsync(
@@ -173,7 +177,7 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
         }
     }
 
-    /// <summary>Null: the group has the members of the list.</summary>
+    /// <summary>Returns the group's next membership change, or null if its members already match the site's node list.</summary>
     private (Membership Now, Membership Next)? NextStep(TableGroup group, NodeList list)
     {
         GroupMembers? known = group.Entries.NewestMembers;

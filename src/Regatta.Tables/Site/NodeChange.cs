@@ -11,7 +11,7 @@ internal sealed record NodeChange(int Id, string Address)
 
     public byte[] Encode() => [Format, (byte)Id, .. Encoding.UTF8.GetBytes(Address)];
 
-    /// <exception cref="InvalidDataException">It is no such request.</exception>
+    /// <exception cref="InvalidDataException">The request is malformed.</exception>
     public static NodeChange Decode(ReadOnlyMemory<byte> request) => request.Span is [Format, var id, ..]
         ? new NodeChange(id, Encoding.UTF8.GetString(request.Span[2..]))
         : throw new InvalidDataException("A message between nodes is malformed: invalid membership change.");

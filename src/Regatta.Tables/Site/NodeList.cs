@@ -22,13 +22,13 @@ internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former
 
     public NodeSet Ids => NodeSet.Of(Nodes.Select(static node => node.Id));
 
-    /// <summary>Those that can be members of groups.</summary>
+    /// <summary>The nodes that have connected at least once, and so can be members of Raft groups.</summary>
     public NodeSet Joined => NodeSet.Of(Nodes.Where(static node => node.Store is not null).Select(static node => node.Id));
 
     public ListedNode? Find(long id) => Nodes.FirstOrDefault(node => node.Id == id);
 
-    /// <summary>The list in the note; null: there is none yet.</summary>
-    /// <exception cref="InvalidDataException">It is damaged.</exception>
+    /// <summary>Decodes the node list that is attached to a Raft configuration. Null if none is attached.</summary>
+    /// <exception cref="InvalidDataException">The encoded list is damaged.</exception>
     public static NodeList? Of(GroupMembers? members)
     {
         if (members is null || members.Note.IsEmpty)
@@ -57,7 +57,7 @@ internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former
         }
     }
 
-    /// <summary>The lists that other nodes have: those that are connected, and answer in time.</summary>
+    /// <summary>Asks all connected peers for their node lists, and returns the lists that arrive in time.</summary>
     public static async Task<NodeList[]> AskAsync(
         IEnumerable<IPeer> peers, TimeSpan patience, TimeProvider time, CancellationToken cancellationToken)
     {
@@ -71,7 +71,7 @@ internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former
             catch (Exception e)
                 when (e is IOException or InvalidDataException or OperationCanceledException && !cancellationToken.IsCancellationRequested)
             {
-                // Another node may know.
+                // Ignore this peer's failure; another peer may have the list.
                 return null;
             }
         })).ConfigureAwait(false);

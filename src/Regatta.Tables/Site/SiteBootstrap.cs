@@ -56,7 +56,7 @@ internal sealed partial class SiteBootstrap(
                     : $"waiting for other nodes to create the site: its disk is empty, and no other node belongs to a site yet. "
                         + $"Start the other nodes; node {members.Ids[0]} creates the site when {Majority(others)} of {others} others "
                         + $"answer it ({known.Length} of {others} answer this node)");
-                // Nodes that are started together need a moment to find each other.
+                // Delay the warning, because nodes that are started together need a moment to find each other.
                 if (!isSaid && newHistory is not null && time.GetElapsedTime(began) >= QuietTime)
                 {
                     LogWaits(members.Ids[0], known.Length, others);
@@ -72,7 +72,9 @@ internal sealed partial class SiteBootstrap(
     /// For a node whose data directory is a copy: whether enough other nodes have intact disks. If so, they have all committed entries, and
     /// this node can fetch them. Waits until enough of them have answered.
     /// </summary>
-    /// <returns>False: too many of them have copies or empty disks, too; the site can only continue from the copies.</returns>
+    /// <returns>
+    /// False if too many other nodes also have copied or empty data directories, so that the site must continue from the copies.
+    /// </returns>
     public async Task<bool> HaveOthersAllDataAsync(CancellationToken cancellationToken)
     {
         int others = members.Ids.Length - 1;
@@ -93,7 +95,7 @@ internal sealed partial class SiteBootstrap(
         }
     }
 
-    /// <summary>What this node knows, for another one that asks.</summary>
+    /// <summary>Encodes this node's reply to a peer that asks which site it belongs to and whether it has all its data.</summary>
     public ReadOnlyMemory<byte> Answer()
     {
         NodeIdentity identity = directory.Identity;
@@ -101,7 +103,7 @@ internal sealed partial class SiteBootstrap(
             .Encode();
     }
 
-    /// <summary>Another node says that the site is founded.</summary>
+    /// <summary>Handles another node's announcement that it has created the site, by joining that site.</summary>
     public ReadOnlyMemory<byte> OnFounded(ReadOnlyMemory<byte> message)
     {
         Join(SiteInfo.Decode(message));
@@ -144,7 +146,7 @@ internal sealed partial class SiteBootstrap(
         return [.. answers.OfType<SiteInfo>()];
     }
 
-    /// <summary>What another node knows; null: it does not answer.</summary>
+    /// <summary>Asks a peer which site it belongs to. Returns null if the peer does not answer.</summary>
     public Task<SiteInfo?> AskAsync(IPeer peer, CancellationToken cancellationToken) =>
         TryCallAsync(peer, PeerMethod.Site, default, cancellationToken);
 

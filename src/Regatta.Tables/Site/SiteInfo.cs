@@ -25,7 +25,7 @@ internal sealed record SiteInfo(Guid History, Guid Store, ImmutableArray<Guid> F
         .. Founders.SelectMany(founder => founder.ToByteArray()),
     ];
 
-    /// <exception cref="InvalidDataException">It is no such message.</exception>
+    /// <exception cref="InvalidDataException">The message is malformed.</exception>
     public static SiteInfo Decode(ReadOnlyMemory<byte> message)
     {
         ReadOnlySpan<byte> bytes = message.Span;

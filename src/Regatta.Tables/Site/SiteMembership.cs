@@ -24,7 +24,7 @@ public sealed class SiteMembership : ISiteMembership
     /// <summary>A temporary refusal: changes are idempotent, so the caller tries again.</summary>
     internal static readonly Refusal LeaderChanged = new("the leader of the catalogue's group has changed", MayPass: true);
 
-    /// <summary>Note of members that a node assumes for a new group: no entry of its log has them yet.</summary>
+    /// <summary>Marks a group's membership as only assumed by this node, because no entry of the group's log records it yet.</summary>
     private static readonly byte[] Assumed = [0];
 
     private static readonly TimeSpan LookAgain = TimeSpan.FromMilliseconds(10);
@@ -35,9 +35,9 @@ public sealed class SiteMembership : ISiteMembership
     private readonly GroupSet _groups;
     private readonly TaskCompletionSource _dismissed = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-    /// <param name="network">Null: the node cannot have others.</param>
-    /// <param name="store">The id of this node's disk.</param>
-    /// <param name="groups">Those that run on this node.</param>
+    /// <param name="network">The connections to the other nodes, or null if this node runs without a Raft network.</param>
+    /// <param name="store">Returns the id of this node's data directory.</param>
+    /// <param name="groups">The groups that run on this node.</param>
     internal SiteMembership(GroupContext context, SiteNetwork? network, Func<Guid> store, GroupSet groups)
     {
         _store = store;
@@ -74,7 +74,8 @@ public sealed class SiteMembership : ISiteMembership
     public async Task<string?> AddAsync(int id, string address, CancellationToken cancellationToken)
     {
         string? whyNot = await AskLeaderAsync(new NodeChange(id, address), cancellationToken).ConfigureAwait(false);
-        // So that Nodes shows the change, which is made whether or not this succeeds. A node that moves gets no entries at its old address.
+        // Catch up with the leader (best effort), so that Nodes shows the committed change. Skip this if our own address changed, because
+        // we no longer receive entries at the old one.
         if (whyNot is null && id != _context.NodeId && Committed?.Find(id)?.Address != address && Catalogue is { } catalogue)
             await catalogue.ReadBarrierAsync(cancellationToken).ConfigureAwait(false);
         return whyNot;
@@ -83,7 +84,7 @@ public sealed class SiteMembership : ISiteMembership
     public Task<string?> RemoveAsync(int id, CancellationToken cancellationToken) =>
         AskLeaderAsync(new NodeChange(id, ""), cancellationToken);
 
-    /// <summary>Serves a change that another node asks for.</summary>
+    /// <summary>Handles a request to add or remove a node, which another node has forwarded.</summary>
     /// <exception cref="InvalidDataException">The request is malformed.</exception>
     internal async Task<ReadOnlyMemory<byte>> HandleAsync(ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
@@ -129,7 +130,7 @@ public sealed class SiteMembership : ISiteMembership
             await Task.Delay(LookAgain, _context.Time, cancellationToken).ConfigureAwait(false);
         }
 
-        // Not a refusal: the entry of an earlier attempt may still be committed.
+        // Throw instead of returning a refusal, because the entry of an earlier attempt might still be committed.
         throw new TimeoutException(reason);
     }
 
@@ -163,7 +164,7 @@ public sealed class SiteMembership : ISiteMembership
             : Unfinished(list, except: id) ?? Minority(next));
     }
 
-    /// <summary>Another node says that no group needs this one any more.</summary>
+    /// <summary>Stops this node, after a peer has reported that it was removed from all groups.</summary>
     internal void Leave(long toldBy)
     {
         _dismissed.TrySetResult();
@@ -172,7 +173,7 @@ public sealed class SiteMembership : ISiteMembership
                 + "this node's data directory can be deleted.");
     }
 
-    /// <summary>The members with which a group begins that has no log on this node; null: those that the site was founded with.</summary>
+    /// <summary>Returns the initial members of a group that has no log on this node yet. Null means the site's original nodes.</summary>
     internal GroupMembers? FirstOf(long groupId)
     {
         if (Catalogue?.Entries.Members is not { } members || NodeList.Of(members) is not { } list)
@@ -181,15 +182,15 @@ public sealed class SiteMembership : ISiteMembership
     }
 
     /// <summary>
-    /// Whether a new group needs the vote of this node, although it is still fetching the tables of the site that it has joined. Its disk
-    /// has promised nothing to a group of which it has no log.
+    /// Whether this node, which has just joined the site, is an initial voter of a new group and so starts it without fetching it. That is
+    /// safe because the node still has the disk it joined with, and cannot have lost a vote or an entry.
     /// </summary>
     internal bool Begins(long groupId) =>
         Committed?.Find(_context.NodeId)?.Store == _store() && FirstOf(groupId) is { } first
             && first.Membership.Voters.Contains((int)_context.NodeId);
 
     /// <summary>
-    /// The members of a group for a node that has fetched it; null: those that the site was founded with, whatever the reader believes.
+    /// Returns a group's members, to be sent to a node that has fetched its snapshot. Null if the site still has its original nodes.
     /// </summary>
     internal GroupMembers? MembersFor(TableGroup group) =>
         group.Entries.Members ?? (Committed is null ? null : new GroupMembers(_context.Members.Founding, default));
@@ -238,8 +239,8 @@ public sealed class SiteMembership : ISiteMembership
         }
     }
 
-    /// <summary>Completes when the list is committed.</summary>
-    /// <returns>Null: it is. Otherwise why it was not written.</returns>
+    /// <summary>Proposes a new node list to the catalogue's Raft group, and waits until it is committed.</summary>
+    /// <returns>Null if the list was committed; otherwise the reason for the failure.</returns>
     internal async Task<Refusal?> WriteAsync(TableGroup catalogue, NodeList list, CancellationToken cancellationToken)
     {
         GroupMembers next = new(MembershipOf(catalogue.Entries.NewestMembers), list.Encode());
@@ -250,7 +251,7 @@ public sealed class SiteMembership : ISiteMembership
         _context.Changed(CatalogueGroup);
         while (!catalogue.Entries.Members?.Note.Span.SequenceEqual(next.Note.Span) ?? true)
         {
-            // The entry may be lost.
+            // Stop waiting after a leader change, because the new leader can overwrite the entry.
             if (!catalogue.Leads() || catalogue.Term != term)
                 return LeaderChanged;
             await Task.Delay(LookAgain, _context.Time, cancellationToken).ConfigureAwait(false);
@@ -271,8 +272,8 @@ public sealed class SiteMembership : ISiteMembership
     private static int Free(NodeList list) =>
         Enumerable.Range(1, NodeSet.MaxNodeId).FirstOrDefault(id => !list.Former.Contains(id) && !list.Ids.Contains(id));
 
-    /// <summary>Why no further node can be changed; null: the last change is complete.</summary>
-    /// <param name="except">This node does not matter.</param>
+    /// <summary>Returns a refusal if the previous change of the site's nodes is still in progress, otherwise null.</summary>
+    /// <param name="except">The id of a node to ignore in this check, or 0.</param>
     private Refusal? Unfinished(NodeList list, int except = 0)
     {
         if (list.Nodes.FirstOrDefault(node => node.Store is null && node.Id != except) is { } awaited)
@@ -289,7 +290,7 @@ public sealed class SiteMembership : ISiteMembership
         return null;
     }
 
-    /// <summary>Why these nodes could not form a majority now; null: they can.</summary>
+    /// <summary>Returns a refusal unless a majority of the nodes in the new list is reachable now.</summary>
     private Refusal? Minority(NodeList next)
     {
         int connected = next.Nodes.Count(node => IsConnected(node.Id));
@@ -299,7 +300,7 @@ public sealed class SiteMembership : ISiteMembership
                     + $"{string.Join("; ", _network!.Unreachable)}");
     }
 
-    /// <summary>False for members that this node only assumes.</summary>
+    /// <summary>Whether a membership is recorded in the group's log, rather than only assumed by this node.</summary>
     internal static bool IsInLog(GroupMembers? members) => members is not null && !members.Note.Span.SequenceEqual(Assumed);
 
     internal bool IsConnected(int id) => _context.Members.Peer(id) is not { } peer || peer.IsConnected;

@@ -84,11 +84,11 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
     /// <summary>HOST:PORT of every node, this one included.</summary>
     public IReadOnlyDictionary<long, string> Addresses => _peers.Members;
 
-    /// <summary>After <see cref="StartAsync"/> has begun.</summary>
+    /// <summary>Restores groups after this node has lost its disk. Available once <see cref="StartAsync"/> has been called.</summary>
     public GroupRecovery Recovery => _recovery ?? throw new InvalidOperationException("The network has not started.");
 
     /// <summary>Listens, dials, and returns when the node belongs to a site.</summary>
-    /// <param name="source">Serves this node's states; stays the caller's.</param>
+    /// <param name="source">Serves this node's snapshots. The caller keeps ownership of it.</param>
     public async Task StartAsync(
         ISiteGroups groups, SnapshotSource source, RaftLogStore log, GroupOptions groupOptions, CancellationToken cancellationToken)
     {
@@ -107,8 +107,8 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
     /// <exception cref="IOException">The node cannot listen on its address.</exception>
     public Task ListenAsync(CancellationToken cancellationToken) => _peers.StartAsync(cancellationToken);
 
-    /// <summary>The site has these nodes now. Not to be called concurrently.</summary>
-    /// <param name="addresses">As <see cref="Addresses"/>.</param>
+    /// <summary>Stores the site's new set of nodes, and updates the connections to match. Calls must not overlap.</summary>
+    /// <param name="addresses">The new value of <see cref="Addresses"/>: the HOST:PORT of every node, by id.</param>
     /// <exception cref="IOException">The node cannot listen on its address.</exception>
     public async Task SetNodesAsync(ImmutableSortedDictionary<long, string> addresses, CancellationToken cancellationToken)
     {
@@ -120,25 +120,27 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
     }
 
     /// <summary>
-    /// Tells the site if the operator has changed this node's address in its configuration. An address that has not changed there says
-    /// nothing: <c>regatta node add --replace</c> may have moved the node since.
+    /// Announces this node's address to the site if the operator has changed it in the configuration. An unchanged address is not
+    /// announced, because <c>regatta node add --replace</c> may have set a newer one.
     /// </summary>
-    /// <param name="announce">Writes the address to the site's list of nodes; false: it has to be called again.</param>
-    /// <returns>False: call again.</returns>
+    /// <param name="announce">Writes the address to the site's node list. Returns false if it must be retried.</param>
+    /// <returns>False if the announcement failed and must be retried.</returns>
     public async Task<bool> AnnounceAddressAsync(Func<string, Task<bool>> announce)
     {
         NodeIdentity identity = _directory.Identity;
         if (Members.IsAlone || !_configured.TryGetValue(identity.NodeId, out string? own) || own == identity.ConfiguredAddress)
             return true;
-        // A configuration without other nodes may have only the address on which this one listens.
+        // Do not announce from a single-node configuration, whose address might be just the local listen address.
         if (identity.ConfiguredAddress.Length > 0 && _configured.Count > 1 && !await announce(own).ConfigureAwait(false))
             return false;
         _directory.SetConfiguredAddress(own);
         return true;
     }
 
-    /// <summary>Also connects to the nodes in these lists. Not to be called concurrently.</summary>
-    /// <param name="forgets">Whether this node has no group that may still need those that have left.</param>
+    /// <summary>Connects to any nodes in the given lists that this node does not know yet. Calls must not overlap.</summary>
+    /// <param name="forgets">
+    /// Whether to also disconnect from removed nodes. Pass true only if no group on this node still needs them.
+    /// </param>
     public async Task MeetAsync(NodeList[] lists, bool forgets, CancellationToken cancellationToken)
     {
         ImmutableSortedDictionary<long, string> known = _peers.Members.ToImmutableSortedDictionary();
@@ -151,7 +153,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
             await SetNodesAsync(next, cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>The id of a node's disk; null: it does not answer, or belongs to no site yet.</summary>
+    /// <summary>Asks a node for the id of its data directory. Null if the node does not answer or has not joined this site yet.</summary>
     public async Task<Guid?> StoreOfAsync(long nodeId, CancellationToken cancellationToken) =>
         Members.Peer(nodeId) is { } peer && await _bootstrap.AskAsync(peer, cancellationToken).ConfigureAwait(false) is { } info
             && info.History == _directory.Identity.History
@@ -159,7 +161,8 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
             : null;
 
     /// <summary>
-    /// Before <see cref="StartAsync"/>, of a network that is used for nothing else: see <see cref="SiteBootstrap.HaveOthersAllDataAsync"/>.
+    /// Connects to the other nodes and runs <see cref="SiteBootstrap.HaveOthersAllDataAsync"/>. Call this instead of
+    /// <see cref="StartAsync"/>, on an instance that is used for nothing else.
     /// </summary>
     public async Task<bool> HaveOthersAllDataAsync(CancellationToken cancellationToken)
     {
@@ -221,13 +224,15 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
     {
         if (method != PeerMethod.Frame)
             throw new MalformedFrameException($"it sent {method} without expecting a reply");
-        // While this node starts, frames are lost, and the other node learns that.
+        // Frames that arrive while this node is starting are dropped. The sender learns of the loss later and resends.
         Volatile.Read(ref _groups).Consensus?.Receive(fromNode, method, message);
     }
 
     public ValueTask DisposeAsync() => _peers.DisposeAsync();
 
-    /// <summary>This node's term of a group; null: its disk was lost or is a copy, so the stored term cannot be trusted.</summary>
+    /// <summary>
+    /// Returns this node's term in a group. Null if the node's disk was lost or is a copy, so that the stored term cannot be trusted.
+    /// </summary>
     private long? KnownTerm(long group)
     {
         if (Volatile.Read(ref _groups).Find(group) is { } running)
@@ -268,26 +273,26 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
 /// </summary>
 internal interface ISiteGroups
 {
-    /// <summary>Null: it does not run here.</summary>
+    /// <summary>Returns the group with the given id, or null if it is not running on this node.</summary>
     TableGroup? Find(long groupId);
 
     /// <summary>Answers a <see cref="MembersRequest"/>.</summary>
-    /// <exception cref="IOException">The group does not run here, or lags.</exception>
+    /// <exception cref="IOException">The group is not running on this node, or has not committed the requested index.</exception>
     ReadOnlyMemory<byte> TellMembers(long groupId, ReadOnlyMemory<byte> request);
 
-    /// <summary>This node was removed from the site, and stops.</summary>
+    /// <summary>Stops this node because it was removed from the site.</summary>
     void Leave(long toldBy);
 
     /// <inheritdoc cref="SiteMembership.HandleAsync"/>
     Task<ReadOnlyMemory<byte>> ChangeNodesAsync(ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
 
-    /// <summary>Null: the node is starting.</summary>
+    /// <summary>The free disk space of the site's nodes. Null while this node is starting.</summary>
     SiteDisks? Disks { get; }
 
-    /// <summary>Null: the node is starting.</summary>
+    /// <summary>This node's Raft engine. Null while the node is starting.</summary>
     INodeConsensus? Consensus { get; }
 
     /// <summary>Fetches another node's staged snapshot in the background.</summary>
-    /// <returns>It is here.</returns>
+    /// <returns>True if this node already has the snapshot.</returns>
     bool Stage(long fromNode, long groupId, UInt128 files);
 }

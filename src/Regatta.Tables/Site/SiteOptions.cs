@@ -8,27 +8,27 @@ namespace Regatta.Tables.Site;
 /// </summary>
 public sealed record SiteOptions
 {
-    /// <summary>The site's name: nodes of other names are refused.</summary>
+    /// <summary>The site's name. Connections from nodes with a different site name are refused.</summary>
     public required string Name { get; init; }
 
     /// <summary>
-    /// HOST:PORT of every node by its id, this one included; 1 to 7 of them, the same on all nodes. Those that <see cref="SiteMembership"/>
-    /// has changed are stored in the data directory.
+    /// The configured HOST:PORT of each of the 1 to 7 nodes, by id, including this node. Must be the same on all nodes. Later changes made
+    /// through <see cref="SiteMembership"/> are stored in the data directory.
     /// </summary>
     public required IReadOnlyDictionary<long, string> Members { get; init; }
 
     /// <summary>ADDRESS:PORT on which this node listens for the others.</summary>
     public required string ListenAddress { get; init; }
 
-    /// <summary>As <see cref="PeerNetworkOptions.Certificates"/>.</summary>
+    /// <summary>The TLS certificates for connections between nodes. See <see cref="PeerNetworkOptions.Certificates"/>.</summary>
     public CertificateStore? Certificates { get; init; }
 
     /// <summary>
-    /// The history of a site that is founded now: a new one, or for a follower site that of the leader site, once that answers. Null: a
-    /// node with an empty disk joins a site that exists.
+    /// Returns the history id for a site that is being created: a new random id for a leader site, or the leader site's id for a follower
+    /// site. If null, a node with an empty disk never creates a site, and joins an existing one instead.
     /// </summary>
     public Func<CancellationToken, Task<Guid>>? NewHistory { get; init; } = static _ => Task.FromResult(Guid.NewGuid());
 
-    /// <summary>Snapshots that this node fetches at a time. 1 or more.</summary>
+    /// <summary>The maximum number of snapshots that this node fetches concurrently. At least 1.</summary>
     public int SnapshotFetches { get; init; } = 2;
 }

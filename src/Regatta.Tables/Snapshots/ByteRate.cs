@@ -4,7 +4,7 @@ namespace Regatta.Tables.Snapshots;
 /// A rate limit (token bucket). A request that exceeds the remaining tokens waits until the debt is paid off, so requests are served in
 /// order. Thread-safe.
 /// </summary>
-/// <param name="bytesPerSecond">0: unlimited.</param>
+/// <param name="bytesPerSecond">The rate limit, or 0 for no limit.</param>
 /// <param name="largest">Maximum bytes of one request; the burst is this or one second's worth, whichever is larger.</param>
 internal sealed class ByteRate(long bytesPerSecond, int largest, TimeProvider time)
 {
@@ -40,7 +40,7 @@ internal sealed class ByteRate(long bytesPerSecond, int largest, TimeProvider ti
             _free = Math.Min(_burst, _free + (time.GetElapsedTime(_filledAt, now).TotalSeconds * bytesPerSecond));
             _filledAt = now;
             _free -= bytes;
-            // Rounded up, so that the debt is certainly paid off after the wait.
+            // Round the wait up, so that the token balance is no longer negative afterwards.
             return _free >= 0 ? TimeSpan.Zero : TimeSpan.FromMilliseconds(Math.Ceiling(-_free * 1000 / bytesPerSecond));
         }
     }

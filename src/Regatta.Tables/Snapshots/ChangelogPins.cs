@@ -3,20 +3,22 @@ using Regatta.Transport;
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>
-/// Keeps the changes after a snapshot until the site that fetches it has caught up. Otherwise a transfer that takes longer than the
-/// changelog is kept would be followed by the next one, without end. The changelog's limit of bytes still applies. Thread-safe.
+/// Keeps the changelog from being compacted past a snapshot until the site that fetches the snapshot has caught up. Otherwise a transfer
+/// that outlasts the changelog's retention would need another snapshot, over and over. The changelog's size limit still applies.
+/// Thread-safe.
 /// </summary>
 public sealed class ChangelogPins(TimeProvider time)
 {
     private const int MostPins = 4096;
 
-    // After its last request a site still copies the snapshot to its other nodes.
+    // How long revisions stay pinned after a site's last request. The site needs this time to copy the snapshot to its other nodes.
     private static readonly TimeSpan Idle = TimeSpan.FromMinutes(5);
 
-    // No site may suspend the limits for good.
+    // The maximum lifetime of a pin, so that no site can block changelog compaction forever.
     private static readonly TimeSpan Longest = TimeSpan.FromHours(12);
 
-    // For a staged table a site subscribes twice: before and after the installation.
+    // How long a pin outlives its release. For a staged table, a site subscribes to the changes twice: before and after it installs the
+    // snapshot.
     private static readonly TimeSpan Linger = TimeSpan.FromSeconds(5);
 
     private readonly long _started = time.GetTimestamp();
@@ -24,7 +26,10 @@ public sealed class ChangelogPins(TimeProvider time)
 
     private TimeSpan Now => time.GetElapsedTime(_started);
 
-    /// <summary>Notes an answer to another site's request for files. Opening a snapshot pins its revision; others renew that.</summary>
+    /// <summary>
+    /// Records a reply to another site's snapshot request. Opening a snapshot pins its revision in the changelog; later requests renew the
+    /// pin.
+    /// </summary>
     public void Note(Guid fetch, long groupId, byte call, ReadOnlySpan<byte> reply)
     {
         SnapshotManifest? opened = (PeerMethod)call == PeerMethod.SnapshotOpen ? SnapshotOpenReply.Decode(reply).Manifest : null;
@@ -37,7 +42,7 @@ public sealed class ChangelogPins(TimeProvider time)
         }
     }
 
-    /// <summary>A site has been sent all changes after a revision. That ends one pin of this revision, if there is any.</summary>
+    /// <summary>Releases one pin at the given revision, if any. Called when a site has been sent all changes after that revision.</summary>
     public void Release(long groupId, long revision)
     {
         lock (_pins)

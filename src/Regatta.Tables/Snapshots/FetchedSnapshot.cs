@@ -11,6 +11,6 @@ namespace Regatta.Tables.Snapshots;
 /// <param name="Files">The hash that identifies the snapshot's content.</param>
 internal sealed record FetchedSnapshot(long Group, SnapshotPaths Paths, AppliedState Applied, long LeaderTerm, UInt128 Files)
 {
-    /// <summary>See <see cref="StateSwitch.Members"/>.</summary>
+    /// <summary>The group's members as reported by the serving node. See <see cref="StateSwitch.Members"/>.</summary>
     public GroupMembers? Members { get; init; }
 }

@@ -1,13 +1,13 @@
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>The files of one state of a table. They do not change, and disposing deletes them. Thread-safe.</summary>
+/// <summary>The immutable files of a point-in-time copy of a table. Disposing deletes them. Thread-safe.</summary>
 public interface ITableFiles : IAsyncDisposable
 {
     SnapshotManifest Manifest { get; }
 
     /// <param name="file">Index in the manifest, from 0.</param>
-    /// <param name="count">1 to 1 MiB; within the file.</param>
-    /// <exception cref="InvalidDataException">The manifest has no such part.</exception>
+    /// <param name="count">The number of bytes to read, from 1 byte to 1 MiB. The range must lie within the file.</param>
+    /// <exception cref="InvalidDataException">The file index or the byte range is out of bounds.</exception>
     /// <exception cref="IOException">The table was deleted.</exception>
     Task<ReadOnlyMemory<byte>> ReadAsync(int file, long offset, int count, CancellationToken cancellationToken);
 }

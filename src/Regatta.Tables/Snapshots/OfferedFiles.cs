@@ -10,7 +10,7 @@ namespace Regatta.Tables.Snapshots;
 /// <param name="read">Reads a byte range, given the index of the file in the manifest, an offset and a count. Called concurrently.</param>
 public sealed class OfferedFiles(SnapshotManifest manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read)
 {
-    /// <summary>A <see cref="RemoteSiteCall"/>.</summary>
+    /// <summary>Answers one snapshot request (open, read or close). Can be passed as a <see cref="RemoteSiteCall"/>.</summary>
     public async Task<ReadOnlyMemory<byte>> AnswerAsync(byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
         switch ((PeerMethod)call)
@@ -21,7 +21,7 @@ public sealed class OfferedFiles(SnapshotManifest manifest, Func<int, long, int,
                 return SnapshotCloseRequest.Reply;
             default:
                 SnapshotReadRequest part = SnapshotReadRequest.Decode(request.Span);
-                // The node continues an interrupted fetch of other files.
+                // A different id means that the node is resuming the fetch of an earlier snapshot. "Gone" makes it open this one instead.
                 if (part.Id != manifest.Id)
                     return SnapshotReadReply.Gone;
                 ReadOnlyMemory<byte> bytes = await read(part.File, part.Offset, part.Count, cancellationToken).ConfigureAwait(false);

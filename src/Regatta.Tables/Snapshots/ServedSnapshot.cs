@@ -3,7 +3,9 @@ using Regatta.Storage;
 
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>Each kind of reader has its own limit, so that none can keep another from its snapshots.</summary>
+/// <summary>
+/// The kind of client that downloads a snapshot. Each kind has its own limit on open snapshots, so that it cannot starve the others.
+/// </summary>
 internal enum SnapshotReader
 {
     Node,
@@ -21,31 +23,35 @@ internal sealed class ServedSnapshot(Guid id, long group, UInt128 staged, string
 
     public long Group => group;
 
-    /// <summary>Hash of the staged snapshot that it is a copy of; 0: it was made from the table.</summary>
+    /// <summary>
+    /// The hash of the staged (not yet installed) snapshot that this one copies, or 0 if this one was taken from the live table.
+    /// </summary>
     public UInt128 Staged => staged;
 
-    /// <summary>Nodes that have opened it and not closed it. A set, not a count, because requests may be repeated.</summary>
+    /// <summary>
+    /// The nodes that have this snapshot open. A set rather than a count, because open and close requests can be repeated.
+    /// </summary>
     public HashSet<long> Users { get; } = [];
 
-    /// <summary>For whom it was created. It counts towards that limit.</summary>
+    /// <summary>The kind of client that this snapshot was created for, and whose limit it counts towards.</summary>
     public SnapshotReader Reader { get; init; }
 
-    /// <summary>Reads under way.</summary>
+    /// <summary>The number of reads in progress.</summary>
     public int Reading { get; set; }
 
-    /// <summary>When it was opened or read last; a timestamp.</summary>
+    /// <summary>The timestamp at which the snapshot was last opened or read.</summary>
     public long UsedAt { get; set; }
 
-    /// <summary>Timestamp of its completion.</summary>
+    /// <summary>The timestamp at which the snapshot became ready.</summary>
     public long MadeAt { get; set; }
 
-    /// <summary>Null until it is complete.</summary>
+    /// <summary>The snapshot's file list. Null while the snapshot is being created.</summary>
     public SnapshotManifest? Manifest { get; set; }
 
-    /// <summary>Completes when the snapshot is complete, or with its failure. Independent of the request that started it.</summary>
+    /// <summary>The task that creates the snapshot. It keeps running if the request that started it is cancelled.</summary>
     public Task<SnapshotManifest> Making { get; set; } = Task.FromException<SnapshotManifest>(new InvalidOperationException("not begun"));
 
-    /// <summary>Takes as long as the disk needs to read the whole table.</summary>
+    /// <summary>Creates the checkpoint and hashes its files. Slow, because it reads the whole table.</summary>
     public SnapshotManifest Make(SnapshotOrigin origin, CancellationToken cancellationToken)
     {
         origin.Checkpoint(directory);
@@ -94,8 +100,8 @@ internal sealed class ServedSnapshot(Guid id, long group, UInt128 staged, string
     }
 
     /// <summary>
-    /// Also deletes temporary directories of a failed checkpoint, whose links use disk space. Not synced: the scratch directory is emptied
-    /// at every start.
+    /// Deletes the snapshot, and any temporary directories that a failed checkpoint has left. Needs no sync, because the scratch directory
+    /// is emptied at every start.
     /// </summary>
     public void Delete()
     {

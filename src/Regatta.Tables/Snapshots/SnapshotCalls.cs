@@ -14,7 +14,7 @@ internal sealed class SnapshotCalls(IPeer peer, long group, SnapshotFetchOptions
         return SnapshotOpenReply.Decode(reply.Span);
     }
 
-    /// <summary>Reads the chunks in their order, a few ahead. The last one may be null: the snapshot is gone.</summary>
+    /// <summary>Reads the chunks in order, prefetching a few. Yields null and ends if the other node has deleted the snapshot.</summary>
     public async IAsyncEnumerable<ReadOnlyMemory<byte>?> ReadAsync(
         Guid id, IEnumerable<SnapshotChunk> chunks, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
@@ -62,7 +62,7 @@ internal sealed class SnapshotCalls(IPeer peer, long group, SnapshotFetchOptions
             }
             catch (InvalidDataException) when (repeats < options.MaxRepeats)
             {
-                // Damaged on the way: request it again.
+                // The chunk was damaged in transit; request it again.
             }
         }
     }

@@ -10,7 +10,7 @@ internal readonly record struct SnapshotCloseRequest(Guid Id)
 
     public byte[] Encode() => [Format, .. Id.ToByteArray(bigEndian: true)];
 
-    /// <exception cref="InvalidDataException">It is malformed.</exception>
+    /// <exception cref="InvalidDataException">The message is malformed.</exception>
     public static SnapshotCloseRequest Decode(ReadOnlySpan<byte> message)
     {
         SnapshotMessageReader reader = new(message, "A request to close a snapshot", Format);
@@ -19,7 +19,7 @@ internal readonly record struct SnapshotCloseRequest(Guid Id)
         return request;
     }
 
-    /// <exception cref="InvalidDataException">It is malformed.</exception>
+    /// <exception cref="InvalidDataException">The message is malformed.</exception>
     public static void DecodeReply(ReadOnlySpan<byte> message) =>
         new SnapshotMessageReader(message, "The reply to a request to close a snapshot", Format).End();
 }

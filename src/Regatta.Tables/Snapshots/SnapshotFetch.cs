@@ -23,8 +23,8 @@ internal sealed partial class SnapshotFetch(
     private readonly SnapshotFiles _files = new(paths);
 
     /// <param name="least">The minimum index and revision of the snapshot.</param>
-    /// <exception cref="PeerUnavailableException">As the peer said; call again.</exception>
-    /// <exception cref="PeerCallException">As the peer said; call again.</exception>
+    /// <exception cref="PeerUnavailableException">The other node is unreachable; call again.</exception>
+    /// <exception cref="PeerCallException">The other node answered with an error; call again.</exception>
     /// <exception cref="SnapshotUnavailableException">The node has no snapshot now; call again later.</exception>
     /// <exception cref="TimeoutException">A call was not answered in time; call again.</exception>
     /// <exception cref="InvalidDataException">
@@ -73,7 +73,7 @@ internal sealed partial class SnapshotFetch(
         return manifest;
     }
 
-    /// <returns>False: the snapshot is gone.</returns>
+    /// <returns>False if the serving node has deleted the snapshot.</returns>
     private async Task<bool> PullAsync(SnapshotCalls calls, long node, SnapshotManifest manifest, CancellationToken cancellationToken)
     {
         Dictionary<string, int> damaged = [];
@@ -105,7 +105,7 @@ internal sealed partial class SnapshotFetch(
         }
     }
 
-    /// <summary>A full disk would stop the node, and again at every start.</summary>
+    /// <summary>Refuses a snapshot that would fill the disk, because a full disk would stop the node now and after every restart.</summary>
     private void ThrowIfTooLarge(long bytes)
     {
         long free = FreeSpace.BytesAvailable(paths.Root);
@@ -116,7 +116,8 @@ internal sealed partial class SnapshotFetch(
     }
 
     /// <summary>
-    /// Continues after the last complete chunk. A complete file that is not checked yet, or an empty one, still needs one step.
+    /// Adds the chunks that a file still lacks to the list. An empty or fully downloaded file gets one zero-length chunk, so that it is
+    /// still verified.
     /// </summary>
     private void AddMissing(SnapshotFile file, int number, List<SnapshotChunk> missing)
     {
@@ -131,8 +132,8 @@ internal sealed partial class SnapshotFetch(
         while (offset < file.Bytes);
     }
 
-    /// <summary>Fetches and writes the chunks, and checks each file when its last one is there.</summary>
-    /// <returns>Names of files that did not match; null: the snapshot is gone.</returns>
+    /// <summary>Fetches and writes the chunks, and verifies each file's hash after its last chunk.</summary>
+    /// <returns>The names of files with a wrong hash. A null item means that the serving node has deleted the snapshot.</returns>
     private async IAsyncEnumerable<string?> WriteAsync(
         SnapshotCalls calls, SnapshotManifest manifest, List<SnapshotChunk> chunks,
         [EnumeratorCancellation] CancellationToken cancellationToken)

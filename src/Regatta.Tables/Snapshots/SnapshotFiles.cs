@@ -9,8 +9,8 @@ namespace Regatta.Tables.Snapshots;
 /// manifest and synced. Files under <c>parts/</c> are incomplete, and are verified once they are complete. Not thread-safe.
 /// </summary>
 /// <remarks>
-/// The manifest is stored as received, as a <see cref="SnapshotOpenReply"/>. If it is damaged, the fetch starts
-/// again: it only saves traffic.
+/// The manifest is stored as received, as a <see cref="SnapshotOpenReply"/>. It is needed only to resume a download, so if it is damaged
+/// the fetch simply starts over.
 /// </remarks>
 internal sealed class SnapshotFiles(SnapshotPaths paths)
 {
@@ -42,7 +42,7 @@ internal sealed class SnapshotFiles(SnapshotPaths paths)
             DurableFile.CreateDirectory(directory);
             foreach (string path in Directory.EnumerateFiles(directory).Where(path => !kept.Contains(Path.GetFileName(path))))
                 File.Delete(path);
-            // Otherwise a power loss could restore a file of the previous snapshot under this manifest.
+            // Sync the deletions first, or a power loss could bring back a file of the previous snapshot under the new manifest.
             DurableFile.SyncDirectory(directory);
         }
 
@@ -73,7 +73,7 @@ internal sealed class SnapshotFiles(SnapshotPaths paths)
     }
 
     /// <summary>Checks and syncs a file after its last byte. A file that does not match is deleted.</summary>
-    /// <returns>The file is complete and matches.</returns>
+    /// <returns>True if the file's length and hash match the manifest.</returns>
     public bool Complete(SnapshotFile file, CancellationToken cancellationToken)
     {
         string part = PartPath(file);

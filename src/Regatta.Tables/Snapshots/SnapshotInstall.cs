@@ -19,15 +19,15 @@ internal static class SnapshotInstall
 {
     /// <summary>Replaces the state of a table that is open. Its readers keep the former state until they end.</summary>
     /// <param name="replaced">
-    /// The former state differs from the leader's history: it is quarantined with this record, and its log is deleted. Null: it is an older
-    /// part of the same history.
+    /// Set if the old copy has diverged from the leader's history: the copy is quarantined with this record, and its log is deleted. Null
+    /// if the old copy is merely behind.
     /// </param>
-    /// <returns>False: the table has reached the snapshot's index itself. The snapshot was deleted.</returns>
+    /// <returns>False if the table had already reached the snapshot's index, in which case the snapshot is discarded.</returns>
     /// <exception cref="InvalidOperationException">
     /// The log starts after the snapshot, so a newer one is needed. Nothing was changed.
     /// </exception>
     /// <exception cref="InvalidDataException">The snapshot does not contain what it should. Nothing was changed.</exception>
-    /// <exception cref="StorageException">The same, or the disk cannot be written.</exception>
+    /// <exception cref="StorageException">The snapshot is damaged, or the disk cannot be written.</exception>
     public static bool Run(StoredGroupState state, RaftLogStore log, FetchedSnapshot snapshot, ReplacedHistory? replaced)
     {
         if (replaced is null && state.Store.Applied.Index >= snapshot.Applied.Index)
@@ -54,8 +54,11 @@ internal static class SnapshotInstall
         return true;
     }
 
-    /// <summary>Gives a table its first state on this disk, together with this node's vote.</summary>
-    /// <param name="vote">A node id: the leader in the snapshot's term: the lost disk may have voted for it.</param>
+    /// <summary>Installs the snapshot of a table that is not on this disk yet, and records this node's vote in the same write.</summary>
+    /// <param name="vote">
+    /// The id of the leader that served the snapshot. This node may have voted for that leader before losing its disk, and must not vote
+    /// for another node in the same term.
+    /// </param>
     /// <exception cref="StorageException">The disk cannot be written.</exception>
     public static async Task RunAsync(TableStates states, RaftLogStore log, FetchedSnapshot snapshot, long vote)
     {

@@ -13,7 +13,7 @@ internal ref struct SnapshotMessageReader
     private readonly string _name;
     private int _position;
 
-    /// <param name="name">First words of error messages: "A request to ...".</param>
+    /// <param name="name">The message's name, with which error texts begin, such as "A request to open a snapshot".</param>
     /// <param name="format">The only format that this version knows.</param>
     public SnapshotMessageReader(ReadOnlySpan<byte> message, string name, byte format)
     {
@@ -36,15 +36,15 @@ internal ref struct SnapshotMessageReader
 
     public UInt128 UInt128() => BinaryPrimitives.ReadUInt128LittleEndian(Fixed(16));
 
-    /// <summary>Big-endian, as it is printed.</summary>
+    /// <summary>Reads a GUID in big-endian byte order, which matches its text form.</summary>
     public Guid Guid() => new(Fixed(16), bigEndian: true);
 
-    /// <summary>An index, term, count or length: never negative.</summary>
+    /// <summary>Reads an index, term, count or length, and throws if it is negative.</summary>
     public long Natural(string what) => Int64() is >= 0 and var value ? value : throw Malformed($"{what} is negative");
 
     public int SmallNatural(string what) => Int32() is >= 0 and var value ? value : throw Malformed($"{what} is negative");
 
-    /// <summary>A length of one byte, and as many ASCII characters.</summary>
+    /// <summary>Reads an ASCII string with a one-byte length prefix.</summary>
     public string Text() => Encoding.ASCII.GetString(Fixed(Byte()));
 
     public readonly void End()

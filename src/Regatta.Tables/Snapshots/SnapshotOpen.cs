@@ -32,7 +32,7 @@ internal readonly record struct SnapshotOpenRequest(long LeastIndex, long LeastR
         return message;
     }
 
-    /// <exception cref="InvalidDataException">It is malformed.</exception>
+    /// <exception cref="InvalidDataException">The message is malformed.</exception>
     public static SnapshotOpenRequest Decode(ReadOnlySpan<byte> message)
     {
         SnapshotMessageReader reader = new(message, "A request to open a snapshot", Format);

@@ -38,7 +38,7 @@ internal sealed class SnapshotPaths
         OfStaged(directory, group).Remove();
     }
 
-    /// <summary>Not synced: leftovers after a crash do no harm.</summary>
+    /// <summary>Deletes the download directory. The deletion is not synced, because leftovers after a crash do no harm.</summary>
     public void Remove()
     {
         if (Directory.Exists(Root))

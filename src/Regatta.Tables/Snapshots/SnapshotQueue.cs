@@ -6,13 +6,19 @@ namespace Regatta.Tables.Snapshots;
 /// </summary>
 internal sealed class SnapshotQueue(TimeProvider time)
 {
-    /// <summary>A place without waiters holds up nobody, and is kept this long for a site that asks again.</summary>
+    /// <summary>
+    /// How long a table keeps its place in the queue after its last waiter has left, in case a site retries. Such a place blocks no other
+    /// table.
+    /// </summary>
     private static readonly TimeSpan Kept = TimeSpan.FromMinutes(1);
 
     private readonly List<Place> _places = [];
     private TaskCompletionSource _moved = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-    /// <summary>Completes when it is worth another try. Take it before trying.</summary>
+    /// <summary>
+    /// Completes when the queue advances or a snapshot is deleted. Read this before trying to open a snapshot, so that no wake-up is
+    /// missed.
+    /// </summary>
     public Task Moved => Volatile.Read(ref _moved).Task;
 
     public void Move() => Interlocked.Exchange(ref _moved, new(TaskCreationOptions.RunContinuationsAsynchronously)).SetResult();
@@ -29,14 +35,14 @@ internal sealed class SnapshotQueue(TimeProvider time)
         }
     }
 
-    /// <summary>How many tables wait before this one.</summary>
+    /// <summary>Returns the number of tables that are waiting ahead of the given place in the queue.</summary>
     public int Before(Place own)
     {
         lock (_places)
             return _places.TakeWhile(place => place != own).Count(static place => place is { Waiters: > 0, IsServed: false });
     }
 
-    /// <summary>The table has a snapshot now. Later requests for it queue at the end.</summary>
+    /// <summary>Records that a table has got its snapshot. Later requests for the table go to the end of the queue.</summary>
     public void Serve(Place own)
     {
         lock (_places)
@@ -51,7 +57,7 @@ internal sealed class SnapshotQueue(TimeProvider time)
         Move();
     }
 
-    /// <summary>A table's place. The queue's lock guards it.</summary>
+    /// <summary>A table's place in the queue. Guarded by the queue's lock.</summary>
     internal sealed class Place(long group)
     {
         public long Group => group;

@@ -27,7 +27,7 @@ internal readonly record struct SnapshotReadRequest(Guid Id, int File, long Offs
         return message;
     }
 
-    /// <exception cref="InvalidDataException">It is malformed, or asks for nothing or too much.</exception>
+    /// <exception cref="InvalidDataException">The request is malformed, or its byte count is zero or too large.</exception>
     public static SnapshotReadRequest Decode(ReadOnlySpan<byte> message)
     {
         SnapshotMessageReader reader = new(message, "A request to read from a snapshot", Format);
@@ -55,7 +55,7 @@ internal static class SnapshotReadReply
 
     public static byte[] Gone => [Format, GoneStatus];
 
-    /// <summary>A reply with space for the bytes, see <see cref="Bytes"/>; seal it after they were written.</summary>
+    /// <summary>Allocates a reply. The caller fills <see cref="Bytes"/>, then calls <c>Seal</c> to add the checksum.</summary>
     public static byte[] New(int count)
     {
         byte[] message = GC.AllocateUninitializedArray<byte>(BytesAt + count);

@@ -14,7 +14,10 @@ internal sealed partial class SnapshotSource
         return reply ?? new SnapshotOpenReply(SnapshotOpenStatus.Busy, null).Encode();
     }
 
-    /// <summary>There may be hundreds of other sites. If they all retried at random, some would wait without bound.</summary>
+    /// <summary>
+    /// Opens a snapshot for another site, in first-come, first-served order. If hundreds of sites simply retried at random, some would
+    /// starve.
+    /// </summary>
     private async Task<byte[]?> OpenInTurnAsync(long node, long group, SnapshotOpenRequest request, CancellationToken cancellationToken)
     {
         using TimeLimit limit = new(options.QueueTimeout, time, cancellationToken, _stopping.Token);
@@ -37,7 +40,7 @@ internal sealed partial class SnapshotSource
         }
     }
 
-    /// <returns>Null: no further snapshot may be created for this request now.</returns>
+    /// <returns>The encoded reply, or null if the limit on open snapshots is reached.</returns>
     private async Task<byte[]?> TryOpenAsync(
         long node, long group, SnapshotOpenRequest request, SnapshotQueue.Place? place, CancellationToken cancellationToken)
     {
@@ -80,7 +83,7 @@ internal sealed partial class SnapshotSource
             await RemoveAsync(unused).ConfigureAwait(false);
             if (snapshot is null)
                 return null;
-            // After a timeout the caller's next request finds it ready.
+            // If this request times out, the snapshot is still created, and the caller's next request reuses it.
             SnapshotManifest manifest = await snapshot.Making.WaitAsync(cancellationToken).ConfigureAwait(false);
             if (request.IsMetBy(manifest.Applied))
                 return new SnapshotOpenReply(
@@ -92,7 +95,8 @@ internal sealed partial class SnapshotSource
     }
 
     /// <summary>
-    /// A snapshot that is recent enough, or may be when it is complete. An old one is reused only if no further one may be created.
+    /// Finds a snapshot to reuse: one that meets the request or is still being created. A snapshot older than ShareAge is reused only if
+    /// the limit on open snapshots is reached.
     /// </summary>
     private ServedSnapshot? Shareable(long group, SnapshotOpenRequest least, bool isFull) =>
         _open.Values.Where(snapshot => snapshot.Group == group && snapshot.Staged == least.Staged).FirstOrDefault(snapshot =>

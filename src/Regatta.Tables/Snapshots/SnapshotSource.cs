@@ -18,7 +18,9 @@ internal sealed partial class SnapshotSource(
     string scratch, Func<long, UInt128, SnapshotOrigin?> find, SnapshotSourceOptions options, TimeProvider time,
     ILogger<SnapshotSource> logger) : IAsyncDisposable
 {
-    /// <summary>Readers from this number on are backups. Nodes of the site have lower numbers, and other sites negative ones.</summary>
+    /// <summary>
+    /// The lowest reader id that denotes a backup. Nodes of this site have lower positive ids, and other sites have negative ids.
+    /// </summary>
     public const long FirstBackupReader = 1L << 32;
 
     private readonly Lock _gate = new();
@@ -77,7 +79,7 @@ internal sealed partial class SnapshotSource(
         foreach (ServedSnapshot snapshot in all)
         {
             await Task.WhenAny(snapshot.Making).WaitAsync(cancellationToken).ConfigureAwait(false);
-            // If this fails, the next call must find the snapshot again.
+            // Delete the files before forgetting the snapshot, so that the next call retries a failed deletion.
             await Task.Run(snapshot.Delete, cancellationToken).ConfigureAwait(false);
             lock (_gate)
                 _open.Remove(snapshot.Id);
@@ -164,7 +166,7 @@ internal sealed partial class SnapshotSource(
         unused.Add(snapshot);
     }
 
-    /// <summary>On another thread: deleting the last link of a large file takes time.</summary>
+    /// <summary>Deletes snapshots on the thread pool, because removing the last hard link to a large file is slow.</summary>
     private Task RemoveAsync(List<ServedSnapshot> snapshots) =>
         snapshots.Count == 0 ? Task.CompletedTask : Task.Run(() => snapshots.ForEach(Delete));
 

@@ -3,21 +3,28 @@ namespace Regatta.Tables.Snapshots;
 /// <summary>Options for serving snapshots: reuse, idle timeout, and limits on their number and bandwidth.</summary>
 internal sealed record SnapshotSourceOptions
 {
-    /// <summary>A snapshot up to this age is reused for the next request; an older one only if no further one may be created.</summary>
+    /// <summary>
+    /// A snapshot up to this age is reused for new requests. An older one is reused only if the limit on open snapshots is reached.
+    /// </summary>
     public TimeSpan ShareAge { get; init; } = TimeSpan.FromSeconds(30);
 
     /// <summary>Unread snapshots are deleted after this time, because their files use disk space.</summary>
     public TimeSpan IdleTimeout { get; init; } = TimeSpan.FromSeconds(60);
 
-    /// <summary>Maximum number of snapshots of all groups, for the other nodes of this site. Other sites get as many.</summary>
+    /// <summary>
+    /// The maximum number of snapshots, across all groups, that are open for nodes of this site. Other sites share a separate limit of the
+    /// same size.
+    /// </summary>
     public int MaxOpen { get; init; } = 3;
 
-    /// <summary>The same for backups.</summary>
+    /// <summary>The maximum number of snapshots, across all groups, that are open for backups.</summary>
     public int MaxOpenForBackups { get; init; } = 32;
 
-    /// <summary>How long a request of another site waits for its turn. Below <see cref="SnapshotFetchOptions.CallTimeout"/>.</summary>
+    /// <summary>
+    /// How long another site's request waits in the queue for a snapshot. Must be below <see cref="SnapshotFetchOptions.CallTimeout"/>.
+    /// </summary>
     public TimeSpan QueueTimeout { get; init; } = TimeSpan.FromSeconds(30);
 
-    /// <summary>Bytes of files per second over all snapshots; 0: unlimited.</summary>
+    /// <summary>The limit on the total rate at which snapshots are sent, or 0 for no limit.</summary>
     public long BytesPerSecond { get; init; }
 }

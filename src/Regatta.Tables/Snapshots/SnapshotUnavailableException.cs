@@ -9,7 +9,7 @@ internal enum SnapshotRefusal
     /// <summary>The node's state is older than requested.</summary>
     Behind = 1,
 
-    /// <summary>Its snapshots were deleted before they could be read.</summary>
+    /// <summary>The node deleted its snapshots before they could be read.</summary>
     Gone = 2,
 }
 

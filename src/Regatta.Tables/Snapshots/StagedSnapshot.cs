@@ -13,7 +13,7 @@ internal static class StagedSnapshot
     {
         using MemoryStream bytes = new();
         using BinaryWriter writer = new(bytes);
-        // Without the fields that differ between nodes: the snapshot's id and the serving node's term.
+        // Leave the fields that differ between nodes out of the hash: the snapshot's id and the serving node's term.
         (manifest with { Id = Guid.Empty, LeaderTerm = 0 }).WriteTo(writer);
         writer.Flush();
         return XxHash128.HashToUInt128(bytes.GetBuffer().AsSpan(0, (int)bytes.Length));

@@ -13,7 +13,7 @@ internal sealed class TableCopy : ITableFiles
 
     public SnapshotManifest Manifest { get; }
 
-    /// <exception cref="IOException">The node already makes as many copies as it may; or its disk failed.</exception>
+    /// <exception cref="IOException">The node has reached its limit on open copies, or its disk failed.</exception>
     internal static async Task<ITableFiles> OpenAsync(
         SnapshotCalls calls, Func<Guid, IDisposable> keep, long leastRevision, CancellationToken cancellationToken)
     {
@@ -30,7 +30,7 @@ internal sealed class TableCopy : ITableFiles
             }
             catch (TimeoutException)
             {
-                // A large table takes longer. The next request waits for the same copy.
+                // Copying a large table can outlast the timeout. Retry: the next request waits for the same copy.
             }
         }
     }

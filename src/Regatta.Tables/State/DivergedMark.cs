@@ -3,12 +3,12 @@ using Regatta.Storage.Files;
 namespace Regatta.Tables.State;
 
 /// <summary>
-/// A file in the directory of a table's state that says: this state differs from a leader's. With it a node that restarts without a
-/// majority does not serve the state. It leaves with the state when that is replaced.
+/// A marker file in a table's database directory, which records that this copy has diverged from a Raft leader's. It keeps a node that
+/// restarts without a quorum from serving the copy. The marker goes away with the directory when the copy is replaced.
 /// </summary>
 internal static class DivergedMark
 {
-    /// <summary>Durable when it returns.</summary>
+    /// <summary>Creates the marker file in the given directory and syncs it.</summary>
     public static void Set(string state)
     {
         if (!IsIn(state))
@@ -25,7 +25,7 @@ internal static class DivergedMark
         }
         catch (IOException)
         {
-            // The state is being deleted. A mark that stays only makes the next start wait for a majority.
+            // The directory is being deleted. A leftover marker is harmless: it only makes the next start wait for a quorum.
         }
     }
 

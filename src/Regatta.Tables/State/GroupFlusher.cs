@@ -11,14 +11,14 @@ namespace Regatta.Tables.State;
 internal sealed class GroupFlusher(EntryLog log, IGroupState state, GroupOptions options, TimeProvider time)
 {
     /// <summary>
-    /// RocksDB may have flushed by itself. With less unflushed log than this part of <see cref="GroupOptions.FlushBytes"/> that is
-    /// unlikely, and asking would cost a read per table and second.
+    /// We check whether RocksDB has flushed on its own only once the unflushed log reaches <see cref="GroupOptions.FlushBytes"/> divided by
+    /// this number. An earlier flush is unlikely, and checking costs one read per table per second.
     /// </summary>
     private const int LeastPart = 256;
 
     private long _flushed = state.Flushed.Index;
 
-    /// <summary>Timestamp; 0 if everything is flushed or RunAsync has not seen the new entries yet.</summary>
+    /// <summary>The timestamp at which RunAsync first saw unflushed entries, or 0 if it has seen none since the last flush.</summary>
     private long _unflushedSince;
 
     /// <summary>Index up to which the state is known to be on disk.</summary>
@@ -40,13 +40,13 @@ internal sealed class GroupFlusher(EntryLog log, IGroupState state, GroupOptions
             Volatile.Write(ref _unflushedSince, 0);
         else
             Flush(applied, now);
-        // Also without a flush: a clean stop flushes, and the next start compacts the log.
+        // Compact even if nothing was flushed now, because a clean stop flushes but leaves log compaction to the next start.
         await compact(Flushed, options.RetainedLogBytes).ConfigureAwait(false);
     }
 
     private void Flush(long applied, bool now)
     {
-        // RocksDB also flushes when its write buffers are full.
+        // Refresh the flushed index, because RocksDB also flushes on its own when its write buffers are full.
         if (now || UnflushedBytes >= options.FlushBytes / LeastPart)
             Volatile.Write(ref _flushed, state.Flushed.Index);
         if (!now && !IsDue(applied))

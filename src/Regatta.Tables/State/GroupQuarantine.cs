@@ -18,13 +18,13 @@ internal static class GroupQuarantine
     private const string LogName = "log";
     internal const string StatesName = "states";
 
-    /// <summary>Bytes of records per write of the copy.</summary>
+    /// <summary>The number of bytes per write batch when a log is copied to quarantine.</summary>
     private const long BatchBytes = 4 << 20;
 
     private static readonly RaftLogOptions SmallLog = new() { WriteBufferBytes = 4 << 20, WriteBuffers = 2, BlockCacheBytes = 1 << 20 };
 
     /// <returns>The directory that contains the group now.</returns>
-    /// <exception cref="IOException">It could not be moved. What was not moved is unchanged.</exception>
+    /// <exception cref="IOException">The group could not be moved completely. The remaining data is unchanged.</exception>
     /// <exception cref="InvalidDataException">A record of its log is damaged. The group was not moved.</exception>
     public static async Task<string> MoveAsync(NodeDirectory directory, RaftLogStore log, long group)
     {
@@ -45,8 +45,8 @@ internal static class GroupQuarantine
         return target;
     }
 
-    /// <summary>Moves a group's former state of another history to quarantine. Durable when it returns.</summary>
-    /// <param name="state">Its directory; nothing there may be open.</param>
+    /// <summary>Durably moves a table's old, diverged database to quarantine.</summary>
+    /// <param name="state">The database's directory. The database must be closed.</param>
     public static void Keep(NodeDirectory directory, long group, string state)
     {
         string target = Unfinished(directory.QuarantinePath(group));
@@ -58,7 +58,9 @@ internal static class GroupQuarantine
     /// <summary>The group whose data a quarantine directory holds.</summary>
     public static long GroupOf(string directory) => long.Parse(Path.GetFileName(directory).Split('-')[0], CultureInfo.InvariantCulture);
 
-    /// <summary>The first free directory name: a group may be restored from quarantine and moved there again.</summary>
+    /// <summary>
+    /// Returns the first quarantine directory name that no finished move has used. The same group can be quarantined more than once.
+    /// </summary>
     private static string Unfinished(string path)
     {
         string candidate = path;

@@ -18,10 +18,10 @@ internal interface IGroupState : IDisposable
     /// <summary>Estimated bytes on disk and in write buffers.</summary>
     long Bytes { get; }
 
-    /// <summary>0 when the changelog is empty.</summary>
+    /// <summary>The oldest revision in the changelog, or 0 if the changelog is empty.</summary>
     long OldestRevision { get; }
 
-    /// <summary>As <see cref="TableStore.HasManyDeletions"/>.</summary>
+    /// <summary>Whether so many deletions have accumulated that a flush is due. See <see cref="TableStore.HasManyDeletions"/>.</summary>
     bool HasManyDeletions { get; }
 
     /// <summary>Error of RocksDB's background work; null if there is none. After an error the node must stop.</summary>
@@ -40,8 +40,8 @@ internal interface IGroupState : IDisposable
     /// <summary>
     /// Replaces the table's state by a staged snapshot. Durable when it returns; readers are not blocked. Only the applier calls this.
     /// </summary>
-    /// <param name="record">Makes the log name the new state; completes when that is synced.</param>
-    /// <returns>False: the state is not on this node.</returns>
+    /// <param name="record">Records in the Raft log that the table uses the new database. Completes when that record is synced.</param>
+    /// <returns>False if this node does not have the snapshot.</returns>
     /// <exception cref="InvalidDataException">The staged snapshot is damaged. The node must stop.</exception>
     bool TryInstall(InstallCommand install, long index, long term, Func<UInt128, Task> record);
 

@@ -61,7 +61,7 @@ internal sealed class ReplaceableStore(TableStore first, Func<bool> isDiskLow) :
             }
             catch (TableClosedException) when (seen != _current)
             {
-                // Replaced meanwhile.
+                // The store was replaced during the call; retry with the new one.
             }
         }
     }
@@ -90,7 +90,7 @@ internal sealed class ReplaceableStore(TableStore first, Func<bool> isDiskLow) :
             }
             catch (TableClosedException) when (seen != _current)
             {
-                // Replaced meanwhile.
+                // The store was replaced during the call; retry with the new one.
             }
         }
     }

@@ -21,16 +21,20 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
 {
     private const string FileName = "replaced.json";
 
-    /// <summary>Number of the site epoch whose leader site has other revisions; 0: the state was replaced for another reason.</summary>
+    /// <summary>
+    /// If the copy was replaced because a new leader site has different revisions, the number of that leader site's epoch; otherwise 0.
+    /// </summary>
     public long Epoch { get; init; }
 
-    /// <summary>The site may no longer have the table, so the state is deleted instead of quarantined.</summary>
+    /// <summary>
+    /// Whether this site is no longer allowed to store the table, so that the old copy is deleted instead of quarantined.
+    /// </summary>
     public bool IsErased { get; init; }
 
     /// <summary>Whether revisions were lost that clients may have seen.</summary>
     public bool HasLostRevisions => FirstRevision <= LastRevision;
 
-    /// <summary>All former states that are quarantined on a node.</summary>
+    /// <summary>Lists all replaced table copies in a node's quarantine directory.</summary>
     internal static IReadOnlyList<ReplacedState> All(NodeDirectory directory)
     {
         if (!Directory.Exists(directory.QuarantineRoot))
@@ -48,16 +52,16 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
     }
 
     /// <summary>
-    /// What a table gives up when its state is replaced by that of a later site epoch: revisions that its former leader site had accepted
-    /// and the new one did not have.
+    /// Finds the revisions that a table loses when it is replaced by a new leader site's copy: those that the old leader site had accepted
+    /// but the new one never received.
     /// </summary>
-    /// <returns>Null: the new state has the whole history of the former one.</returns>
+    /// <returns>Null if the new copy contains the old copy's whole history.</returns>
     internal static ReplacedHistory? GivenUp(string table, ITableReader former, ITableReader next, DateTimeOffset now)
     {
         long last = former.Revision;
         if (next.Epoch <= former.Epoch || last == 0)
             return null;
-        // same < first difference <= different, if both changelogs reach back to it
+        // Binary search. Invariant: same < first differing revision <= different, provided that both changelogs reach back that far.
         long same = 0;
         long different = Math.Min(last, next.Revision) + 1;
         while (different - same > 1)
@@ -76,18 +80,20 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
             : new ReplacedHistory(table, isProven ? same + 1 : former.ReadChain(last).Oldest, last, 0, now) { Epoch = next.Epoch.Number };
     }
 
-    /// <summary>Whether the state in a directory was replaced, or was going to be.</summary>
+    /// <summary>
+    /// Whether the given database directory has a replacement record, which is written just before the database is replaced.
+    /// </summary>
     internal static bool IsIn(string state) => File.Exists(Path.Combine(state, FileName));
 
     /// <summary>Deletes the record of a replacement that a crash prevented.</summary>
     internal static void Forget(string state) => File.Delete(Path.Combine(state, FileName));
 
-    /// <summary>Durable when it returns.</summary>
+    /// <summary>Writes this record to a file and syncs it.</summary>
     /// <param name="state">The directory of the state that will be replaced.</param>
     internal void Write(string state) =>
         DurableFile.Replace(Path.Combine(state, FileName), JsonSerializer.SerializeToUtf8Bytes(this, ReplacedJson.Default.ReplacedHistory));
 
-    /// <summary>Null: the file was changed by hand.</summary>
+    /// <summary>Reads the record from a database directory. Returns null if the file is unreadable or malformed.</summary>
     internal static ReplacedHistory? Read(string state)
     {
         try

@@ -24,10 +24,12 @@ internal sealed class StoredGroupState : IGroupState
     private readonly List<TableStore> _former = [];
     private UInt128 _name;
 
-    /// <summary>There may be further states on disk. Without it each table would cost two directory listings per second.</summary>
+    /// <summary>
+    /// Whether the table might have databases on disk besides the current one. This flag saves two directory listings per table per second.
+    /// </summary>
     private bool _hasOthers = true;
 
-    /// <summary>Timestamp; used only by maintenance.</summary>
+    /// <summary>The timestamp at which maintenance last released disk space.</summary>
     private long _releasedAt;
 
     private StoredGroupState(
@@ -38,7 +40,9 @@ internal sealed class StoredGroupState : IGroupState
         _store = new ReplaceableStore(OpenStore(name), isDiskLow);
     }
 
-    /// <param name="name">The table's state according to the log; null: the log has no record of the group.</param>
+    /// <param name="name">
+    /// The id of the table's current database according to the Raft log, or null if the log has no record of the group.
+    /// </param>
     /// <param name="isDiskLow">True while disk space is low. Then space is released, see <see cref="TableStore.ReleaseSpace"/>.</param>
     /// <exception cref="StorageException">The state is missing, damaged, or of another incarnation. Nothing was changed.</exception>
     public static StoredGroupState Open(
@@ -47,7 +51,7 @@ internal sealed class StoredGroupState : IGroupState
     {
         TableStates states = directory.States(spec.GroupId);
         UInt128 current = name ?? TableStates.First;
-        // A lost state must not be taken for a new table.
+        // Fail if the database is missing, rather than mistaking the table for a new, empty one.
         if (!states.Holds(current) && (current != TableStates.First || states.Names.Count > 0))
             throw new StorageCorruptionException(
                 $"{states.PathOf(current)} is missing: it is the state of table '{spec.Name}' according to the Raft log. Put it back; or, "
@@ -68,7 +72,9 @@ internal sealed class StoredGroupState : IGroupState
 
     public ITableStore Store => _store;
 
-    /// <summary>Returns <see cref="ChangelogLimits.Pinned"/>. Set it before the group starts.</summary>
+    /// <summary>
+    /// Returns the oldest revision that the changelog must keep (<see cref="ChangelogLimits.Pinned"/>). Set this before the group starts.
+    /// </summary>
     public Func<long?>? Pinned { get; set; }
 
     /// <summary>The store as of now. It closes when a snapshot replaces it.</summary>
@@ -105,7 +111,7 @@ internal sealed class StoredGroupState : IGroupState
         return true;
     });
 
-    /// <summary>As <see cref="TableStore.Checkpoint"/>.</summary>
+    /// <summary>Creates a copy of the table in the given directory. See <see cref="TableStore.Checkpoint"/>.</summary>
     public void Checkpoint(string directory) => _store.Use(store =>
     {
         store.Checkpoint(directory);
@@ -137,21 +143,25 @@ internal sealed class StoredGroupState : IGroupState
         return hasMore;
     }
 
-    /// <summary>Whether a staged snapshot is on this disk, or is the table's state already. Durable when it returns true.</summary>
+    /// <summary>
+    /// Whether the snapshot with the given hash is durably on this disk, either awaiting installation or already installed.
+    /// </summary>
     public bool Holds(UInt128 files)
     {
         lock (_exchange)
             return (files == _name || Staged().Contains(files)) && _states.Holds(files);
     }
 
-    /// <summary>The directory of a staged snapshot; null: it is not here, or was installed.</summary>
+    /// <summary>
+    /// Returns the directory of a snapshot that awaits installation. Null if the snapshot is missing or already installed.
+    /// </summary>
     public string? PathOfStaged(UInt128 files)
     {
         lock (_exchange)
             return Staged().Contains(files) ? _states.PathOf(files) : null;
     }
 
-    /// <summary>How a staged snapshot is proposed to the group. Null: it is damaged or being deleted.</summary>
+    /// <summary>Returns the command that installs a staged snapshot. Null if the snapshot is damaged or being deleted.</summary>
     public InstallCommand? InstallOf(UInt128 name)
     {
         try
@@ -178,8 +188,10 @@ internal sealed class StoredGroupState : IGroupState
         }
     }
 
-    /// <summary>Adds a complete, synced state, to be used at once: <see cref="Sweep"/> would delete it.</summary>
-    /// <returns>Its name.</returns>
+    /// <summary>
+    /// Moves a complete, synced database into the table's directory. Switch to it right away, or <see cref="Sweep"/> will delete it.
+    /// </summary>
+    /// <returns>The id of the added database.</returns>
     public UInt128 Add(string directory)
     {
         lock (_exchange)
@@ -205,16 +217,17 @@ internal sealed class StoredGroupState : IGroupState
         return true;
     }
 
-    /// <summary>Makes another state on this disk the table's. Readers of the former one keep it until they end.</summary>
-    /// <param name="expected">What the state must contain.</param>
+    /// <summary>Switches the table to another database on this disk. Running reads continue on the old database.</summary>
+    /// <param name="expected">The applied state that the new database must have.</param>
     /// <param name="record">
-    /// Makes the log name the new state: a single write, complete when it is synced. The table has the former state
-    /// before it, and the new one after it.
+    /// Records the switch in the Raft log, and completes when that is synced. This single write decides which database the table uses after
+    /// a crash.
     /// </param>
     /// <param name="endsReaders">
-    /// Cancels the readers of the former state, because it was wrong. They are cancelled anyway if it has revisions that the new one lacks.
+    /// Whether to cancel running reads of the old database, because it has diverged. They are always cancelled if the old database has
+    /// revisions that the new one lacks.
     /// </param>
-    /// <exception cref="InvalidDataException">The state contains something else. Nothing was changed.</exception>
+    /// <exception cref="InvalidDataException">The new database does not have the expected applied state. Nothing was changed.</exception>
     /// <exception cref="StorageException">The state is damaged. Nothing was changed.</exception>
     [SuppressMessage(
         "Usage", "VSTHRD002", Justification = "The log has a thread of its own, and nothing may come between the write and the exchange.")]
@@ -233,7 +246,7 @@ internal sealed class StoredGroupState : IGroupState
                     endsReaders = true;
                 }
 
-                // Flush the former state: it goes to quarantine, and its last entries are about to leave the log.
+                // Flush the old database before it is quarantined, because its last entries are about to be deleted from the log.
                 if (endsReaders)
                     Flush();
                 record().GetAwaiter().GetResult();
@@ -252,7 +265,7 @@ internal sealed class StoredGroupState : IGroupState
         }
     }
 
-    /// <summary>Moves states of another history to quarantine, unless they are still being read.</summary>
+    /// <summary>Moves the table's old, diverged databases to quarantine, unless they are still being read.</summary>
     public void Quarantine()
     {
         lock (_exchange)
@@ -269,7 +282,7 @@ internal sealed class StoredGroupState : IGroupState
         }
     }
 
-    /// <summary>Deletes or quarantines states that nobody needs, unless they are still being read.</summary>
+    /// <summary>Deletes or quarantines the table's obsolete databases, unless they are still being read.</summary>
     public void Sweep()
     {
         lock (_exchange)
@@ -316,7 +329,10 @@ internal sealed class StoredGroupState : IGroupState
         }
     }
 
-    /// <summary>Without this record, the state before an erasure could pass for a staged snapshot that is newer.</summary>
+    /// <summary>
+    /// Returns a record of what the switch to the next database discards, or null if nothing is lost. Erasing a table always yields a
+    /// record, because the old database could otherwise be mistaken for a newer staged snapshot.
+    /// </summary>
     private ReplacedHistory? GivenUpFor(ITableReader next) => next.IsErased
         ? new ReplacedHistory(_spec.Name, 1, 0, 0, _environment.Clock.GetUtcNow()) { IsErased = true }
         : ReplacedHistory.GivenUp(_spec.Name, _store, next, _environment.Clock.GetUtcNow());
@@ -334,6 +350,6 @@ internal sealed class StoredGroupState : IGroupState
         name => TableStates.IsContentHash(name) && name != _name && !IsRead(_states.PathOf(name))
             && !ReplacedHistory.IsIn(_states.PathOf(name)));
 
-    /// <summary>It is a former state of this table that has readers, or is not closed yet.</summary>
+    /// <summary>Whether the path belongs to a replaced database of this table that is still open.</summary>
     private bool IsRead(string path) => _former.Exists(former => former.Directory == path);
 }

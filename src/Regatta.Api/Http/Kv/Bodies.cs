@@ -14,7 +14,7 @@ namespace Regatta.Api.Http.Kv;
 /// <summary>The result of a write.</summary>
 internal sealed record Written([property: Description("The table's revision after the write.")] long Revision);
 
-/// <summary>The result of accepting or rejecting a revision.</summary>
+/// <summary>The response to an application that accepts or rejects a revision of a staged release.</summary>
 internal sealed record Acknowledged([property: Description("The id of the release that the answer counts for; 0: none.")] long Release);
 
 /// <summary>A key in a listing or an event.</summary>
@@ -45,7 +45,7 @@ internal sealed record Page(
     [property: Description("Watch after this id to get every change since the first page.")] string EventId,
     [property: Description("Send this as cursor to get the next page. Absent on the last page.")] string? NextCursor)
 {
-    // The memory of a record, apart from its key and value.
+    // The estimated memory use of a record in bytes, excluding its key and value.
     private const int RecordOverhead = 128;
 
     public static Page Of(ReadResult read, ResumePoint origin, bool keysOnly) => new(

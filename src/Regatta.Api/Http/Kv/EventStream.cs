@@ -12,10 +12,11 @@ using Regatta.Server.Kv.Watches;
 
 namespace Regatta.Api.Http.Kv;
 
-/// <summary>Sends one watch as server-sent events. The id of each event is the point right after it.</summary>
+/// <summary>Sends one watch as server-sent events. Each event's id encodes the position from which to resume after that event.</summary>
 /// <remarks>
-/// The response starts with the first event, not when the watch is created: only then is it known that the changelog reaches back far
-/// enough. So a client that cannot resume gets 410, and an EventSource stops retrying. A request for progress ensures a first event.
+/// The response starts with the first event, not when the watch is created, because only then do we know that the start revision is still
+/// in the changelog. So a client that cannot resume gets status 410, which stops an EventSource from retrying. The stream requests a
+/// progress notification to ensure that there is a first event.
 /// </remarks>
 internal sealed class EventStream(HttpContext http, WatchCommand.Create watch) : IWatchClient
 {
@@ -27,7 +28,9 @@ internal sealed class EventStream(HttpContext http, WatchCommand.Create watch) :
 
     private PipeWriter Output => http.Response.BodyWriter;
 
-    /// <summary>Sends the last event of a stream that has started. It has no id, so the client resumes after the event before it.</summary>
+    /// <summary>
+    /// Ends a stream that has already started with an error event. The event has no id, so the client resumes after the previous event.
+    /// </summary>
     public static async Task FailAsync(HttpContext http, Problem problem)
     {
         if (http.RequestAborted.IsCancellationRequested)
@@ -51,12 +54,15 @@ internal sealed class EventStream(HttpContext http, WatchCommand.Create watch) :
                 await SendAsync(changes, cancellationToken);
                 break;
             case WatchMessage.Ended { Error: var error }:
-                // The table has another history. The remedy is the same as after a compaction: list again.
+                // FailedPrecondition means that the table's history differs from the one that the client saw. Report it as a compaction,
+                // because the remedy is the same: list the keys again.
                 throw (error.Kind == ErrorKind.FailedPrecondition ? error with { Kind = ErrorKind.Compacted } : error).ToException();
         }
     }
 
-    /// <summary>JSON escapes line breaks, so the data is one line, and no value can forge an event.</summary>
+    /// <summary>
+    /// Writes one event. JSON escapes line breaks, so the data stays on one line and a stored value cannot inject an event.
+    /// </summary>
     private static void Write(PipeWriter output, string fields, object data)
     {
         Encoding.UTF8.GetBytes($"{fields}\ndata: ", output);
@@ -84,7 +90,7 @@ internal sealed class EventStream(HttpContext http, WatchCommand.Create watch) :
             _next = more
                 ? new WatchStart(change.Revision, (_next.Revision == change.Revision ? _next.Skip : 0) + 1, change.In.Before)
                 : new WatchStart(change.Revision + 1, Skip: 0, change.In.Chain);
-            // The client may not be allowed to see chain hashes.
+            // Keep the chain hash (the hash of the table's history) out of the event id if the client is not allowed to see it.
             if (changes.Chain is null)
                 _next = _next with { Chain = null };
             Write(change.IsDelete ? "delete" : "put", new KeyEvent(change.Revision, Item.Of(change.Record, !change.IsDelete), more));
@@ -94,7 +100,8 @@ internal sealed class EventStream(HttpContext http, WatchCommand.Create watch) :
 
         if (changes.Events.IsEmpty)
         {
-            // A node that lags must not move the client back, for example to the start of a revision that it has in part.
+            // Never move the resume position backwards. A lagging node could otherwise rewind the client, for example to the start of a
+            // revision that the client has partly received.
             if (changes.Header.Revision >= _next.Revision)
                 _next = new WatchStart(changes.Header.Revision + 1, Skip: 0, changes.Chain);
             Write("progress", new KeyEvent(_next.Revision - 1, Item: null, More: _next.Skip > 0));

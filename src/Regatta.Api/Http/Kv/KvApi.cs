@@ -12,7 +12,7 @@ namespace Regatta.Api.Http.Kv;
 /// Serves keys as plain HTTP resources under <c>/v1/</c> (decision 0046). It finds the request's <see cref="Route"/> and runs it under the
 /// same guards as a gRPC call. Thread-safe.
 /// </summary>
-/// <param name="needsName">Anonymous calls are refused; see <see cref="JsonApi"/>.</param>
+/// <param name="needsName">True if anonymous calls must be refused; see <see cref="JsonApi"/>.</param>
 internal sealed class KvApi(Port port, bool needsName, AllowedHosts hosts, KvHandlers handlers, Authorizer access, TimeProvider time)
 {
     private readonly Port _port = port with
@@ -28,7 +28,7 @@ internal sealed class KvApi(Port port, bool needsName, AllowedHosts hosts, KvHan
     /// <param name="started">Returns the <see cref="Handler"/>, or null while the node is starting.</param>
     public static void Map(WebApplication application, Func<RequestDelegate?> started)
     {
-        // Not an endpoint: routing sees the path after ".." was resolved, and that may be part of a key.
+        // Use middleware rather than an endpoint: routing sees the path with ".." already resolved, but ".." can be part of a key.
         application.Use(next => http => Target.Raw(http).StartsWith("/v1/", StringComparison.Ordinal)
             ? started()?.Invoke(http) ?? Problems.SendAsync(http, RestServer.Starting.ToRpcException())
             : next(http));
@@ -39,7 +39,8 @@ internal sealed class KvApi(Port port, bool needsName, AllowedHosts hosts, KvHan
 
     private Task ServeAsync(HttpContext http)
     {
-        // Values share their origin with the web console. A browser must not run them, or embed them in another site's page.
+        // Stored values are served from the same origin as the web console, so forbid browsers to execute them or to embed them in another
+        // website.
         IHeaderDictionary headers = http.Response.Headers;
         headers.XContentTypeOptions = "nosniff";
         headers.ContentSecurityPolicy = "default-src 'none'; frame-ancestors 'none'; sandbox";
@@ -59,7 +60,7 @@ internal sealed class KvApi(Port port, bool needsName, AllowedHosts hosts, KvHan
             return Problems.SendAsync(http, ServerError.NotFound($"unknown path; use one of {paths}").ToRpcException());
         }
 
-        // This also stops cross-site writes: a form can only POST, and a script needs the approval of an OPTIONS request.
+        // Rejecting other methods also stops cross-site writes: a form can only POST, and a script needs a successful OPTIONS preflight.
         headers.Allow = string.Join(", ", atPath.SelectMany(static route => route.Verbs));
         return Reply.Of(Problem.Of(
                 StatusCodes.Status405MethodNotAllowed, "method_not_allowed", ErrorKind.UnknownMethod, $"use one of {headers.Allow}"))

@@ -56,10 +56,11 @@ internal sealed class KvHandlers(
         Reply reply = request.Preconditions.IsKnown(tag)
             ? Reply.NotModified
             : new Reply(StatusCodes.Status200OK, Page.Of(read, origin, query.KeysOnly), Page.SizeOf(read.Page!));
-        // Weak, because the body also has the table's revision, which changes with other keys.
+        // The ETag is weak because the body includes the table's revision, which also changes when unlisted keys are written.
         return reply with { ETag = "W/" + Preconditions.Quote(tag), Revision = read.Header.Revision };
 
-        // After a 304 the client uses the event id of its copy. So its ETag stays valid only while a watch can start there.
+        // After a 304, the client watches from the event id in its cached listing. So the client's ETag stays valid only as long as a watch
+        // can still start from that id.
         string TagOf(ReadResult result)
         {
             string content = RecordTag.Of(result.Page!);
@@ -83,7 +84,7 @@ internal sealed class KvHandlers(
 
     public Task<Reply> DeleteAsync(KvRequest request) => DeleteAsync(request, KeyRange.Single(request.Key()));
 
-    /// <summary>An empty prefix is refused: it is usually a shell variable that was not set.</summary>
+    /// <summary>Deletes all keys with a prefix. Refuses an empty prefix, which usually comes from an unset shell variable.</summary>
     public Task<Reply> DeletePrefixAsync(KvRequest request) => request.Bytes(Parameter.DeletedPrefix) is { Length: > 0 } prefix
         ? DeleteAsync(request, KeyRange.WithPrefix(prefix))
         : throw KvRequest.Invalid("name a key in the path, or add ?prefix=PREFIX; the prefix must not be empty");

@@ -59,7 +59,7 @@ internal sealed class KvRequest
         Problem.Of(StatusCodes.Status404NotFound, "key_not_found", ErrorKind.KeyNotFound,
             "key not found" + (_target.Key.EndsWith('/') ? $"; {ListHint}" : ""));
 
-    /// <returns>Null: the parameter is absent.</returns>
+    /// <returns>Null if the parameter is absent.</returns>
     public byte[]? Bytes(Parameter parameter) => _query.GetValueOrDefault(parameter.Name);
 
     /// <inheritdoc cref="Bytes"/>
@@ -79,7 +79,7 @@ internal sealed class KvRequest
         : long.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out long number) && number >= min && number <= max ? number
         : throw Invalid($"{parameter.Name} must be a number from {min} to {max}");
 
-    /// <returns>Zero: the parameter is absent.</returns>
+    /// <returns>Zero if the parameter is absent.</returns>
     public TimeSpan Duration(Parameter parameter, TimeSpan max) => Text(parameter) is not { } text ? TimeSpan.Zero
         : !DurationText.TryParse(text, out TimeSpan duration, out string? problem) ? throw Invalid($"{parameter.Name} {problem}")
         : duration > TimeSpan.Zero && duration <= max ? duration
@@ -119,7 +119,9 @@ internal sealed class KvRequest
         }
     }
 
-    /// <summary>Users of Consul will try its parameters first.</summary>
+    /// <summary>
+    /// Suggests what to use instead of an unknown query parameter. Covers Consul's parameters, which its users will try first.
+    /// </summary>
     private static string Hint(Route route, string unknown, IEnumerable<string> known) => unknown switch
     {
         "recurse" or "keys" or "prefix" => "for all keys with a prefix, use /v1/kv/TABLE?prefix=PREFIX",

@@ -27,10 +27,10 @@ internal sealed class OpenApiDocument
     private static JsonObject Scalar(string type, string? format = null) => Map(("type", type), ("format", format));
 
     private JsonObject Build() => Map(
-        // Generators support 3.0 better than later versions.
+        // Client generators support OpenAPI 3.0 better than later versions.
         ("openapi", "3.0.3"),
         ("info", Map(("title", "Regatta"), ("version", "1"), ("description", "Read, write and watch keys over HTTP."))),
-        // Relative to this document, which a proxy may serve under any path.
+        // The server URL is relative to this document, because a proxy might serve the API under any path.
         ("servers", List(Map(("url", ".")))),
         // The empty requirement makes the token optional.
         ("security", List(Map(("token", List())), Map())),
@@ -101,7 +101,7 @@ internal sealed class OpenApiDocument
     private JsonObject Property(JsonPropertyInfo property)
     {
         JsonObject schema = Schema(property.PropertyType);
-        // A reference cannot have siblings.
+        // OpenAPI 3.0 ignores fields next to $ref, so wrap the reference in allOf before adding the description.
         if (schema.ContainsKey("$ref"))
             schema = Map(("allOf", List(schema)));
         object[] attributes = property.AttributeProvider!.GetCustomAttributes(inherit: false);

@@ -12,25 +12,27 @@ namespace Regatta.Api.Http.Kv;
 /// <remarks>
 /// Unlike in the RFC, If-Match accepts weak ETags. A proxy that compresses a value weakens its ETag, which still names one exact state.
 /// </remarks>
-/// <param name="knownTag">The query's replacement for If-None-Match; null: none.</param>
+/// <param name="knownTag">The query parameter <c>etag</c>, which overrides If-None-Match. Null if it is absent.</param>
 internal sealed class Preconditions(Route route, IHeaderDictionary headers, string? knownTag)
 {
     private readonly IList<EntityTagHeaderValue>? _match = Parse(route, HeaderNames.IfMatch, headers.IfMatch);
     private readonly IList<EntityTagHeaderValue>? _noneMatch =
         Parse(route, HeaderNames.IfNoneMatch, knownTag is null ? headers.IfNoneMatch : new StringValues(knownTag));
 
-    /// <summary>The ETags of the client's copies, without quotes.</summary>
+    /// <summary>The ETags in If-None-Match (the versions that the client has cached), without quotes.</summary>
     public IEnumerable<string> KnownTags => (_noneMatch ?? []).Select(Unquote);
 
     public static string Quote(string tag) => $"\"{tag}\"";
 
     public bool PassesIfMatch(string tag) => _match is null || Contains(_match, tag);
 
-    /// <summary>Whether the client already has this state.</summary>
-    /// <param name="tag">Null: the key is missing, which is what a client without an ETag knows.</param>
+    /// <summary>Whether the client already has the version with the given ETag, according to If-None-Match.</summary>
+    /// <param name="tag">
+    /// The current ETag, or null if the key does not exist. A client that sends no ETag is assumed to know the key as missing.
+    /// </param>
     public bool IsKnown(string? tag) => _noneMatch is null ? tag is null : tag is not null && Contains(_noneMatch, tag);
 
-    /// <returns>Null: the write is unconditional.</returns>
+    /// <returns>Null if the write is unconditional.</returns>
     public KeyCondition? OfWrite() => (_match, _noneMatch) switch
     {
         (null, null) => null,
@@ -46,7 +48,7 @@ internal sealed class Preconditions(Route route, IHeaderDictionary headers, stri
 
     private static IList<EntityTagHeaderValue>? Parse(Route route, string name, StringValues values)
     {
-        // A polling loop starts with an empty variable.
+        // Treat an empty If-None-Match on a read as absent: a polling script sends one before it has its first ETag.
         if (values.Count == 0 || (route.IsRead && name == HeaderNames.IfNoneMatch && values == ""))
             return null;
         if (!route.Parameters.Any(parameter => parameter.Name == name))

@@ -7,12 +7,12 @@ namespace Regatta.Api.Http.Kv;
 internal readonly struct Preferences(string? header)
 {
     /// <summary>
-    /// The content type that the client needs for a value; null: any. Open Policy Agent stops long polling after a response of another
-    /// type. It sends no Accept header, so we recognize it by its preference <c>modes</c>.
+    /// The content type that the client needs for a value, or null if any type will do. Open Policy Agent stops long polling unless
+    /// responses have its bundle type. It sends no Accept header, so we recognize it by its preference <c>modes</c>.
     /// </summary>
     public string? ContentType => Find("modes") is null ? null : "application/vnd.openpolicyagent.bundles";
 
-    /// <returns>At most <paramref name="max"/>. Zero: the client does not want to wait.</returns>
+    /// <returns>How long the client wants to wait, capped at <paramref name="max"/>. Zero if it did not ask to wait.</returns>
     public TimeSpan Wait(TimeSpan max) => ulong.TryParse(Find("wait"), NumberStyles.None, CultureInfo.InvariantCulture, out ulong seconds)
         ? TimeSpan.FromSeconds(Math.Min(seconds, max.TotalSeconds))
         : TimeSpan.Zero;

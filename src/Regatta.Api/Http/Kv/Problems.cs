@@ -9,7 +9,7 @@ namespace Regatta.Api.Http.Kv;
 /// <summary>Maps server errors to HTTP statuses and problem details.</summary>
 internal static class Problems
 {
-    /// <param name="target">The URL, if it may be the cause.</param>
+    /// <param name="target">The request's URL, used to explain a "table not found" error. Optional.</param>
     public static Problem Of(RpcException failure, Target? target = null)
     {
         ServerError error = V1Errors.Read(failure);
@@ -24,7 +24,7 @@ internal static class Problems
             { General: ErrorKind.FailedPrecondition } => (StatusCodes.Status409Conflict, "conflict"),
             _ => (HttpBodies.StatusOf(failure.StatusCode), JsonNamingPolicy.SnakeCaseLower.ConvertName($"{failure.StatusCode}")),
         };
-        // Consul's URLs have no table, so its users put the key's first folder there.
+        // Show the URL pattern: Consul's URLs have no table, so its users tend to put the key's first folder where the table belongs.
         return Problem.Of(status, code, error.Kind, error.Kind == ErrorKind.TableNotFound && target is not null
             ? $"table '{target.Table}' not found; the URL pattern is {target.Template}, and `regatta table list` shows the tables"
             : failure.Status.Detail);

@@ -9,7 +9,7 @@ using Regatta.Server.Calls;
 namespace Regatta.Api.Http.Kv;
 
 /// <summary>A response that is not encoded yet, so that its memory can be reserved first. Immutable.</summary>
-/// <param name="Body">A raw value, a type of <see cref="KvJson"/>, or null.</param>
+/// <param name="Body">A raw value, an object that <see cref="KvJson"/> can serialize, or null for no body.</param>
 internal sealed record Reply(int Status, object? Body, long Bytes = 0) : IPlainReply
 {
     public static readonly Reply NotModified = new(StatusCodes.Status304NotModified, Body: null);
@@ -18,7 +18,7 @@ internal sealed record Reply(int Status, object? Body, long Bytes = 0) : IPlainR
 
     public long? Revision { get; init; }
 
-    /// <summary>The type of a raw value. Null: text or binary, depending on its bytes.</summary>
+    /// <summary>The content type of a raw value. If null, the value's bytes determine whether it is sent as text or binary.</summary>
     public string? ContentType { get; init; }
 
     public static Reply OfValue(ReadOnlyMemory<byte> value) => new(StatusCodes.Status200OK, value, value.Length);
@@ -28,7 +28,7 @@ internal sealed record Reply(int Status, object? Body, long Bytes = 0) : IPlainR
     public static Reply Of(WriteResult write) =>
         new(StatusCodes.Status200OK, new Written(write.Header.Revision)) { Revision = write.Header.Revision };
 
-    /// <param name="metadata">What a gRPC call would get as trailers. They become headers of the same names.</param>
+    /// <param name="metadata">The call's gRPC trailers, which are sent as HTTP headers with the same names.</param>
     public async Task SendAsync(HttpContext http, IEnumerable<Metadata.Entry> metadata)
     {
         if (http.RequestAborted.IsCancellationRequested)
@@ -62,7 +62,7 @@ internal sealed record Reply(int Status, object? Body, long Bytes = 0) : IPlainR
 
     private static async Task WriteJsonAsync(HttpResponse response, object body, CancellationToken cancellationToken)
     {
-        // Until the response has started, the web server keeps a second copy of what is written.
+        // Start the response first, because until then the web server keeps a second copy of everything that is written.
         await response.StartAsync(cancellationToken);
         await JsonSerializer.SerializeAsync(response.BodyWriter, body, body.GetType(), KvJson.Readable, cancellationToken);
         response.BodyWriter.Write("\n"u8);

@@ -20,7 +20,7 @@ internal static class ResumeTokens
 
     public static string ListingTag(ResumePoint origin, string content) => $"{Format(origin)}.{content}";
 
-    /// <returns>Null: it is not the ETag of a listing with this content.</returns>
+    /// <returns>The resume position encoded in a listing's ETag. Null if the ETag is malformed or belongs to different content.</returns>
     public static ResumePoint? OriginIn(string tag, string content) =>
         tag.Split('.') is [var id, var of] && of == content ? Point(id) : null;
 

@@ -10,14 +10,14 @@ namespace Regatta.Api.Http.Kv;
 /// The parts of a request's URL, still percent-encoded. Keys are bytes, so they cannot come from the web server's decoded path: it resolves
 /// "..", and cannot tell "%2F" from "%252F".
 /// </summary>
-/// <param name="Template">The path with placeholders, as in <see cref="Route.Path"/>; empty: it has no table.</param>
+/// <param name="Template">The path with placeholders, as in <see cref="Route.Path"/>. Empty if the URL names no table.</param>
 internal sealed record Target(string Template, string Table, string Key, string Query)
 {
     /// <summary>The path and query as the client sent them.</summary>
     public static string Raw(HttpContext http)
     {
         string raw = http.Features.GetRequiredFeature<IHttpRequestFeature>().RawTarget;
-        // A proxy may send the whole URL.
+        // A proxy might send an absolute URL, so strip the scheme and the host.
         return !raw.StartsWith('/') && raw.Split('/', 4) is [_, "", _, var rest] ? "/" + rest : raw;
     }
 
@@ -33,10 +33,10 @@ internal sealed record Target(string Template, string Table, string Key, string 
         };
     }
 
-    /// <summary>In a path, "+" stands for itself.</summary>
+    /// <summary>Percent-decodes part of a path. Unlike in a query, "+" is a literal plus sign rather than a space.</summary>
     public static byte[] DecodePath(string text) => DecodeQuery(text.Replace("+", "%2B", StringComparison.Ordinal));
 
-    /// <exception cref="ServerException">An escape is malformed.</exception>
+    /// <exception cref="ServerException">A percent sign is not followed by two hex digits.</exception>
     public static byte[] DecodeQuery(string text)
     {
         for (int at = text.IndexOf('%'); at >= 0; at = text.IndexOf('%', at + 1))

@@ -5,7 +5,9 @@ using System.Text.Unicode;
 
 namespace Regatta.Api.Http.Kv;
 
-/// <summary>Bytes that are text: valid UTF-8 without ASCII control characters other than tabs and line breaks. A string in JSON.</summary>
+/// <summary>
+/// Wraps bytes that are valid UTF-8 and have no ASCII control characters except tabs and line breaks. Serialized as a JSON string.
+/// </summary>
 [JsonConverter(typeof(Converter))]
 internal sealed class Utf8Text
 {
@@ -16,11 +18,13 @@ internal sealed class Utf8Text
 
     private Utf8Text(ReadOnlyMemory<byte> bytes) => _bytes = bytes;
 
-    /// <returns>Null: the bytes are binary.</returns>
+    /// <returns>Null if the bytes are binary data rather than text.</returns>
     public static Utf8Text? Of(ReadOnlyMemory<byte> bytes) =>
         !bytes.Span.ContainsAny(Controls) && Utf8.IsValid(bytes.Span) ? new(bytes) : null;
 
-    /// <summary>Writes in segments, because the writer needs a buffer of six times the size of what it escapes.</summary>
+    /// <summary>
+    /// Writes the string in segments to save memory: the JSON writer needs a buffer six times the size of the text that it escapes.
+    /// </summary>
     internal sealed class Converter : JsonConverter<Utf8Text>
     {
         private const int SegmentBytes = 1024;

@@ -39,7 +39,8 @@ internal static class ApplyCommand
         FolderOptions options = new(command, common);
         return common.Runs(command, async (run, token) =>
         {
-            // With an explicit session, the write fails if the table is replaced after the plan. Compares alone could still hold.
+            // The explicit session makes the write fail if the table is replaced after the plan was made. The transaction's compares alone
+            // could still succeed on the new table.
             Session session = Session.Begin();
             using RegattaClient client = new(run.Connection with { Session = session });
             StagedTable staged = StagedTable.OfDraft(run) ?? new(run, run.Table);
@@ -49,7 +50,7 @@ internal static class ApplyCommand
                 await new ReleaseWatch(run, staged).AwaitTurnAsync(token);
             ReleaseStatus? status = run.Get(release) ? await staged.RequireIdleAsync(token) : null;
             KeyFolder folder = options.Folder(run) with { Table = ByteString.CopyFromUtf8(status is null ? run.Table : staged.Draft) };
-            // A lagging site could report "no changes" by mistake, and no write would follow to detect that.
+            // Read at the leader site. Stale data could wrongly yield "no changes", and then no write would follow to detect the mistake.
             RangeRequest read = new() { Consistency = Consistency.Global };
             FilePlan plan = await FilePlan.CreateAsync(client, run.Get(path), folder, run.Get(prune), read, token);
             ThrowIfUnsafe(plan, run.Get(path));
@@ -66,7 +67,8 @@ internal static class ApplyCommand
             {
                 ChangeReport report = new(run, folder, plan.Changes);
                 bool hasChanges = plan.Changes.Length > 0;
-                // The plan has seen only this site's ring, and no write follows that the server would refuse.
+                // For a staged table, "no changes" could be wrong, because the plan read only the version released to this site. The server
+                // would reject a write, but none is sent, so check here.
                 if (!hasChanges && run.Table == staged.Name && await staged.IsStagedAsync(token))
                     throw new CommandException(ExitCode.Failed, $"table {run.Table} is staged, so other rings may differ", "add --release");
                 if (!await report.ConfirmAsync(confirmation, [.. plan.Notes, $"{plan.Seen}: {report.Summary}"], ask: hasChanges, token))

@@ -19,7 +19,10 @@ internal sealed class ApplySize(FilePlan plan, ApplyTransaction transaction)
 
     private bool HasManyKeys => plan.Changes.Length > Limits.Default.TxnOperations;
 
-    /// <summary>The limits are options of the nodes, so this asks them about a plan that exceeds the defaults. Writes nothing.</summary>
+    /// <summary>
+    /// Throws if the plan is too large. Limits are configured on the nodes, so a plan that exceeds the default limits is tested by sending
+    /// a read-only transaction of about the same size.
+    /// </summary>
     public async Task ThrowIfTooLargeAsync(RegattaClient client, CancellationToken token)
     {
         try
@@ -49,7 +52,8 @@ internal sealed class ApplySize(FilePlan plan, ApplyTransaction transaction)
 
         string operations = $"limits.max-txn-operations to at least {plan.Changes.Length}";
         string bytes = $"limits.max-request-bytes to at least {(_bytes >> 20) + 1}MiB";
-        // A node checks the bytes first. Naming both options saves a second restart.
+        // A node reports the byte limit first. If the operation limit is exceeded too, name both options, so that the operator has to
+        // restart the nodes only once.
         string? hint = refusal.Reason switch
         {
             ErrorReasons.RequestTooLarge => $"{Split}, or raise {bytes}{(HasManyKeys ? $" and {operations}" : "")} {Where}",

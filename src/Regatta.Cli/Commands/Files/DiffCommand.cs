@@ -81,11 +81,11 @@ internal sealed class DiffCommand
 
     private async Task<(Change[], string)> CompareStatesAsync(Invocation run, KeyFolder folder, RangeRequest read, CancellationToken token)
     {
-        // A second client has its own session, so a lagging site answers with what it has instead of waiting.
+        // Use a separate client and session for the other site, so that it returns its current data instead of waiting to catch up.
         using RegattaClient? other = run.Get(_toEndpoints) is { } endpoints ? new(OtherConnection(run, endpoints)) : null;
         KeyFolder otherFolder = folder with { Table = ByteString.CopyFromUtf8(run.Get(_toTable) ?? run.Table) };
         FolderState from = await ReadAsync(run, run.Client, folder, read, run.Get(_fromRevision), token);
-        // Each table counts its own revisions.
+        // Revisions are per table, so --min-revision does not apply to another table.
         RangeRequest otherRead = otherFolder == folder ? read : new(read) { MinRevision = 0 };
         FolderState to = await ReadAsync(run, other ?? run.Client, otherFolder, otherRead, run.Get(_toRevision), token);
         if (!folder.Prefix.IsEmpty && from.Pairs.Count == 0 && to.Pairs.Count == 0)

@@ -61,7 +61,7 @@ internal static class ExportCommand
         Dictionary<ByteString, ByteString> values = FilePlan.ManagedValues(state, tree.Ignores, notes);
         Dictionary<ByteString, string> layout = Layout(state.Folder, [.. values.Keys]);
 
-        // The file of a leased key stays, as the key does in `apply`.
+        // Leased keys are not exported, but --prune keeps their files, just as `apply --prune` keeps the keys.
         Change[] changes = Array.FindAll(
             Change.Between(tree.Values, values, prune),
             change => change.New is not null || !state.Pairs.ContainsKey(change.Key));

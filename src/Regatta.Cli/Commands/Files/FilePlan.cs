@@ -9,7 +9,7 @@ namespace Regatta.Cli.Commands.Files;
 
 /// <summary>The changes that make a folder of keys match a directory or a document. <c>diff</c> prints it, <c>apply</c> runs it.</summary>
 /// <param name="SourceKeys">All keys that the files define.</param>
-/// <param name="Notes">What the plan leaves out, for the user.</param>
+/// <param name="Notes">Messages that tell the user which keys and files the plan ignores.</param>
 internal sealed record FilePlan(FolderState Seen, IReadOnlyCollection<ByteString> SourceKeys, Change[] Changes, List<string> Notes)
 {
     private const int ListedNames = 3;
@@ -39,7 +39,7 @@ internal sealed record FilePlan(FolderState Seen, IReadOnlyCollection<ByteString
         return new FilePlan(seen, source.Keys, Change.Between(stored, source, prune), notes) { Ignores = ignores };
     }
 
-    /// <summary>The keys that files stand for. Adds notes about the others.</summary>
+    /// <summary>Returns the values of the keys that are neither leased nor ignored, and adds notes about the skipped keys.</summary>
     public static Dictionary<ByteString, ByteString> ManagedValues(FolderState state, Func<ByteString, bool> ignores, List<string> notes)
     {
         Dictionary<ByteString, ByteString> values = state.UnleasedValues();
@@ -53,7 +53,7 @@ internal sealed record FilePlan(FolderState Seen, IReadOnlyCollection<ByteString
         return values;
     }
 
-    /// <summary>Such as "a, b, c and 4 more".</summary>
+    /// <summary>Formats a shortened list, such as "a, b, c and 4 more".</summary>
     public static string ListSome(IReadOnlyCollection<string> names) =>
         string.Join(", ", names.Take(ListedNames)) + (names.Count > ListedNames ? $" and {names.Count - ListedNames} more" : "");
 
@@ -68,7 +68,7 @@ internal sealed record FilePlan(FolderState Seen, IReadOnlyCollection<ByteString
 
         if (!Directory.Exists(path))
             throw CommandException.Usage($"{path} does not exist", "check the path");
-        // Following the link unasked would let a crafted directory point anywhere.
+        // Make the user name the ..data link explicitly. In a crafted directory, the link could point anywhere.
         if (FileSystem.CanSwitchLinks && SyncedDirectory.IsAt(path))
         {
             throw CommandException.Usage(

@@ -20,7 +20,7 @@ internal sealed class FileRelease(Invocation run, StagedTable table, FilePlan pl
     /// reverting a commit that added a file would not be enough.
     /// </summary>
     /// <exception cref="CommandException">
-    /// The draft has other unreleased changes. Showing them would not be enough: with --yes, nobody reads the plan.
+    /// The draft has unrelated unreleased changes. This is an error, not a warning, because with --yes nobody reads the plan.
     /// </exception>
     public static async Task<FileRelease> PlanAsync(Invocation run, StagedTable table, FilePlan plan, bool prune, CancellationToken token)
     {
@@ -50,7 +50,8 @@ internal sealed class FileRelease(Invocation run, StagedTable table, FilePlan pl
         Confirmation confirmation, ReleaseStatus status, Func<Task<ulong>> writeDraft, bool waits, CancellationToken token)
     {
         ByteString[] hotfixed = [.. status.Hotfixes.Where(static fix => !fix.IsLifted).Select(static fix => fix.Key)];
-        // Readers go from the stable value, which is the first change's old one, to the last change's new value.
+        // Merge the draft's unreleased changes with the plan's. For each key, readers will go from the old value of the first change to the
+        // new value of the last.
         ILookup<ByteString, Change> byKey = unreleased.Changes
             .Concat(plan.Changes.Select(change => change with { Key = _folder.FullKey(change.Key) })).ToLookup(static change => change.Key);
         Change[] changes =
@@ -68,7 +69,7 @@ internal sealed class FileRelease(Invocation run, StagedTable table, FilePlan pl
         if (!await table.ReviewAsync(confirmation, status, changes, notes, ask: byKey.Count > 0, token))
             return;
 
-        // Someone may have started a release while the user was reading.
+        // Check again: someone may have started a release while the user was reviewing the plan.
         status = await table.RequireIdleAsync(token);
         ulong revision = await writeDraft();
         if (changes.Length == 0)

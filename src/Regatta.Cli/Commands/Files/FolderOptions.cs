@@ -30,7 +30,10 @@ internal sealed class FolderOptions
 
     public ByteString Prefix(Invocation run, bool escaped) => BytesArgument.Parse(run.Get(_prefix) ?? "", "--prefix", escaped);
 
-    /// <summary>Requires the final slash. Without it, <c>--prefix app --prune</c> would delete the keys of <c>apple/</c>.</summary>
+    /// <summary>
+    /// Returns the selected folder. The prefix must end with a slash, or <c>--prefix app --prune</c> would also delete the keys under
+    /// <c>apple/</c>.
+    /// </summary>
     public KeyFolder Folder(Invocation run, bool escaped = false) => run.Get(_prefix) is [.., not '/'] text
         ? throw CommandException.Usage("--prefix must end with a slash, because it stands for a directory", $"write --prefix {text}/")
         : new KeyFolder(run.TableBytes, Prefix(run, escaped));

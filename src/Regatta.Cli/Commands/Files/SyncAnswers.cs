@@ -3,20 +3,26 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands.Files;
 
-/// <summary>Reports the results of <c>regatta sync --exec</c> as evidence for staged releases.</summary>
+/// <summary>
+/// Tells the server whether the <c>regatta sync --exec</c> command succeeded for a revision. Staged releases use these reports to decide
+/// whether to continue.
+/// </summary>
 internal sealed class SyncAnswers(RegattaClient client, string table, string application)
 {
-    /// <summary>An acceptance that a release may still need.</summary>
+    /// <summary>The latest report that a revision was accepted, kept for resending while a release may need it.</summary>
     private AcknowledgeRequest? _open;
 
-    /// <returns>Null if the node did not get it. <see cref="RepeatAsync"/> then sends it again.</returns>
+    /// <returns>Null if the acceptance did not reach the node. <see cref="RepeatAsync"/> then sends it again.</returns>
     public Task<AcknowledgeResponse?> AcceptAsync(ulong revision, CancellationToken token)
     {
         _open = About(revision);
         return RepeatAsync(token);
     }
 
-    /// <summary>A node that restarts forgets acceptances, and the watch may have moved to another. May overlap with other calls.</summary>
+    /// <summary>
+    /// Resends the latest acceptance, because a restarted node has forgotten it and the watch may have moved to another node. Safe to call
+    /// concurrently with the other methods.
+    /// </summary>
     public async Task<AcknowledgeResponse?> RepeatAsync(CancellationToken token)
     {
         if (_open is not { } answer)

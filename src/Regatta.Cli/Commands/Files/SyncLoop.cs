@@ -11,8 +11,8 @@ using Regatta.Storage;
 namespace Regatta.Cli.Commands.Files;
 
 /// <summary>
-/// Reads the folder, publishes it, runs the hook, and waits for the next change. The watch only ends the wait, so a burst of changes,
-/// a compaction and a restore all take the same path: read again.
+/// The main loop of <c>regatta sync</c>: reads the keys, writes the files, runs the --exec hook, and waits for the next change. The watch
+/// serves only as a wake-up signal, so changes, compactions and restores are all handled by reading the keys again.
 /// </summary>
 [UnsupportedOSPlatform("windows")]
 internal sealed class SyncLoop : IDisposable
@@ -45,7 +45,7 @@ internal sealed class SyncLoop : IDisposable
                 $"{directory.Root} is synced from {owner}, not from {folder}", "check --prefix and --table, or delete the directory");
         }
 
-        // The leftovers of a crash must go even if no node answers.
+        // Remove files left by a crash now, so that this happens even if no node answers.
         directory.RemoveUnused();
         _session = Session.Resume(state?.Session ?? "");
         string application = hook is null ? "" : $"sync@{Environment.MachineName}:{directory.Root}";
@@ -69,7 +69,7 @@ internal sealed class SyncLoop : IDisposable
             _isAnnounced &= isUpdated;
             await watch.StopAsync();
             Task changed = isUpdated ? watch.StartAsync(_folder.WatchAfter(_revision), token) : Task.CompletedTask;
-            // A hook that is pending from before a crash does not need the site.
+            // Run a pending --exec hook even if the update failed. A hook left over from before a crash needs only the local files.
             bool isHookDone = await TryAsync("will retry", RunHookAsync(isUpdated, token), token);
             if (isUpdated && isHookDone && await TryAsync("watch ended", changed, token))
             {
@@ -88,7 +88,7 @@ internal sealed class SyncLoop : IDisposable
     {
         FolderState read = await ReadAsync(token);
         await RecheckAsync(read.Revision, token);
-        // Once a prefix has had keys, it is no typo, and the deletion of its last key is a change like any other.
+        // Publish an empty result only if the prefix has had keys before. Otherwise the prefix may be a typo.
         if (read.Pairs.Count > 0 || _directory.LoadState() is not null)
             await PublishAsync(read, token);
         else if (!waitsForKeys)
@@ -130,7 +130,7 @@ internal sealed class SyncLoop : IDisposable
         }
         catch (RegattaException e) when (e.Status == StatusCode.FailedPrecondition && _session.Token != seen)
         {
-            // After a history break the node refuses a session once, and moves it past the break.
+            // After a table is replaced or recovered, the node rejects the old session once and sends a new token, so a retry works.
             _tableWasReplaced = true;
             _run.Warn($"table {_run.Table} was replaced or recovered; reading it again");
             return await FolderState.ReadAsync(_client, _folder, Consistency.Local, token);
@@ -165,8 +165,8 @@ internal sealed class SyncLoop : IDisposable
     }
 
     /// <summary>
-    /// A hook also fails if its service is down, as it often is before a rollback. That must not hold the rollback up, so the hook first
-    /// runs once more on the files that are about to be replaced.
+    /// Before a rollback's files are published, reruns the --exec hook on the current files and reports any failure. The hook also fails if
+    /// its service is already down, and that failure must not be blamed on the rollback and delay it.
     /// </summary>
     private async Task RecheckAsync(ulong next, CancellationToken token)
     {
@@ -191,7 +191,7 @@ internal sealed class SyncLoop : IDisposable
             _problems.Remove(consequence);
             return true;
         }
-        // A second fsync could succeed without the data, so a failed one ends the process.
+        // A failed fsync is not retried but ends the process, because a second fsync could report success although the data is lost.
         catch (Exception e) when (e is (RegattaException or CommandException or IOException or UnauthorizedAccessException)
             and not (SyncFailedException or ClosedPipeException))
         {

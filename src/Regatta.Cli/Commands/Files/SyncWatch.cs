@@ -4,12 +4,15 @@ using Regatta.Protocol.V1;
 namespace Regatta.Cli.Commands.Files;
 
 /// <summary>
-/// Tells <c>regatta sync</c> of the next change. The watch stays open after that, while the files are written and the hook runs. Otherwise
-/// a staged release would take a slow disk or hook for a crash. Not thread-safe.
+/// Notifies <c>regatta sync</c> of the next change. The watch stays open while the files are written and the hook runs, because a staged
+/// release treats a closed watch as a sign that the application has crashed. Not thread-safe.
 /// </summary>
 internal sealed class SyncWatch(RegattaClient client, SyncAnswers answers, TimeProvider clock) : IAsyncDisposable
 {
-    /// <summary>A watch reconnects silently. After three missed progress messages, a read finds out what is wrong.</summary>
+    /// <summary>
+    /// Ends the watch after three missed progress messages. A watch reconnects without reporting errors, so it takes the read that follows
+    /// to reveal the problem.
+    /// </summary>
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(30);
 
     private (CancellationTokenSource Stop, Task Running, Task Changed)? _open;

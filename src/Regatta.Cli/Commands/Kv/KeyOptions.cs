@@ -19,7 +19,7 @@ internal sealed class KeyOptions
     private readonly Flag _escaped = BytesArgument.MakeEscapedOption();
     private readonly string _ways;
 
-    /// <param name="isReading">Only reads get --from and --all: a delete could empty the default table with them.</param>
+    /// <param name="isReading">Whether to add --from and --all. Deletes lack them, because they could wipe the default table.</param>
     public KeyOptions(Command command, bool isReading)
     {
         command.Add(_key);
@@ -40,7 +40,7 @@ internal sealed class KeyOptions
             _ => throw CommandException.Usage($"specify exactly one of {_ways}"),
         };
 
-        // An unset shell variable must not select other keys.
+        // Reject empty arguments, so that an unset shell variable cannot select unintended keys.
         ByteString Bytes(string text, Symbol source) => text.Length > 0
             ? BytesArgument.Parse(text, source.Name, run.Get(_escaped))
             : throw CommandException.Usage($"{source.Name} is empty", $"select keys with {_ways}");

@@ -37,7 +37,7 @@ internal static class KvDelCommand
                 Key = keys.Key,
                 RangeEnd = keys.RangeEnd,
                 PrevKv = run.Get(previous),
-                // The count needs the right to read.
+                // Counting requires read permission, so do not request it by default if the plan's read was denied.
                 Count = run.Get(count) || planned is { IsDenied: false },
             };
             DeleteRangeResponse reply = await run.Client.Kv.DeleteRangeAsync(request, token);

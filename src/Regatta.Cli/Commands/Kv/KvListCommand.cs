@@ -38,7 +38,8 @@ internal static class KvListCommand
     }
 
     /// <summary>
-    /// The keys with a prefix, in order, each cut after the next slash. Skips over large folders, so it is not a snapshot of one revision.
+    /// Lists the keys and subfolders directly under a prefix, in order. Uses several requests to skip over large folders, so the result is
+    /// not a snapshot of one revision.
     /// </summary>
     public static async IAsyncEnumerable<ByteString> ListAsync(
         RegattaClient client, RangeRequest read, ByteString prefix, [EnumeratorCancellation] CancellationToken token)
@@ -55,7 +56,7 @@ internal static class KvListCommand
                 ByteString name = slash < 0 ? pair.Key : ByteString.CopyFrom(pair.Key.Span[..(prefix.Length + slash + 1)]);
                 if (name != last)
                     yield return last = name;
-                // A key is read again rather than extended by a zero byte, which could exceed the length limit.
+                // The next page starts at the last key itself, not at key + "\0", which could exceed the key length limit.
                 request.Key = slash < 0 ? name : KeySelection.Prefix(name).RangeEnd;
             }
 

@@ -21,7 +21,7 @@ internal static class RangePrinter
         return found;
     }
 
-    // A count or a single key is one message. Everything else is a stream of one consistent view.
+    // A count or a single key needs only one response. A range is streamed in pages that are all from the same revision.
     private static async IAsyncEnumerable<RangeResponse> Pages(
         RegattaClient client, RangeRequest request, [EnumeratorCancellation] CancellationToken token)
     {

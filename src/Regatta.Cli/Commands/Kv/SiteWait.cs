@@ -35,7 +35,9 @@ internal sealed class SiteWait
         await run.Client.Site.WaitForSitesAsync(run.Table, 0, Sites(run), TimeSpan.Zero, token);
     }
 
-    /// <exception cref="CommandException"><see cref="ExitCode.Applied"/>.</exception>
+    /// <exception cref="CommandException">
+    /// The sites did not all confirm the write. The exit code is <see cref="ExitCode.Applied"/>.
+    /// </exception>
     public async Task WaitAsync(Invocation run, ResponseHeader? written, CancellationToken token)
     {
         if (Sites(run).Length == 0)

@@ -62,7 +62,7 @@ internal static class ValueEditor
         return ByteString.CopyFrom(text[..^added]);
     }
 
-    /// <summary>Runs the editor through the shell, as git does, so that the variable can include arguments.</summary>
+    /// <summary>Runs the editor through the shell, as git does, so that $VISUAL or $EDITOR can include arguments.</summary>
     private static async Task RunEditorAsync(CommandContext context, string file)
     {
         string editor = Variable("VISUAL") ?? Variable("EDITOR") ?? Shell.DefaultEditor;

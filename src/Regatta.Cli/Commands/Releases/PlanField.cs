@@ -7,7 +7,7 @@ using Regatta.Cli.Settings;
 namespace Regatta.Cli.Commands.Releases;
 
 /// <summary>A value in a plan file. Reading it as the wrong type throws a <see cref="CommandException"/> with the file and line.</summary>
-/// <param name="Name">What error messages call it.</param>
+/// <param name="Name">The name of the value in error messages.</param>
 internal sealed record PlanField(string Name, ConfigNode Node)
 {
     public uint Line => (uint)Node.Line;
@@ -21,7 +21,7 @@ internal sealed record PlanField(string Name, ConfigNode Node)
     /// <summary>Null if the map has no such field.</summary>
     public PlanField? this[string field] => Entries.FirstOrDefault(entry => entry.Name == field);
 
-    /// <summary>Refuses a map with any other field.</summary>
+    /// <summary>Throws unless this value is a map that contains only the given fields.</summary>
     public void Allow(params string[] fields)
     {
         string hint = "its fields are " + string.Join(", ", fields);

@@ -58,7 +58,9 @@ internal sealed class ReleaseView(ReleaseStatus status, StagedTable table, DateT
     private ReleaseEvent? Abort =>
         status.Log.LastOrDefault(entry => entry.Kind == ReleaseEvent.Types.Kind.Aborted && entry.Release == _release.Id);
 
-    /// <summary>In milliseconds. Null unless the bake time is running.</summary>
+    /// <summary>
+    /// The remaining bake time (observation period) of the current ring in milliseconds. Null if it is not counting down.
+    /// </summary>
     private ulong? BakeLeft => status is { Phase: ReleasePhase.Baking, Judgement.Verdict: ReleaseVerdict.Pass }
         ? status.BakeMs - (ulong)Math.Clamp(now.ToUnixTimeMilliseconds() - status.Judgement.SinceMs, 0, (long)status.BakeMs)
         : null;
@@ -114,7 +116,7 @@ internal sealed class ReleaseView(ReleaseStatus status, StagedTable table, DateT
         _ => site.Name,
     };
 
-    /// <summary>Of a large ring, the sites that hold it up come first.</summary>
+    /// <summary>Lists a ring's sites. A long list is truncated, with lagging and unresponsive sites first.</summary>
     private static string Describe(RingStatus ring)
     {
         const int MostSites = 8;

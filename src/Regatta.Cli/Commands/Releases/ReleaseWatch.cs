@@ -11,8 +11,8 @@ internal sealed class ReleaseWatch(Invocation run, StagedTable table)
 {
     private static readonly TimeSpan PollInterval = TimeSpan.FromSeconds(1);
 
-    /// <summary>Shows the progress of the latest release in a status.</summary>
-    /// <exception cref="CommandException">That release did not complete.</exception>
+    /// <summary>Prints the progress of the latest release until it ends or is stuck.</summary>
+    /// <exception cref="CommandException">The release did not complete.</exception>
     public async Task FollowAsync(ReleaseStatus status, CancellationToken token)
     {
         // The next release may start between two polls, so the outcome is looked up by id.
@@ -22,7 +22,7 @@ internal sealed class ReleaseWatch(Invocation run, StagedTable table)
         ReleaseStatus? previous = null;
         while (status.Release == id && !status.IsStuck)
         {
-            // JSON is one document, so it has only the final status.
+            // JSON output must be a single document, so it contains only the final status.
             if (redraws || (format != OutputFormat.Json && Stage(status) != Stage(previous)))
                 await ShowAsync();
             (previous, status) = (status, await PollAsync(status, token));
@@ -35,7 +35,7 @@ internal sealed class ReleaseWatch(Invocation run, StagedTable table)
         if (outcome != State.Completed)
             throw new CommandException(ExitCode.Failed, $"release {id} was {(outcome == State.Aborted ? "aborted" : "replaced or lost")}");
 
-        // A log gets the status again only for a new step or verdict.
+        // Unless the screen is redrawn, the status is printed again only when the release's last step or verdict changes.
         static (long?, ReleaseVerdict?) Stage(ReleaseStatus? one) => (one?.Log[^1].Sequence, one?.Judgement?.Verdict);
 
         async Task ShowAsync()
@@ -46,8 +46,8 @@ internal sealed class ReleaseWatch(Invocation run, StagedTable table)
     }
 
     /// <summary>
-    /// Waits for the release in progress, however it ends. Does not wait for the next one too: that may come from newer files, which this
-    /// command would then undo.
+    /// Waits until the release in progress ends or is stuck. Does not wait for a later release, because that one may contain newer files,
+    /// which this command would then overwrite.
     /// </summary>
     public async Task AwaitTurnAsync(CancellationToken token)
     {
@@ -60,7 +60,10 @@ internal sealed class ReleaseWatch(Invocation run, StagedTable table)
             status = await PollAsync(status, token);
     }
 
-    /// <summary>A release outlasts elections and restarts, so the wait does too, up to the last deadline that it has seen.</summary>
+    /// <summary>
+    /// Gets the next status. A release continues through elections and restarts, so this retries unreachable nodes until the release's last
+    /// known deadline.
+    /// </summary>
     private async Task<ReleaseStatus> PollAsync(ReleaseStatus last, CancellationToken token)
     {
         for (bool hasWarned = false; ;)
@@ -68,7 +71,7 @@ internal sealed class ReleaseWatch(Invocation run, StagedTable table)
             await Task.Delay(PollInterval, run.Context.Clock, token);
             try
             {
-                // A follower site may not have the release yet that the leader site has just started.
+                // Ignore an older status: a lagging follower site may not know yet that the release has started.
                 if (await table.StatusAsync(token) is var status && status.Revision >= last.Revision)
                     return status;
             }

@@ -58,7 +58,7 @@ internal static class ReviewCommands
             StagedTable table = new(run, run.Get(name));
             ReleaseChanges diff = await table.DiffAsync(new ReleaseDiffRequest { RollbackTo = run.Get(to) ?? 0 }, token);
             ReleaseStatus status = await table.StatusAsync(token);
-            // Name the target, because "the one before the latest" can change while the user reads.
+            // Send the target's ID explicitly, because "the release before the latest" can change while the user reviews the plan.
             RollbackRequest request = new() { Table = table.Name, To = diff.Summary.RollbackTo, Now = run.Get(now) };
             List<string> notes =
             [
@@ -73,7 +73,9 @@ internal static class ReviewCommands
         });
     }
 
-    /// <summary>The server would refuse the same, but a dry run does not ask it.</summary>
+    /// <summary>
+    /// Returns the error if the server would refuse the release. Checked here too, because a dry run never sends the start request.
+    /// </summary>
     private static CommandException? Refusal(ReleaseDiff diff, StartReleaseRequest request) =>
         diff.Violations.Count > 0 && !request.OverrideGuards
             ? new(ExitCode.Failed, "a guard refused the release", "fix the draft, or add --override-guards")

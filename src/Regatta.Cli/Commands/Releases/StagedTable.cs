@@ -9,8 +9,8 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Cli.Commands.Releases;
 
 /// <summary>All pages of a <see cref="ReleaseDiff"/>.</summary>
-/// <param name="Failed">Those of the changes that were aborted or rolled back before.</param>
-/// <param name="Summary">The first page, for the fields that describe all of them.</param>
+/// <param name="Failed">The changes that were part of an aborted or rolled-back release before.</param>
+/// <param name="Summary">The first page, which has the fields that describe the whole diff.</param>
 internal sealed record ReleaseChanges(IReadOnlyList<Change> Changes, IReadOnlyList<Change> Failed, ReleaseDiff Summary)
 {
     public IEnumerable<string> Notes => Summary.Warnings.Select(static text => "warning: " + text)
@@ -22,7 +22,7 @@ internal sealed class StagedTable(Invocation run, string name)
 {
     private const string DraftSuffix = "@draft";
 
-    /// <summary>The server reads the table and its draft completely to compare them.</summary>
+    /// <summary>A long timeout, because the server reads the whole table and its draft to compare them.</summary>
     private static readonly TimeSpan CompareTimeout = TimeSpan.FromMinutes(1);
 
     public string Name => name;
@@ -47,7 +47,7 @@ internal sealed class StagedTable(Invocation run, string name)
     public Task<ReleaseStatus> StatusAsync(CancellationToken token) =>
         run.Client.Releases.StatusAsync(new ReleaseStatusRequest { Table = name }, token);
 
-    /// <summary>False also if the caller may not ask.</summary>
+    /// <summary>Whether the table uses staged releases. Also false if the caller has no permission to find out.</summary>
     public async Task<bool> IsStagedAsync(CancellationToken token)
     {
         try

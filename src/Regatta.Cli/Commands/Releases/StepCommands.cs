@@ -7,7 +7,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands.Releases;
 
-/// <summary>The <c>regatta release</c> commands that act at once. They may be needed in an emergency, so none of them asks.</summary>
+/// <summary>The <c>regatta release</c> commands that act at once. They are needed in emergencies, so none asks for confirmation.</summary>
 internal static class StepCommands
 {
     private delegate Task<ReleaseStatus> StepCall(ReleaseStepRequest request, CancellationToken token);
@@ -62,7 +62,10 @@ internal static class StepCommands
 
     private static ValueOption<long?> MakeReleaseOption() => new("--release", "ID", "Fail unless this is the release in progress.");
 
-    /// <summary>A step that would apply to the next ring if it were simply sent again.</summary>
+    /// <summary>
+    /// Creates a command that advances a release from one ring (group of sites). The request names the ring, because a repeated request
+    /// would otherwise apply to the next ring.
+    /// </summary>
     /// <param name="meantRing">The default for --from.</param>
     private static Command RingStep(
         CommonOptions common, string verb, string description, Func<ReleaseCalls, StepCall> call, Func<ReleaseStatus, string> meantRing)
@@ -76,7 +79,7 @@ internal static class StepCommands
             ReleaseStatus seen = await table.StatusAsync(token);
             ReleaseStepRequest step =
                 new() { Table = table.Name, Release = run.Get(release) ?? seen.Release, Ring = run.Get(from) ?? meantRing(seen) };
-            // To the server, an empty field would mean "any".
+            // Do not send an empty release ID or ring here, because the server would treat it as "any".
             if (step.Release == 0 || (step.Ring.Length == 0 && seen.Phase is ReleasePhase.Idle or ReleasePhase.Interrupted))
                 throw new CommandException(ExitCode.Failed, $"there is no running release to {verb}", $"see `{table.Command("status")}`");
             try

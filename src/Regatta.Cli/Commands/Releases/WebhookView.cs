@@ -2,7 +2,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands.Releases;
 
-/// <summary>Presents the state of a plan's webhook, which is null if there is none.</summary>
+/// <summary>Formats the status of a release plan's webhook. The status is null if the plan has no webhook.</summary>
 internal static class WebhookView
 {
     public static (string, object?)[]? Fields(WebhookStatus? webhook) => webhook is null

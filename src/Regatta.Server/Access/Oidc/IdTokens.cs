@@ -11,10 +11,13 @@ namespace Regatta.Server.Access.Oidc;
 /// <summary>Identifies clients by the ID tokens of an OpenID Connect issuer (docs/design/decisions/0068). Thread-safe.</summary>
 internal sealed class IdTokens(OidcOptions options, IssuerKeys keys, TimeProvider time)
 {
-    /// <summary>Begins every name and group, so that the issuer cannot hand out those of certificates and tokens.</summary>
+    /// <summary>
+    /// Prepended to all names and groups from ID tokens, so that the issuer cannot impersonate the owners of certificates or of Regatta's
+    /// own tokens.
+    /// </summary>
     private const string Prefix = "oidc:";
 
-    /// <summary>Tokens are cached because checking a signature takes longer than a read.</summary>
+    /// <summary>Maximum number of cached tokens. They are cached because verifying a signature takes longer than serving a read.</summary>
     private const int MostCached = 2000;
 
     /// <summary>How far the issuer's clock may be ahead.</summary>
@@ -34,7 +37,7 @@ internal sealed class IdTokens(OidcOptions options, IssuerKeys keys, TimeProvide
     /// <summary>Whether a token has the three parts of a signed JWT. Regatta's own tokens have no dots.</summary>
     public static bool IsJwt(string token) => token.AsSpan().Count('.') == 2;
 
-    /// <summary>What a client needs to get a token.</summary>
+    /// <summary>Returns the settings that a client needs to get an ID token from the issuer.</summary>
     public SignInInfo Describe() => new() { Issuer = options.Issuer, ClientId = options.ClientId, Browser = keys.Current?.Stored.Browser };
 
     /// <summary>Fetches the keys first if the token's key is unknown: the issuer may have just rotated them. Never throws.</summary>

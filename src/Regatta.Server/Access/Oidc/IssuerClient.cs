@@ -6,14 +6,14 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Access.Oidc;
 
 /// <summary>
-/// Sends requests to an OpenID Connect issuer, for nodes and for the command. Uses the system's CAs and proxy. Every method throws
-/// <see cref="IssuerException"/> if there is no usable answer within ten seconds. Thread-safe.
+/// Sends requests to an OpenID Connect issuer, for both the server and the CLI. Uses the system's CAs and proxy. Every request throws
+/// <see cref="IssuerException"/> if there is no usable response within ten seconds. Thread-safe.
 /// </summary>
 public sealed class IssuerClient(HttpMessageHandler handler) : IDisposable
 {
     private readonly HttpClient _http = new(handler) { Timeout = TimeSpan.FromSeconds(10), MaxResponseContentBufferSize = 1 << 20 };
 
-    /// <summary>Follows no redirects, which could take a token to another host.</summary>
+    /// <summary>Creates a client that does not follow redirects, because a redirect could leak a token to another host.</summary>
     public static IssuerClient Create() => new(
         new SocketsHttpHandler { AllowAutoRedirect = false, UseCookies = false, PooledConnectionLifetime = TimeSpan.FromMinutes(1) });
 

@@ -11,7 +11,7 @@ using Regatta.Storage.Files;
 
 namespace Regatta.Server.Access.Oidc;
 
-/// <summary>What an issuer has published at one time. Immutable.</summary>
+/// <summary>The signing keys and metadata from one fetch from an OpenID Connect issuer. Immutable.</summary>
 internal sealed record PublishedKeys(StoredIssuer Stored, ImmutableArray<SecurityKey> Keys);
 
 /// <summary>
@@ -21,13 +21,20 @@ internal sealed record PublishedKeys(StoredIssuer Stored, ImmutableArray<Securit
 internal sealed partial class IssuerKeys(
     OidcOptions options, string path, IssuerClient issuer, TimeProvider time, ILogger<IssuerKeys> logger)
 {
-    /// <summary>The longest that a reachable issuer's withdrawn key stays trusted.</summary>
+    /// <summary>
+    /// How often the keys are fetched. While the issuer is reachable, a withdrawn key stays trusted for at most this long.
+    /// </summary>
     private static readonly TimeSpan Interval = TimeSpan.FromMinutes(5);
 
-    /// <summary>After a failure, and between two fetches that clients cause: anyone can send a token with an unknown key.</summary>
+    /// <summary>
+    /// The retry delay after a failed fetch. Also the minimum time between fetches that clients trigger, because anyone can send a token
+    /// with an unknown key.
+    /// </summary>
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(10);
 
-    /// <summary>Less than a client's default timeout, so that it learns why its token is refused.</summary>
+    /// <summary>
+    /// How long a call waits for new keys. Shorter than a client's default timeout, so that the client learns why its token is refused.
+    /// </summary>
     private static readonly TimeSpan LongestWait = TimeSpan.FromSeconds(2);
 
     private readonly Lock _gate = new();
@@ -38,20 +45,22 @@ internal sealed partial class IssuerKeys(
     private long _requestedAt;
     private StoredIssuer? _inFile;
 
-    /// <summary>Null: this node has never reached the issuer. The instance changes only when its content does.</summary>
+    /// <summary>
+    /// The issuer's keys, or null if this node has never fetched them. The object is replaced only when its content changes.
+    /// </summary>
     public PublishedKeys? Current => _current;
 
-    /// <summary>Why the latest attempt to update the keys failed; null: it did not.</summary>
+    /// <summary>Why the latest attempt to update the keys failed, or null if it succeeded.</summary>
     public string? Problem => _problem;
 
-    /// <summary>Reads the file before it returns, and then follows the issuer until cancelled.</summary>
+    /// <summary>Loads the saved keys synchronously, then refreshes them from the issuer periodically until cancelled.</summary>
     public Task RunAsync(CancellationToken stopping)
     {
         Load();
         return WorkLoop.RunAsync(UpdateAsync, [_requested], time, logger, stopping);
     }
 
-    /// <summary>Fetches the keys now, unless a client has just caused that, and waits briefly for the result. Never throws.</summary>
+    /// <summary>Triggers a fetch of the keys, unless a client triggered one recently, and waits briefly for it. Never throws.</summary>
     public async Task RefreshAsync()
     {
         Task fetched;
@@ -111,7 +120,7 @@ internal sealed partial class IssuerKeys(
     {
         OpenIdConnectConfiguration metadata = await issuer.DiscoverAsync(options.Issuer, stopping);
         StoredIssuer stored = new() { Issuer = options.Issuer, Keys = await issuer.GetAsync(metadata.JwksUri, stopping) };
-        // An issuer for programs, such as a CI service, has no page for people.
+        // Browser sign-in is optional: an issuer that serves only programs, such as a CI service, has no sign-in page.
         if (IssuerClient.IsSecure(metadata.AuthorizationEndpoint) && IssuerClient.IsSecure(metadata.TokenEndpoint))
         {
             stored.Browser = new BrowserSignIn

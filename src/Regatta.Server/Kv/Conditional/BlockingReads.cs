@@ -46,7 +46,7 @@ internal sealed class BlockingReads(ReadPipeline reads, WatchHub watches, TimePr
         }
     }
 
-    /// <summary>Opens one watch, and ends the stream at its first event or at its end.</summary>
+    /// <summary>A watch client that opens one watch, and cancels the stream when the first event arrives or the watch ends.</summary>
     private sealed class FirstChange(WatchCommand.Create watch, CancellationTokenSource ending) : IWatchClient
     {
         private WatchCommand? _unsent = watch;
@@ -59,7 +59,7 @@ internal sealed class BlockingReads(ReadPipeline reads, WatchHub watches, TimePr
         {
             if (message is WatchMessage.Created)
                 return;
-            // After any other end, the next read gives the answer or the error.
+            // Only these errors fail the call. If the watch ends for another reason, the caller reads again and reports that result.
             if (message is WatchMessage.Ended { Error: { General: ErrorKind.ResourceExhausted or ErrorKind.DataLoss } error })
                 throw error.ToException();
             HasChanged = message is WatchMessage.Changes;

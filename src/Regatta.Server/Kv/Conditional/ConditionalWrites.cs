@@ -10,7 +10,7 @@ using Regatta.Server.Kv.Writes;
 namespace Regatta.Server.Kv.Conditional;
 
 /// <summary>The state in which a write expects its key.</summary>
-/// <param name="Tags">The key must have one of these <see cref="RecordTag"/>s; null: any.</param>
+/// <param name="Tags">The key must have one of these <see cref="RecordTag"/>s. If null, any tag is accepted.</param>
 internal sealed record KeyCondition(bool Exists, IReadOnlyList<string>? Tags = null);
 
 /// <summary>Puts or deletes one key only if it is in the expected state. Thread-safe.</summary>
@@ -47,8 +47,10 @@ internal sealed class ConditionalWrites(Authorizer access, ReadPipeline reads, W
         return new ServerException(ErrorKind.ConditionFailed, message, WriteOutcome.NotApplied);
     }
 
-    /// <summary>A transaction cannot compare a tag, so this finds the mod revision that it stands for.</summary>
-    /// <returns>Null: the key has none of the tags.</returns>
+    /// <summary>
+    /// Returns the key's mod revision if the key has one of the tags. Needed because transactions can compare revisions, but not tags.
+    /// </summary>
+    /// <returns>Null if the key has none of the tags.</returns>
     private async Task<long?> RevisionOfAsync(Call call, ByteString table, KeyRange key, IReadOnlyList<string> tags)
     {
         Query.Paged query = new(new RangeQuery(key, Limit: 0, KeysOnly: false, CountOnly: false), At: 0);

@@ -20,20 +20,20 @@ internal sealed class KeyReverts(
     private static readonly ServerError Changed =
         new(ErrorKind.ConditionFailed, "the key has changed meanwhile; nothing was written; `regatta kv history` shows what happened");
 
-    /// <summary>What <see cref="RevertAsync"/> would change.</summary>
-    /// <param name="state">Null: before the key's last change.</param>
-    /// <param name="plannedAt">The key must not have changed after this revision; null: the present one.</param>
+    /// <summary>Returns what <see cref="RevertAsync"/> would change, without writing anything.</summary>
+    /// <param name="state">The state to revert to, or null for the state before the key's last change.</param>
+    /// <param name="plannedAt">The call fails if the key has changed after this revision. Null means the current revision.</param>
     public async Task<(ReplyHeader Header, PastDifference Found)> CompareAsync(
         Call call, ByteString table, ReadOnlyMemory<byte> key, EarlierState? state, long? plannedAt)
     {
         if (state is EarlierState.OfTable)
             throw ServerError.Invalid("a single key cannot be reverted to another table; give a revision or a time").ToException();
-        // The session makes later steps fail if the table is recreated, and its revisions mean something else.
+        // Use a session, so that the later steps fail if the table is recreated in between and its revisions are no longer comparable.
         call.Session ??= SessionToken.Empty;
         Query.Paged query = new(new RangeQuery(KeyRange.Single(key), Limit: 0, KeysOnly: false, CountOnly: false), At: 0);
         ReadResult read = await reads.ExecuteAsync(call, table, query, new Recency(ReadConsistency.Global) { ComparesHistory = true });
         long revision = read.Header.Revision;
-        // A follower site may not have the latest changes yet.
+        // Wait until this node has the revision of the global read, because a follower site can lag.
         await reads.ExecuteAsync(call, table, query, new Recency(ReadConsistency.Local, revision));
         await history.ThrowIfReadOnlyAsync(call, table);
         if ((state as EarlierState.AtRevision)?.Revision > revision
@@ -79,7 +79,9 @@ internal sealed class KeyReverts(
             : throw Changed.ToException(WriteOutcome.NotApplied);
     }
 
-    /// <summary>The change whose result the key had in that state. Ignores changes after <paramref name="revision"/>.</summary>
+    /// <summary>
+    /// Finds the change that gave the key the value it had in the earlier state. Ignores changes after <paramref name="revision"/>.
+    /// </summary>
     private static async Task<KeyChange> FindAsync(
         IAsyncEnumerable<(KeyChange Change, DateTimeOffset? Time)[]> pages, EarlierState? state, long revision, long? plannedAt)
     {

@@ -15,7 +15,7 @@ internal sealed class LogPages(TableCatalogue catalogue, ReadScheduler scheduler
     private const uint MostEntries = 1000;
     private const int PageBytes = 1 << 20;
 
-    // In the units of RevisionLog.Cost: a page searches about 15,000 small revisions.
+    // The work limit for one page, in units of RevisionLog.Cost. Enough to scan about 15,000 small revisions.
     private const long PageCost = 16 << 20;
     private const long SliceCost = 1 << 18;
 
@@ -29,7 +29,8 @@ internal sealed class LogPages(TableCatalogue catalogue, ReadScheduler scheduler
         int bytes = 0;
         await ScanAsync(call, log, found =>
         {
-            // Only readers of a revision's keys may see its message. Breaks and epochs concern all keys.
+            // Skip revisions that changed no key under the prefix, so that their messages do not leak. History breaks and changes of the
+            // leader site affect all keys, so they are always listed.
             if (found.Changes > 0 || found.BreakAfter is not null || found.Epoch.Number > 0)
             {
                 page.Entries.Add(Entry(found, times));
@@ -43,7 +44,9 @@ internal sealed class LogPages(TableCatalogue catalogue, ReadScheduler scheduler
         return page;
     }
 
-    /// <summary>Passes revisions to <paramref name="take"/> until it returns false, the log ends, or a page's work is done.</summary>
+    /// <summary>
+    /// Passes revisions to <paramref name="take"/> until it returns false, the log ends, or the work limit for one page is reached.
+    /// </summary>
     public async Task ScanAsync(Call call, RevisionLog log, Func<RevisionSummary, bool> take)
     {
         using CallDeadline deadline = deadlines.Start(call);

@@ -12,10 +12,13 @@ internal readonly record struct KeyDifference(ReadOnlyMemory<byte> Key, KeyRecor
 {
     public long Bytes => Key.Length + (Now?.Value.Length ?? 0) + (Then?.Value.Length ?? 0);
 
-    /// <summary>Needs both values.</summary>
+    /// <summary>Whether the key's existence or value differs. Valid only if both records include their values.</summary>
     public bool Differs => Now is null ? Then is not null : Then is null || !Now.Value.Span.SequenceEqual(Then.Value.Span);
 
-    /// <summary>Such a key is never reverted. Deleting it breaks a lock that is held; bringing it back makes one that never ends.</summary>
+    /// <summary>
+    /// Whether the key has a lease in either state. Such a key is never reverted: deleting it could break a held lock, and restoring it
+    /// would create a lock that never expires.
+    /// </summary>
     public bool IsLeased => Now is { Header.Lease: not 0 } || Then is { Header.Lease: not 0 };
 }
 
@@ -28,24 +31,26 @@ internal sealed record PastDifference(long Now, long Then, IReadOnlyList<KeyDiff
 /// <summary>What a comparison returns.</summary>
 internal enum Compared
 {
-    /// <summary>The keys without a lease, with their earlier values.</summary>
+    /// <summary>The differing keys that have no lease, with their earlier values.</summary>
     Keys,
 
-    /// <summary>Also their present values.</summary>
+    /// <summary>The differing keys that have no lease, with both their earlier and their current values.</summary>
     PresentValues,
 
-    /// <summary>Also the keys that have a lease or had one.</summary>
+    /// <summary>All differing keys, including those that have or had a lease, with their earlier values.</summary>
     LeasedKeys,
 }
 
 /// <summary>Compares a table with its earlier state, or with another table. Thread-safe.</summary>
 internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions options)
 {
-    /// <summary>Applying a write of all differences blocks the table for about half a second.</summary>
+    /// <summary>Maximum number of differing keys. Reverting this many in one write blocks the table for about half a second.</summary>
     private const int MostKeys = 100_000;
     private const int PageBytes = 1 << 20;
 
-    /// <summary>All changed keys are held in memory, also those that turn out not to differ.</summary>
+    /// <summary>
+    /// Maximum total size of the changed keys. All of them are held in memory, even those whose values turn out to be equal.
+    /// </summary>
     private const int MostKeyBytes = 128 << 20;
 
     private readonly ServerError _tooMuch = ServerError.Precondition(
@@ -56,7 +61,7 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
     private SemaphoreSlim Turns { get; } = new(2);
 
     /// <exception cref="ServerException">The changelog does not reach back so far, or too much has changed.</exception>
-    /// <exception cref="OperationCanceledException">Cancelled.</exception>
+    /// <exception cref="OperationCanceledException">The token was cancelled.</exception>
     public Task<PastDifference> WithRevisionAsync(ITableReader table, long revision, Compared compared, CancellationToken token) =>
         InTurnAsync(
             async () =>

@@ -43,7 +43,7 @@ internal sealed class TableHistory(
     private static readonly ServerError Elsewhere = ServerError.Precondition(
         "tables are reverted at the leader site, and all sites get the change from there; send this to a node of the leader site");
 
-    /// <summary>The keys that differ, in pages; at least one page.</summary>
+    /// <summary>Streams the keys that differ between the table and an earlier state, in pages. Always yields at least one page.</summary>
     public async IAsyncEnumerable<(ReplyHeader Header, PastDifference Page)> CompareAsync(Call call, ByteString name, EarlierState? state)
     {
         Action reauthorize = access.AuthorizeStream(call, RequiredToRead(name, state));
@@ -67,7 +67,7 @@ internal sealed class TableHistory(
     }
 
     /// <summary>Writes the earlier state as one new revision.</summary>
-    /// <param name="plannedAt">Keys that were changed after this revision stay as they are; null: the present one.</param>
+    /// <param name="plannedAt">Keys that changed after this revision are not reverted. Null means the current revision.</param>
     /// <returns>The comparison, with the keys that were changed.</returns>
     public async Task<(ReplyHeader Header, PastDifference Reverted)> RevertAsync(
         Call call, ByteString name, EarlierState? state, long? plannedAt)
@@ -103,7 +103,7 @@ internal sealed class TableHistory(
                 throw Failures.Proposal(outcome, deadline);
             if (written.Succeeded)
                 return Reply(table.Header(written.Revision));
-            // Somebody has written to some of the keys since they were compared: those keep what was written.
+            // Some keys were written after the comparison. Leave those keys alone, and retry with the rest.
             left = [.. left.Where(one => ModRevision(table.Group.Reader, one.Key) == (one.Now?.Header.ModRevision ?? 0))];
         }
 
@@ -116,7 +116,9 @@ internal sealed class TableHistory(
         }
     }
 
-    /// <summary>The changes of a key in pages, oldest first, each with the time by which it was written; null: not known.</summary>
+    /// <summary>
+    /// Streams a key's changes in pages, oldest first. Each comes with an upper bound on its write time, or null if unknown.
+    /// </summary>
     public async IAsyncEnumerable<(KeyChange Change, DateTimeOffset? Time)[]> KeyAsync(Call call, ByteString name, ReadOnlyMemory<byte> key)
     {
         Action reauthorize = access.AuthorizeStream(call, new RequiredAccess(AccessRights.Read, name.ToStringUtf8(), KeyRange.Single(key)));
@@ -136,7 +138,7 @@ internal sealed class TableHistory(
                     return isDone || found.Count > 0;
                 },
                 isLarge: true, call.Cancellation);
-            // It was written before the changelog begins.
+            // If the key exists but its last write is older than the changelog, report its current record as the only change.
             if (isDone && !hasFound && found.Count == 0 && reader.Get(key.Span, withValue: true) is { Found: true } present)
                 found.Add(new KeyChange(present.Header.ModRevision, new KeyRecord(key, present.Header, present.Value), null));
             if (found.Count == 0)
@@ -163,7 +165,7 @@ internal sealed class TableHistory(
         await readOnly.ThrowIfReadOnlyAsync(tables.Get(name), deadline);
     }
 
-    /// <summary>Fails if one of the keys was written to since they were compared.</summary>
+    /// <summary>Builds the transaction that reverts the keys. Its conditions fail if any key was written after the comparison.</summary>
     public static TxnCommand Command(IReadOnlyList<KeyDifference> keys) => new(
         [.. keys.Select(static one => new Compare(
             KeyRange.Single(one.Key), CompareOperator.Equal, CompareTarget.ModRevision, default, one.Now?.Header.ModRevision ?? 0))],
@@ -179,7 +181,7 @@ internal sealed class TableHistory(
         ? [RequiredAccess.ReadAll(table.ToStringUtf8()), RequiredAccess.ReadAll(other.Name)]
         : [RequiredAccess.ReadAll(table.ToStringUtf8())];
 
-    /// <summary>The table, or this site's ring if it is staged, after a read barrier.</summary>
+    /// <summary>Runs a read barrier and returns the table to read from, which for a staged table is this site's ring table.</summary>
     private async Task<ServedTable> CurrentSourceAsync(Call call, ServedTable table)
     {
         using CallDeadline deadline = deadlines.Start(call);
@@ -193,7 +195,7 @@ internal sealed class TableHistory(
     private async Task<PastDifference> WithoutChangesAfterAsync(
         long revision, PastDifference found, ServedTable table, CancellationToken token)
     {
-        // A key that was deleted since has no mod revision.
+        // Mod revisions do not reveal keys that were deleted after the revision, so also compare the table with that revision.
         PastDifference since = await comparison.WithRevisionAsync(table.Group.Reader, revision, Compared.LeasedKeys, token);
         HashSet<ReadOnlyMemory<byte>> changed = new(since.Keys.Select(static one => one.Key), KeyComparer.Instance);
         return found with { Keys = [.. found.Keys.Where(one => !(one.Now?.Header.ModRevision > revision) && !changed.Contains(one.Key))] };
@@ -237,8 +239,8 @@ internal sealed class TableHistory(
     }
 
     /// <summary>
-    /// Nodes record the time of a revision only about once a minute. This scans the changelog from that revision to the last write at or
-    /// before the given time.
+    /// Scans the changelog forward from an approximate revision to the last write at or before the given time. Needed because nodes sample
+    /// the time of the current revision only about once a minute.
     /// </summary>
     private async Task<long> RefineAsync(ITableReader table, long revision, long milliseconds, CancellationToken token)
     {

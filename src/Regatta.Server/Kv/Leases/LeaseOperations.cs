@@ -22,19 +22,19 @@ internal sealed class LeaseOperations(
     ServedTables tables, SiteLeadership leadership, LeaseAccess leaseAccess, LeaderPresence leaders, ReadOnlyCheck readOnly,
     GroupLeaders elections, ServerOptions options, TimeProvider time)
 {
-    /// <summary>As in etcd: a shorter lease would end during an election.</summary>
+    /// <summary>The minimum TTL in seconds, as in etcd. A shorter lease could expire during a leader election.</summary>
     private const long ShortestTtl = 2;
 
     public const long LongestTtl = 9_000_000_000;
 
-    /// <summary>Renewals of one stream that share a round trip to the table's leader.</summary>
+    /// <summary>Maximum number of renewals from one stream that are batched into one request to the table's leader.</summary>
     private const int RenewalsAtOnce = 8192;
 
     private static readonly TimeSpan PeerTimeout = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
 
-    /// <param name="id">0: a random one.</param>
-    /// <param name="ttl">A shorter one than 2 is raised to that.</param>
+    /// <param name="id">The lease id, or 0 to choose a random id.</param>
+    /// <param name="ttl">The TTL in seconds. Values below 2 are raised to 2.</param>
     public async Task<(ReplyHeader Header, long Id, long Ttl)> GrantAsync(Call call, ByteString table, long id, long ttl)
     {
         if (ttl > LongestTtl)
@@ -45,7 +45,8 @@ internal sealed class LeaseOperations(
         }
         catch (ServerException e) when (id == 0 && e.Error.Kind == ErrorKind.ProposalLost)
         {
-            // Clients of etcd expect a grant to survive a change of the leader. If the first lease exists, it expires without keys.
+            // Retry with a new id, because etcd clients expect a grant to survive a leader change. If the first attempt did create a lease,
+            // that lease expires unused.
             return await OnceAsync();
         }
 
@@ -61,10 +62,10 @@ internal sealed class LeaseOperations(
         (await writes.ExecuteAsync(call, table, new RevokeLeaseCommand(id, Term: 0, Granted: 0))).Header;
 
     /// <summary>
-    /// Puts a key with a new lease of its own. A put that this site must refuse gets no lease. A follower site does not know the leader
-    /// site's limits: if the put exceeds them, its lease expires without a key.
+    /// Grants a new lease and puts a key with it. The put is validated first, so that an invalid put creates no lease. A follower site
+    /// cannot check the leader site's size limits; if the put exceeds them, the lease expires unused.
     /// </summary>
-    /// <param name="condition">Null: none. If it does not hold, the lease expires without a key.</param>
+    /// <param name="condition">An optional condition for the put. If it does not hold, the lease expires unused.</param>
     public async ValueTask<WriteResult> PutWithTtlAsync(Call call, ByteString table, TxnOp.Put put, long ttl, Compare? condition = null)
     {
         TableCommand withoutLease = Commands.Put(put);
@@ -77,8 +78,8 @@ internal sealed class LeaseOperations(
         return await writes.ExecuteAsync(call, table, condition is { } compare ? Commands.If(compare, leased) : Commands.Put(leased));
     }
 
-    /// <summary>Gives leases their full time again.</summary>
-    /// <param name="ids">At least one.</param>
+    /// <summary>Renews leases, resetting each to its full TTL.</summary>
+    /// <param name="ids">The lease ids. Must not be empty.</param>
     /// <param name="patience">Ends the wait for a leader before the call's deadline.</param>
     public async Task<LeaseRenewals> RenewAsync(Call call, ByteString table, IReadOnlyList<long> ids, CancellationToken patience = default)
     {
@@ -108,7 +109,8 @@ internal sealed class LeaseOperations(
         Call call, ByteString table, Func<CancellationToken, Task<long?>> receive,
         Func<ReplyHeader, long, long, CancellationToken, Task> send, CancellationToken cancellationToken)
     {
-        // A follower site renews without a leader of its own, and etcd's Go client requires one on every such stream.
+        // Ignore the client's require-leader flag at a follower site, which forwards renewals and needs no local Raft leader. etcd's Go
+        // client sets that flag on every keep-alive stream.
         return leadership.Leads ? leaders.WhileLedAsync(call, table, ServeAsync, cancellationToken) : ServeAsync(cancellationToken);
 
         async Task ServeAsync(CancellationToken token)
@@ -135,7 +137,7 @@ internal sealed class LeaseOperations(
         {
             await leaseAccess.AuthorizeAsync(call, here, AccessRights.Read, [id], deadline);
             TimeSpan left = (await LeftAsync(here, [id], renews: false, deadline.Token))[0];
-            // The table's leader has answered after everything that was committed before; this node may lag.
+            // The remaining time came from the table's leader. This node can lag, so catch up before reading the lease locally.
             await here.Group.BarrierAsync(deadline);
             return left > TimeSpan.Zero && here.Group.Reader.ReadLeases(withKeys).FirstOrDefault(lease => lease.Id == id) is { } found
                 ? new LeaseResult(
@@ -205,7 +207,9 @@ internal sealed class LeaseOperations(
             deadline => there(router.Prepare(call, table), deadline));
     }
 
-    /// <summary>Asks the node that leads the table, see <see cref="Lessor.LeftAsync"/>.</summary>
+    /// <summary>
+    /// Gets the leases' remaining times from the table's Raft leader, retrying until the deadline. See <see cref="Lessor.LeftAsync"/>.
+    /// </summary>
     private async Task<TimeSpan[]> LeftAsync(ServedTable table, IReadOnlyList<long> ids, bool renews, CancellationToken deadline)
     {
         NodeRequest request = new()
@@ -226,7 +230,7 @@ internal sealed class LeaseOperations(
                     return [.. answer.LeftMs.Select(static ms => TimeSpan.FromMilliseconds(ms))];
                 await next.WaitAsync(leader == 0 ? NextChange.Unsignalled : RetryDelay, time, deadline);
                 deadline.ThrowIfCancellationRequested();
-                // After a change of the leader site no lessor of this site answers any more.
+                // Throws if this site is no longer the leader site, because none of its nodes would ever answer.
                 leadership.Writable(table);
             }
         }

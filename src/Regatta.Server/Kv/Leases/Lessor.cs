@@ -17,15 +17,21 @@ namespace Regatta.Server.Kv.Leases;
 internal sealed partial class Lessor(
     ServedTables tables, SiteLeadership leadership, ServerOptions options, TimeProvider time, ILogger<Lessor> logger)
 {
-    /// <summary>Revocations that are proposed together, and so share a commit.</summary>
+    /// <summary>Maximum number of lease revocations proposed concurrently, so that they can share one Raft commit.</summary>
     private const int RevocationsAtOnce = 512;
 
-    /// <summary>Tables that are checked in each interval for a first lease, or for a change of their leader to this node.</summary>
+    /// <summary>
+    /// How many tables without lease timers are checked per interval, in rotation, to see whether they now have leases or this node has
+    /// become their leader.
+    /// </summary>
     private const int TablesPerInterval = 200;
 
     private static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(200);
 
-    /// <summary>If the process was paused for longer than this, renewals that were sent in time may still be unread.</summary>
+    /// <summary>
+    /// If the process was paused for longer than this, all leases are extended, because renewals that were sent in time might still be
+    /// unread.
+    /// </summary>
     private static readonly TimeSpan LongestPause = TimeSpan.FromSeconds(1);
 
     /// <summary>Extra time before a lease expires, because the client counts the TTL from when it receives the reply.</summary>
@@ -34,7 +40,7 @@ internal sealed partial class Lessor(
     private readonly ConcurrentDictionary<long, TableTimes> _tables = new();
     private int _turn;
 
-    /// <summary>Ends leases until cancelled. A table that waits for a majority does not keep the others waiting.</summary>
+    /// <summary>Revokes expired leases until cancelled. A table that is waiting for a quorum does not delay other tables.</summary>
     public async Task RunAsync(CancellationToken cancellationToken)
     {
         Dictionary<long, Task> running = [];
@@ -62,8 +68,8 @@ internal sealed partial class Lessor(
         await Task.WhenAll(running.Values);
     }
 
-    /// <summary>How long each of some leases still lasts. Only on the node that leads the table.</summary>
-    /// <param name="renews">Give them their full time again.</param>
+    /// <summary>Returns the remaining time of each lease. Works only on the table's Raft leader.</summary>
+    /// <param name="renews">Whether to reset the leases to their full TTL first.</param>
     /// <returns>Zero for a lease that does not exist or cannot be renewed. Null: this node does not lead the table.</returns>
     public async Task<TimeSpan[]?> LeftAsync(ServedTable table, IEnumerable<long> ids, bool renews, CancellationToken cancellationToken)
     {
@@ -99,7 +105,7 @@ internal sealed partial class Lessor(
         return due;
     }
 
-    /// <summary>Revokes the leases of a table whose time is over.</summary>
+    /// <summary>Revokes the expired leases of a table.</summary>
     private async Task ExpireAsync(ServedTable table, CancellationToken cancellationToken)
     {
         try
@@ -122,7 +128,7 @@ internal sealed partial class Lessor(
 
     private async Task RevokeAsync(ServedTable table, TableTimes times, long id, long granted, CancellationToken cancellationToken)
     {
-        // If another node leads by now, it has given the lease its full time, and the command has no effect.
+        // The command carries our Raft term, so it has no effect under a new leader, which has reset the lease to its full TTL.
         RevokeLeaseCommand expiry = new(id, times.Term, granted)
         {
             Origin = new CommandOrigin(Author: "", time.GetUtcNow().ToUnixTimeMilliseconds()) { Message = "lease expired" },
@@ -134,7 +140,9 @@ internal sealed partial class Lessor(
             times.GiveBack(id);
     }
 
-    /// <summary>The times of this node's term as the table's leader; null: it does not lead it.</summary>
+    /// <summary>
+    /// Returns the table's lease timers for the current Raft term. Null if this node is not the leader or the table is not writable.
+    /// </summary>
     private async Task<TableTimes?> OfAsync(ServedTable table, CancellationToken cancellationToken)
     {
         ITableGroup group = table.Group;
@@ -146,7 +154,7 @@ internal sealed partial class Lessor(
 
         if (_tables.TryGetValue(group.GroupId, out TableTimes? known) && known.Term == group.Term)
             return known;
-        // What former leaders have committed must be applied first: it may have ended leases.
+        // Before starting timers, apply everything that earlier leaders committed, because they might have revoked leases.
         long term = group.Term;
         if (!(await group.ReadBarrierAsync(cancellationToken)).Succeeded || term != group.Term)
             return null;
@@ -183,7 +191,7 @@ internal sealed partial class Lessor(
                 Dictionary<long, TableLease> stored = reader.ReadLeases(withKeys: false).ToDictionary(static lease => lease.Id);
                 foreach (TableLease lease in stored.Values)
                 {
-                    // An id may be used again.
+                    // Compare Granted too, because a new lease can reuse the id of an old one.
                     if (!_leases.TryGetValue(lease.Id, out LeaseTime known) || known.Granted != lease.Granted)
                         _leases[lease.Id] = new LeaseTime(lease.Granted, TimeSpan.FromSeconds(lease.Ttl), now, IsEnding: false);
                 }
@@ -194,16 +202,16 @@ internal sealed partial class Lessor(
             }
         }
 
-        /// <param name="renewed">The lease begins again then; null: it goes on.</param>
-        /// <returns>Zero: it has ended, or there is none.</returns>
+        /// <param name="renewed">The timestamp from which to restart the lease's TTL, or null to leave the lease unchanged.</param>
+        /// <returns>The remaining time. Zero if the lease does not exist, is being revoked, or cannot be renewed.</returns>
         public TimeSpan Left(long id, long? renewed)
         {
             lock (_gate)
             {
                 if (!_leases.TryGetValue(id, out LeaseTime lease) || lease.IsEnding)
                     return TimeSpan.Zero;
-                // Leases from before a history break cannot be renewed. So their holders notice the break, and a lease whose revocation was
-                // lost expires.
+                // Leases from before a recovery (history break) cannot be renewed. This way their holders notice the recovery, and a lease
+                // whose revocation was lost still expires.
                 if (renewed is not null && lease.Granted == TableLease.BeforeBreak)
                     return TimeSpan.Zero;
                 if (renewed is { } began && began > lease.Began)

@@ -3,8 +3,8 @@ using Google.Protobuf;
 namespace Regatta.Server.Kv.Leases;
 
 /// <summary>
-/// The callers that wait at this node in the queues of a <see cref="WaitQueue"/>. One cannot be first before the earlier ones have finished
-/// waiting, so it need not read the queue until then. This only saves reads: it grants nothing. Thread-safe.
+/// Orders the callers on this node that wait for the same lock or election in a <see cref="WaitQueue"/>. Only the earliest one needs to
+/// read the queue, because the others cannot be first yet. This only saves reads, and never grants a lock. Thread-safe.
 /// </summary>
 internal sealed class LocalWaiters
 {

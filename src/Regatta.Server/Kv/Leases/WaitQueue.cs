@@ -26,24 +26,24 @@ internal sealed class WaitQueue(
     Authorizer access, WritePipeline writes, ReadPipeline reads, LeaseOperations leases, WatchHub watches, ServedTables tables,
     ServerOptions options)
 {
-    /// <summary>In seconds, for callers without a lease, as in etcd.</summary>
+    /// <summary>The TTL in seconds of the lease that is created for a caller that has none, as in etcd.</summary>
     private const long DefaultTtl = 60;
 
     private readonly Recency _linearizable = new(options.Etcd.Linearizable);
     private readonly LocalWaiters _here = new();
 
-    /// <summary>Queues the caller, and completes when it is the first.</summary>
-    /// <param name="lease">0: a new one.</param>
+    /// <summary>Adds the caller to the queue, and completes when the caller is first in line and so holds the lock.</summary>
+    /// <param name="lease">The lease to attach the caller's key to, or 0 to grant a new lease.</param>
     /// <param name="leavesOnFailure">
-    /// As in etcd, a call that fails or is cancelled deletes its key. That is not safe for callers who repeat the call at another node:
-    /// they may have the lock by then. A key that was the first before the call is never deleted: its owner relies on it.
+    /// Whether a failed or cancelled call deletes its key, as in etcd. This is unsafe if the client retries at another node, because the
+    /// retry might hold the lock by then. A key that already held the lock before this call is never deleted.
     /// </param>
     /// <exception cref="ServerException">The lease has ended, or a step has failed.</exception>
     public async Task<(ReplyHeader Header, QueuePlace Place)> WaitAsync(
         Call call, ByteString table, ByteString name, long lease, ReadOnlyMemory<byte> value, bool leavesOnFailure)
     {
         access.Authorize(call, RequiredAccess.Write(table.ToStringUtf8(), KeysOf(name), alsoReads: true));
-        // A token may expire while its owner waits. A step that is refused then would leave a key that blocks the queue.
+        // Authorize only once. If the token expired during the wait and a later step were refused, the key would block the queue.
         call.CoversSteps = true;
         if (lease == 0)
             (_, lease, _) = await leases.GrantAsync(call, table, id: 0, DefaultTtl);
@@ -63,7 +63,8 @@ internal sealed class WaitQueue(
                 ? _here.InTurnAsync(table, name, place.CreateRevision, UntilFirstAsync, call.Cancellation)
                 : UntilFirstAsync());
 
-            // While it waited its lease may have ended. After a history break, later holders may have had higher fencing numbers.
+            // Check that the key still exists, because its lease can expire during the wait. Also reject a key from before a history break:
+            // holders in the lost history might have had higher fencing tokens.
             ReadResult last = await reads.ExecuteAsync(call, table, new Query.Sorted(own), _linearizable);
             return last.Page!.Records is [var found] && found.Header.CreateRevision == place.CreateRevision
                 && place.CreateRevision > tables.Get(table).Group.Reader.Break.Revision
@@ -76,7 +77,8 @@ internal sealed class WaitQueue(
             throw;
         }
 
-        // Watches only the predecessor, so a release wakes one waiter. If that was the only one, no other can have come before the caller.
+        // Watches only the preceding key, so that an unlock wakes a single waiter. If that was the only earlier key, its deletion makes the
+        // caller first, and no further read is needed.
         async Task UntilFirstAsync()
         {
             Selection earlier = ByArrival(name, SelectionOrder.Descending) with { MaxCreateRevision = place.CreateRevision - 1 };
@@ -89,14 +91,14 @@ internal sealed class WaitQueue(
         }
     }
 
-    /// <summary>The first in a queue; null: it is empty.</summary>
+    /// <summary>Returns the first key in a queue (the lock holder or election leader), or null if the queue is empty.</summary>
     public async Task<(ReplyHeader Header, KeyRecord? First)> FirstAsync(Call call, ByteString table, ByteString name)
     {
         ReadResult read = await reads.ExecuteAsync(call, table, new Query.Sorted(ByArrival(name, SelectionOrder.Ascending)), _linearizable);
         return (read.Header, read.Page!.Records.FirstOrDefault());
     }
 
-    /// <summary>The first in a queue, whenever it or its value changes. Ends only with the call.</summary>
+    /// <summary>Streams the first key in a queue, and again whenever the holder or its value changes. Runs until the call ends.</summary>
     public async IAsyncEnumerable<(ReplyHeader Header, KeyRecord First)> ObserveAsync(Call call, ByteString table, ByteString name)
     {
         Action reauthorize = access.AuthorizeStream(call, new RequiredAccess(AccessRights.Read, table.ToStringUtf8(), KeysOf(name)));
@@ -137,7 +139,7 @@ internal sealed class WaitQueue(
         return (await IfCreatedAtAsync(call, table, place.Key, place.CreateRevision, delete, [])).Header;
     }
 
-    // The slash, and the byte after it.
+    // The range of all keys with the prefix "NAME/".
     private static KeyRange KeysOf(ByteString name) =>
         KeyRange.Interval((byte[])[.. name.Span, (byte)'/'], (byte[])[.. name.Span, (byte)'/' + 1]);
 
@@ -153,7 +155,9 @@ internal sealed class WaitQueue(
         return (written.Header, (TxnResult)written.Result);
     }
 
-    /// <summary>Otherwise the caller's key would keep the others waiting for as long as its lease is renewed.</summary>
+    /// <summary>
+    /// Deletes the key of a failed call. If left in the queue, the key would block other waiters as long as its lease is renewed.
+    /// </summary>
     private async Task GiveUpAsync(Call call, ByteString table, QueuePlace place)
     {
         call.IsCleaningUp = true;
@@ -169,12 +173,12 @@ internal sealed class WaitQueue(
         }
         catch (ServerException)
         {
-            // The lease will end.
+            // Best effort: the key is deleted anyway when its lease ends.
         }
     }
 
-    /// <summary>Completes when the key was deleted after a revision.</summary>
-    /// <returns>False: its changes cannot be followed, and it may still be there.</returns>
+    /// <summary>Waits for a deletion of the key after the given revision.</summary>
+    /// <returns>False if the watch ended early, in which case the key might still exist.</returns>
     private async Task<bool> DeletedAsync(ByteString table, ReadOnlyMemory<byte> key, long after, CancellationToken cancellationToken)
     {
         await foreach ((_, WatchEvent change) in watches.ChangesAsync(table, KeyRange.Single(key), after, cancellationToken))

@@ -10,8 +10,8 @@ using AccessRule = Regatta.Server.Access.AccessRule;
 namespace Regatta.Server.Kv.Quotas;
 
 /// <summary>
-/// Sets and lists quotas. A change needs an administrator of all tables, because a quota protects the others from a table's owner.
-/// Thread-safe.
+/// Sets and lists quotas. Changing one requires admin on all tables, because a quota protects other tables from a table's own
+/// administrator. Thread-safe.
 /// </summary>
 internal sealed class QuotaAdmin(
     Authorizer access, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, QuotaCache quotas, TableSizes sizes,
@@ -35,7 +35,7 @@ internal sealed class QuotaAdmin(
             throw ServerError.Invalid($"set the quota on '{StagedName.TableOf(quota.Table)}'; it applies to the draft").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
-        // The quota of a deleted table remains, and can be removed.
+        // A quota outlives its table, so allow changing or removing it after the table was deleted.
         if (catalogue.Find(quota.Table) is null && quotas.Current.MaxBytesOf(quota.Table) is null)
             throw ServerError.TableNotFound.ToException();
         return await ChangeAsync(QuotaRecords.Change(quota), deadline);
@@ -53,7 +53,10 @@ internal sealed class QuotaAdmin(
         return await ChangeAsync(QuotaRecords.Change(rate), deadline);
     }
 
-    /// <summary>The quotas of the tables that the caller may read, and its own rate. A reader of all tables gets all rates.</summary>
+    /// <summary>
+    /// Lists the size quotas of the tables that the caller can read, and the write rate limits that apply to the caller. A caller that can
+    /// read all tables gets all rate limits.
+    /// </summary>
     public async Task<QuotaList> ListAsync(Call call)
     {
         access.AuthorizeListing(call);

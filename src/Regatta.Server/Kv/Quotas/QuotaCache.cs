@@ -2,7 +2,7 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Kv.Quotas;
 
-/// <summary>The quotas in this node's catalogue. The first caller after a change reads them again. Thread-safe.</summary>
+/// <summary>Caches the quotas stored in the catalogue, and reloads them on first use after it changes. Thread-safe.</summary>
 internal sealed class QuotaCache(TableCatalogue catalogue)
 {
     private volatile Entry? _entry;
@@ -18,6 +18,6 @@ internal sealed class QuotaCache(TableCatalogue catalogue)
         }
     }
 
-    /// <summary>The quotas as of a place in the catalogue's history, or later.</summary>
+    /// <summary>The cached quotas, and the catalogue version seen just before they were read.</summary>
     private sealed record Entry(CataloguePlace Place, QuotaSet Quotas);
 }

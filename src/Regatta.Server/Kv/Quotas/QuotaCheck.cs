@@ -20,8 +20,8 @@ internal sealed class QuotaCheck(QuotaCache quotas, TableSizes sizes, WriteRates
 
     public long RateRefusals => Volatile.Read(ref _rateRefusals);
 
-    /// <summary>Costs a few volatile reads while there are no quotas.</summary>
-    /// <returns>The room that is reserved for the write, if any. Dispose it when the proposal has ended.</returns>
+    /// <summary>Checks a write against the rate and size quotas. Costs only a few volatile reads if there are no quotas.</summary>
+    /// <returns>The write's reservation of quota space, if any. Dispose it when the proposal has completed.</returns>
     /// <exception cref="ServerException">The write exceeds a quota.</exception>
     public ValueTask<IDisposable?> AdmitAsync(Call call, ServedTable table, TableCommand command, CallDeadline deadline)
     {
@@ -38,7 +38,10 @@ internal sealed class QuotaCheck(QuotaCache quotas, TableSizes sizes, WriteRates
             : AdmitNearLimitAsync(table, command, deadline);
     }
 
-    /// <summary>Another node may have deleted keys or raised the quota just now, and the first write after that must succeed.</summary>
+    /// <summary>
+    /// The slow path for a write that seems not to fit. Checks again after read barriers, because keys might just have been deleted, or the
+    /// quota raised, through another node.
+    /// </summary>
     private async ValueTask<IDisposable?> AdmitNearLimitAsync(ServedTable table, TableCommand command, CallDeadline deadline)
     {
         await table.Group.BarrierBeforeWriteAsync(deadline);

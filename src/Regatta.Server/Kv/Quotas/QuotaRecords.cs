@@ -19,7 +19,7 @@ internal sealed record QuotaSet(ImmutableSortedDictionary<string, SizeRecord> Si
 {
     public bool IsEmpty { get; } = Sizes.IsEmpty && Rates.IsEmpty;
 
-    /// <summary>A draft has the quota of its staged table. Null: there is none.</summary>
+    /// <summary>Returns a table's size quota in bytes, or null if it has none. <c>NAME@draft</c> uses the quota of <c>NAME</c>.</summary>
     public long? MaxBytesOf(string table) => Sizes.GetValueOrDefault(StagedName.TableOf(table))?.MaxBytes;
 
     public QuotaList ToMessage() => new()

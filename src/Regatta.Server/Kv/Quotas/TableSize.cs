@@ -3,7 +3,7 @@ using Regatta.Core;
 namespace Regatta.Server.Kv.Quotas;
 
 /// <summary>The size of one table on this node, and the room that this node has reserved for writes in flight. Thread-safe.</summary>
-/// <param name="scan">Completes when the counter is exact or invalid. Never fails.</param>
+/// <param name="scan">The initial scan of the table. Completes when the counter is exact or has been invalidated. Never faults.</param>
 internal sealed class TableSize(SizeCounter counter, Task scan)
 {
     private readonly Lock _gate = new();
@@ -13,23 +13,23 @@ internal sealed class TableSize(SizeCounter counter, Task scan)
 
     public Task Scan => scan;
 
-    /// <summary>Null: not known yet.</summary>
+    /// <summary>The table's size in bytes, or null if it is not known yet.</summary>
     public long? Bytes => scan.IsCompleted && !counter.IsInvalid ? counter.Bytes : null;
 
-    /// <returns>Null: the write does not fit.</returns>
+    /// <returns>The reservation, or null if the write would exceed the quota.</returns>
     public IDisposable? TryReserve(WriteGrowth growth, long maxBytes)
     {
         lock (_gate)
         {
             if (growth.Added > 0 && counter.Bytes + _reserved + growth.Net > maxBytes)
                 return null;
-            // Not the net growth: concurrent writes may all count on deleting the same key.
+            // Reserve the added bytes rather than the net growth: concurrent writes could all count on freeing the same key.
             _reserved += growth.Added;
             return new Reservation(this, growth.Added);
         }
     }
 
-    /// <summary>The room for one write. Dispose it once.</summary>
+    /// <summary>Quota space reserved for one write in flight. Must be disposed exactly once.</summary>
     private sealed class Reservation(TableSize size, long bytes) : IDisposable
     {
         public void Dispose()

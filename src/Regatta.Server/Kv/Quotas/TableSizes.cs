@@ -28,15 +28,15 @@ internal sealed partial class TableSizes(
             return Find(table) ?? (_sizes[table] = Start(table));
     }
 
-    /// <summary>All size quotas, each with its use if that is known.</summary>
+    /// <summary>Returns all size quotas, each with the number of bytes used if that is known.</summary>
     public IEnumerable<SizeQuota> Uses() => quotas.Current.ToMessage().Sizes.Select(quota =>
         Measured(quota.Table) is { } table && Find(table)?.Bytes is { } used ? new SizeQuota(quota) { UsedBytes = used } : quota);
 
     /// <summary>Starts to measure all tables that need it.</summary>
-    /// <returns>Completes when their scans have ended.</returns>
+    /// <returns>A task that completes when the tables have been scanned.</returns>
     public Task MeasureAsync() => Task.WhenAll([.. AllMeasured().Select(table => Of(table).Scan)]);
 
-    /// <summary>Follows the quotas, the tables and the site's role until cancelled.</summary>
+    /// <summary>Starts and stops measuring tables as quotas, tables and the site's role change. Runs until cancelled.</summary>
     public async Task RunAsync(CancellationToken stopping)
     {
         await WorkLoop.RunAsync(UpdateAsync, [served.Published], time, logger, stopping);
@@ -64,7 +64,10 @@ internal sealed partial class TableSizes(
 
     private IEnumerable<ServedTable> AllMeasured() => quotas.Current.Sizes.Keys.Select(Measured).OfType<ServedTable>();
 
-    /// <summary>The table that takes the clients' writes under a quota; null: this site has none.</summary>
+    /// <summary>
+    /// Returns the table to measure for a quota: the named table, or its draft if it is staged. Null at a follower site, or if the table is
+    /// unavailable.
+    /// </summary>
     private ServedTable? Measured(string name)
     {
         ServedTable? table = leadership.Leads ? served.Snapshot.Find(name) : null;
@@ -73,7 +76,9 @@ internal sealed partial class TableSizes(
         return table is { HasArrived: true, Group.Fault: null } ? table : null;
     }
 
-    /// <summary>A store that a snapshot has replaced has no counter.</summary>
+    /// <summary>
+    /// Returns the table's size tracker, or null if it has no valid one, for example after a snapshot has replaced its store.
+    /// </summary>
     private TableSize? Find(ServedTable table) =>
         _sizes.TryGetValue(table, out TableSize? size) && !size.Counter.IsInvalid && table.Group.Reader.Size == size.Counter ? size : null;
 
@@ -99,7 +104,7 @@ internal sealed partial class TableSizes(
         }
         catch (Exception e)
         {
-            // Another scan would fail, too. The lower bound still limits the table's growth.
+            // Do not retry, because another scan would fail too. The partial count is a lower bound, and still limits growth.
             LogScanFailed(name, e);
         }
         finally

@@ -5,10 +5,15 @@ namespace Regatta.Server.Kv.Quotas;
 
 /// <summary>Upper bounds of what a write adds to a table, whichever branch of a transaction runs. <c>Net &lt;= Added</c>.</summary>
 /// <param name="Added">The growth of the keys that are created or get longer values.</param>
-/// <param name="Net">The same, minus what the write frees. Range deletes free nothing here, because that would take a scan.</param>
+/// <param name="Net">
+/// <c>Added</c> minus the bytes that the write frees. Range deletes are ignored, because measuring them needs a scan.
+/// </param>
 internal readonly record struct WriteGrowth(long Added, long Net)
 {
-    /// <summary>The size of the records that a command writes; 0 if it has no put. Reads only the values that a put keeps.</summary>
+    /// <summary>
+    /// Returns the size of the records that a command puts, or 0 if it has no put. Reads the table only for puts that keep the existing
+    /// value.
+    /// </summary>
     public static long Written(TableCommand command, ITableReader table) => command switch
     {
         PutCommand put => SizeCounter.Of(put.Key.Span, put.Value.Span),
@@ -16,14 +21,14 @@ internal readonly record struct WriteGrowth(long Added, long Net)
         _ => 0,
     };
 
-    /// <summary>Compares a put or a transaction with the records that it replaces.</summary>
+    /// <summary>Computes the growth of a put or transaction by comparing it with the records that it would replace.</summary>
     public static WriteGrowth Of(TableCommand command, ITableReader table)
     {
         if (command is PutCommand put)
             return Of([new TxnOp.Put(put.Key, put.Value, WantPrevious: false)], table);
         var txn = (TxnCommand)command;
         (WriteGrowth success, WriteGrowth failure) = (Of(txn.Success, table), Of(txn.Failure, table));
-        // A branch that adds nothing is always allowed.
+        // A branch that adds no bytes never exceeds the quota, so only the other branch matters.
         return failure.Added == 0 ? success
             : success.Added == 0 ? failure
             : new WriteGrowth(Math.Max(success.Added, failure.Added), Math.Max(success.Net, failure.Net));

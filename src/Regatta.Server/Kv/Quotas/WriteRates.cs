@@ -1,8 +1,8 @@
 namespace Regatta.Server.Kv.Quotas;
 
 /// <summary>
-/// A leaky bucket for each identity that has a write rate, on this node. In any <c>t</c> seconds an identity gets at most
-/// <c>rate * (t + 1)</c> and one more write. So a write that is larger than the rate passes, too, and delays the next. Thread-safe.
+/// Limits write rates on this node, with one leaky bucket per identity. In any <c>t</c> seconds an identity can write at most <c>rate * (t
+/// + 1)</c>, plus one more write. So even a write larger than the per-second limit is accepted, but it delays the next one. Thread-safe.
 /// </summary>
 internal sealed class WriteRates(TimeProvider time)
 {
@@ -15,7 +15,7 @@ internal sealed class WriteRates(TimeProvider time)
     private double _swept;
 
     /// <summary>Counts a write, unless the identity is above its rate. A change of the rate empties the bucket.</summary>
-    /// <returns>Zero: the write was counted. Otherwise the time until one will be.</returns>
+    /// <returns>Zero if the write is accepted. Otherwise, how long the client must wait before retrying.</returns>
     public TimeSpan Take(string who, RateRecord rate, long bytes)
     {
         lock (_gate)
@@ -48,7 +48,7 @@ internal sealed class WriteRates(TimeProvider time)
         }
     }
 
-    /// <summary>When an identity's writes and bytes will have drained, in seconds since the start.</summary>
+    /// <summary>The times at which an identity's write and byte buckets will be empty, in seconds since the limiter was created.</summary>
     private readonly record struct Bucket(RateRecord Rate, double WritesEmptyAt, double BytesEmptyAt)
     {
         public double EmptyAt => Math.Max(WritesEmptyAt, BytesEmptyAt);

@@ -8,12 +8,16 @@ using Regatta.Server.Options;
 
 namespace Regatta.Server.Kv.Readers;
 
-/// <summary>Serves the call with which applications accept or reject what they have read. It is never forwarded. Thread-safe.</summary>
+/// <summary>
+/// Serves the Acknowledge call, with which applications accept or reject the release that they have read. The call is never forwarded to
+/// the leader site. Thread-safe.
+/// </summary>
 internal sealed class Acknowledgements(
     Authorizer access, ServedTables served, StagedTables staged, RingAlias alias, ReaderFeedback feedback, CallDeadlines deadlines,
     ServerOptions options)
 {
-    // A report is made every two seconds, and waits up to a second at each relay.
+    // A rejection reaches the leader site in this site's health report, which is sent every two seconds and waits up to a second at each
+    // relay. The default deadline allows for that.
     private static readonly TimeSpan RejectionDeadline = TimeSpan.FromSeconds(15);
 
     /// <exception cref="ServerException">The request is incomplete or not allowed, or its deadline has passed.</exception>
@@ -27,16 +31,16 @@ internal sealed class Acknowledgements(
         if (ring == table || !ring.Group.Reader.Staging.Owns(request.Revision))
             return new AcknowledgeResponse();
 
-        // The application may have read the revision at another node.
+        // Wait for the revision, because the application might have read it from a node that is ahead of this one.
         using CallDeadline deadline = request.Rejected ? deadlines.Start(call, RejectionDeadline) : deadlines.Start(call);
         await WaitAsync(
             ring, request.Revision, deadline, $"this node does not have revision {request.Revision}; check the number, or try again");
 
-        // Ignore answers about a discarded revision. If that is uncertain, count a rejection but not an acceptance.
+        // Ignore answers about a revision that a recovery discarded. If in doubt, count a rejection but not an acceptance.
         if (ring.Group.Reader.HasGivenUp(request.Revision) ?? !request.Rejected)
             return new AcknowledgeResponse();
 
-        // Even a rejection that is refused must keep the release from passing.
+        // Record the answer before enforcing the right to reject: even an unauthorized rejection must hold the release back.
         RequiredAccess right = RequiredAccess.Any(AccessRights.Reject, request.Table);
         Answer answer = Answer.Of(request, call.Peer, access.Allows(call, right));
         AcknowledgeResponse response = feedback.Add(table.Name, request.Revision, answer);
@@ -60,8 +64,10 @@ internal sealed class Acknowledgements(
         }
     }
 
-    /// <summary>Waits until the site's report has brought a rejection into the decision, or the release has ended.</summary>
-    /// <returns>False: the release was completed first.</returns>
+    /// <summary>
+    /// Waits until the leader site has stored the rejection in the table's release state, or until the release has ended.
+    /// </summary>
+    /// <returns>False if the release completed before the rejection was stored.</returns>
     private async Task<bool> IsStoredAsync(ServedTable table, long release, string application, CallDeadline deadline)
     {
         for (long revision = release; ; revision++)

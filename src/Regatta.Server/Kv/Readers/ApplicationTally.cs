@@ -2,8 +2,8 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Server.Kv.Readers;
 
-/// <summary>An application's answer about the content that it has read.</summary>
-/// <param name="Rejection">Why it cannot use the content; null: it can.</param>
+/// <summary>An application's acceptance or rejection of the table content that it has read.</summary>
+/// <param name="Rejection">The application's reason for rejecting the content, or null if it accepts it.</param>
 /// <param name="Connection">The address that the answer came from.</param>
 internal sealed record Answer(string Application, string? Rejection, string Connection, bool MayReject)
 {
@@ -18,28 +18,33 @@ internal sealed record Answer(string Application, string? Rejection, string Conn
 /// <summary>What a reader has said about a release.</summary>
 internal enum AnswerState
 {
-    /// <summary>It has accepted the release, or never gives answers.</summary>
+    /// <summary>The reader has accepted the release, or is a client that never accepts or rejects releases.</summary>
     NoObjection,
 
     Awaited,
     Rejected,
 
-    /// <summary>It has answered, but may not reject.</summary>
+    /// <summary>The reader has answered, but lacks the right to reject releases.</summary>
     Unauthorized,
 
-    /// <summary>Hotfixes hide all changes of its keys, so it owes no answer and gives no proof.</summary>
+    /// <summary>
+    /// Hotfixes override all of the release's changes to the reader's keys, so the reader need not answer and does not count in favour of
+    /// the release.
+    /// </summary>
     Overridden,
 }
 
 /// <summary>The answers of applications about one table's release at one node. A rejection is final. Not thread-safe.</summary>
 internal sealed class ApplicationTally
 {
-    /// <summary>Nodes, reports and rings keep no more than this, so a plan must tolerate fewer.</summary>
+    /// <summary>
+    /// The maximum number of rejections kept per node, report and ring. A release plan's tolerance for rejections must be lower.
+    /// </summary>
     public const int MostRejections = 50;
 
     private const int MostApplications = 10_000;
 
-    // Separate, so that no flood of other answers can crowd out a rejection.
+    // Rejections are stored separately, so that a flood of other answers cannot crowd them out.
     private readonly Dictionary<string, Answer> _rejections = [];
     private readonly Dictionary<string, Answer> _others = [];
 
@@ -70,11 +75,13 @@ internal sealed class ApplicationTally
             _names[answer.Connection] = answer.Application;
     }
 
-    /// <summary>Whether the application has rejected the content before the release.</summary>
+    /// <summary>Whether the application was already rejecting the table's content before the current release.</summary>
     public bool WasFailing(string application) => !_well.GetValueOrDefault(application, true);
 
-    /// <summary>Takes an answer about the release in progress.</summary>
-    /// <returns>False: it does not count, because the application was not known to be well before this rollback.</returns>
+    /// <summary>Records an application's answer about the release in progress.</summary>
+    /// <returns>
+    /// False if the answer is ignored: it rejects a rollback, and the application had not accepted the previous content either.
+    /// </returns>
     public bool Add(Answer answer, bool isRollback)
     {
         if (isRollback && answer.Rejection is not null && !_well.GetValueOrDefault(answer.Application))

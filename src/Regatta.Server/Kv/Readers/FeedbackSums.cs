@@ -2,16 +2,19 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Server.Kv.Readers;
 
-/// <summary>Adds up the feedback of nodes and sites. Pure.</summary>
+/// <summary>Adds up the reader feedback on releases from several nodes or sites. No side effects.</summary>
 internal static class FeedbackSums
 {
-    /// <summary>One entry per table, or several while the nodes serve different content.</summary>
+    /// <summary>Merges the feedback of a site's nodes into one entry per table, or several if the nodes serve different releases.</summary>
     public static IEnumerable<TableFeedback> OfSite(IEnumerable<TableFeedback> ofNodes, bool isPartial) => ofNodes
         .GroupBy(static one => one.Served)
         .Select(same => new TableFeedback(Sum([.. same, new() { IsPartial = isPartial }])) { Served = same.Key })
         .OrderBy(static one => one.Served.Source, StringComparer.Ordinal);
 
-    /// <summary>The result has no <see cref="TableFeedback.Served"/>, and always has <see cref="TableFeedback.Proof"/>.</summary>
+    /// <summary>
+    /// Adds up feedback entries. The result's <see cref="TableFeedback.Served"/> is unset, and its <see cref="TableFeedback.Proof"/> is
+    /// always set.
+    /// </summary>
     public static TableFeedback Sum(IReadOnlyList<TableFeedback> all) => new()
     {
         Accepted = (uint)all.Sum(static one => one.Accepted),
@@ -27,8 +30,8 @@ internal static class FeedbackSums
     };
 
     /// <summary>
-    /// How many of the watchers from before the release have no replacement, or had one that left again, as in a crash loop. Apply this to
-    /// a sum: a watcher may return at another node.
+    /// Counts the watchers that disconnected after the release and did not come back, or came back and left again as in a crash loop. Call
+    /// this on the total of all nodes, because a watcher can reconnect to another node.
     /// </summary>
     public static long Lost(this ReaderGroup group) => Math.Min(group.Gone, Math.Max((long)group.Gone - group.Joined, group.GoneAgain));
 

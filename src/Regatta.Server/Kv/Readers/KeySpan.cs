@@ -5,10 +5,10 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Server.Kv.Readers;
 
 /// <summary>A half-open range of keys that owns its bytes, and is compared by value.</summary>
-/// <param name="End">Empty: no end.</param>
+/// <param name="End">The exclusive end, or empty if the range is unbounded.</param>
 internal readonly record struct KeySpan(ByteString Start, ByteString End)
 {
-    // A site's report has a cover for each staged table.
+    // These limits keep site reports small, because a report lists the ranges being read for every staged table.
     private const int MostRanges = 16;
     private const int MostKeyBytes = 64;
 
@@ -25,7 +25,10 @@ internal readonly record struct KeySpan(ByteString Start, ByteString End)
 
     public static KeySpan Of(ReadRange range) => new(range.Start, range.End);
 
-    /// <summary>A few short ranges that contain all these keys. If there are too many, it closes the gaps between similar keys.</summary>
+    /// <summary>
+    /// Returns a few ranges, with short bounds, that together contain all the spans. If there are too many ranges, merges the neighbours
+    /// with the longest common prefixes.
+    /// </summary>
     public static IEnumerable<ReadRange> Cover(IEnumerable<KeySpan> spans)
     {
         List<KeySpan> apart = [];
@@ -52,7 +55,7 @@ internal readonly record struct KeySpan(ByteString Start, ByteString End)
 
     public bool Contains(ByteString key) => KeyOrder.Compare(key, Start) >= 0 && (End.IsEmpty || KeyOrder.Compare(key, End) < 0);
 
-    /// <summary>The positions of the keys that it contains: none if <c>First >= End</c>.</summary>
+    /// <summary>Returns the index range of the sorted keys that lie within this span. The range is empty if <c>First >= End</c>.</summary>
     public (int First, int End) Find(ByteString[] sorted)
     {
         return (Position(Start), End.IsEmpty ? sorted.Length : Position(End));

@@ -1,18 +1,22 @@
 namespace Regatta.Server.Kv.Readers;
 
-/// <summary>Identifies a client's interest in one range of keys.</summary>
-/// <param name="Address">Of its connection, as HOST:PORT; without the port if <paramref name="IsHost"/>.</param>
-/// <param name="Application">The name that it answers under; empty if it has sent none.</param>
-/// <param name="IsHost">It stands for the clients of a host that may connect anew for every read.</param>
+/// <summary>Identifies a reader: one client that reads or watches one range of keys.</summary>
+/// <param name="Address">The client's address as HOST:PORT. The port is omitted if <paramref name="IsHost"/>.</param>
+/// <param name="Application">The application name under which the client accepts or rejects releases, or empty if it sent none.</param>
+/// <param name="IsHost">Whether the id stands for a whole host, to track clients that open a new connection for every read.</param>
 internal readonly record struct ReaderId(string Address, string Application, KeySpan Keys, bool IsHost = false)
 {
     public ReaderId OfHost() => this with { Address = Address[..(Address.LastIndexOf(':') + 1)], IsHost = true };
 }
 
-/// <summary>When a client has watched or read one range of keys. Times are monotonic. Not thread-safe.</summary>
+/// <summary>
+/// Tracks when one client has watched or read one range of keys, to tell whether it survives a release. Times are monotonic. Not
+/// thread-safe.
+/// </summary>
 internal sealed class Reader(TimeSpan came, CancellationToken disconnected)
 {
-    // A poller has read three times at even intervals, or ten times at any. A person who looks at a key rarely does either.
+    // A client counts as polling after three reads at regular intervals, or ten reads at any intervals. A person who looks at a key by hand
+    // rarely does either.
     private const int EvenPolls = 3;
     private const int UnevenPolls = 10;
     private const double Unevenness = 0.25;
@@ -22,7 +26,7 @@ internal sealed class Reader(TimeSpan came, CancellationToken disconnected)
     private static readonly TimeSpan LongestInterval = TimeSpan.FromMinutes(16);
     private static readonly TimeSpan LongestRest = TimeSpan.FromMinutes(1);
 
-    // Time to open the next watch, or to be late for a poll.
+    // Extra time that a client has to reopen its watch or send its next poll before it counts as gone.
     private static readonly TimeSpan Slack = TimeSpan.FromSeconds(2);
 
     private TimeSpan _seen = came;
@@ -30,39 +34,41 @@ internal sealed class Reader(TimeSpan came, CancellationToken disconnected)
     private TimeSpan _lastInterval;
     private TimeSpan _longestInterval;
 
-    // How long a long poller rests between two waits.
+    // How long a long-polling client usually waits between one request and the next.
     private TimeSpan _rest;
 
     public TimeSpan Came { get; } = came;
 
-    /// <summary>The number of its open watches.</summary>
+    /// <summary>The number of watches that this reader has open.</summary>
     public int Watches { get; private set; }
 
     public int Polls { get; private set; }
 
     public bool IsWatcher { get; private set; }
 
-    /// <summary>Its watches are reads that wait for a change.</summary>
+    /// <summary>Whether the client uses long polling (reads that block until a change) rather than a watch stream.</summary>
     public bool IsLongPoller { get; set; }
 
     public bool IsPoller { get; private set; }
 
-    /// <summary>The server ended its last watch, which says nothing about the client.</summary>
+    /// <summary>Whether the server ended the reader's last watch. If so, the disconnect is no sign that the client has failed.</summary>
     public bool WasDismissed { get; private set; }
 
-    /// <summary>It was reading when the release arrived.</summary>
+    /// <summary>Whether the reader was already active when the current release reached this node.</summary>
     public bool IsEarlier { get; private set; }
 
-    /// <summary>Since when it has had the release without a break; null: it has not received it.</summary>
+    /// <summary>
+    /// The time since which the reader has run with the release without interruption. Null if it has not received the release.
+    /// </summary>
     public TimeSpan? Received { get; private set; }
 
-    /// <summary>The latest time at which it is known to have been alive.</summary>
+    /// <summary>Returns the latest time at which the reader is known to have been alive.</summary>
     public TimeSpan Seen(TimeSpan now) => Watches > 0 ? now : _seen;
 
     public bool IsPresent(TimeSpan now) =>
         IsWatcher ? now - Seen(now) <= (2 * _rest) + Slack : IsPoller && now - _seen <= (2 * _longestInterval) + Slack;
 
-    /// <summary>Whether its next read or wait would still belong to the same series.</summary>
+    /// <summary>Whether the client was active recently enough that its next read or long poll would count as the same reader.</summary>
     public bool MayContinue(TimeSpan now) =>
         IsWatcher ? now - _seen <= LongestRest : !disconnected.IsCancellationRequested && now - _seen <= LongestInterval;
 
@@ -75,7 +81,8 @@ internal sealed class Reader(TimeSpan came, CancellationToken disconnected)
     public void RestartBake(TimeSpan now) => Received = Received is null ? null : now;
 
     /// <summary>
-    /// Records the time since its last long poll as its usual pause. Not for use during a release, when the gap may be a restart.
+    /// Records the time since the last long poll as the client's usual wait between requests. Do not call this during a release, when the
+    /// client might have spent that time restarting after a crash.
     /// </summary>
     public void LearnRest(TimeSpan now)
     {
@@ -83,7 +90,7 @@ internal sealed class Reader(TimeSpan came, CancellationToken disconnected)
             _rest = now - _seen;
     }
 
-    /// <param name="hasContent">False: it gets only later changes.</param>
+    /// <param name="hasContent">Whether the client has the table's current content. False if it receives only future changes.</param>
     public void Open(bool hasContent, TimeSpan now)
     {
         if (hasContent || Received is not null)
@@ -93,7 +100,7 @@ internal sealed class Reader(TimeSpan came, CancellationToken disconnected)
 
     public void Close(bool byServer, TimeSpan now) => (Watches, WasDismissed, _seen) = (Watches - 1, byServer, now);
 
-    /// <param name="showsRelease">False: the read has returned earlier content.</param>
+    /// <param name="showsRelease">Whether the read returned the current release, rather than earlier content.</param>
     public void Read(bool showsRelease, TimeSpan now)
     {
         if (showsRelease)

@@ -11,12 +11,13 @@ namespace Regatta.Server.Kv.Readers;
 
 /// <summary>Records, in memory, how this node's readers react to the releases that it serves. Thread-safe, with a lock per table.</summary>
 /// <remarks>
-/// Every method first checks whether another release has arrived, so a watcher that crashes at once still counts as connected before it.
-/// Watchers of ordinary tables are tracked too, because a table can be staged while they watch it.
+/// Every method first checks whether a new release has reached this node, so that a watcher that the release crashes immediately still
+/// counts as connected beforehand. Watchers of ordinary tables are tracked too, because a table can become staged while they watch it.
 /// </remarks>
 internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, RingAlias alias, ServerOptions options, TimeProvider time)
 {
-    // Per connection and second, while no release is in progress. Noting all reads costs a busy client about a fifth of its rate.
+    // Maximum reads tracked per connection and second while no release is in progress. Tracking every read would cost a busy client about a
+    // fifth of its throughput.
     private const int MostIdleReads = 200;
 
     private readonly ConcurrentDictionary<string, Entry> _tables = new(StringComparer.Ordinal);
@@ -24,8 +25,8 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
     private TimeSpan Now => time.GetElapsedTime(0);
 
     /// <param name="table">The name that the client used.</param>
-    /// <param name="hasContent">False: the client gets only later changes.</param>
-    /// <returns>Null if the watch does not count. Otherwise, pass it to <see cref="WatchClosed"/>.</returns>
+    /// <param name="hasContent">Whether the client has the table's current content. False if it receives only future changes.</param>
+    /// <returns>The id to pass to <see cref="WatchClosed"/>, or null if the watch is not tracked.</returns>
     public ReaderId? WatchOpened(Call call, string table, KeyRange keys, bool hasContent)
     {
         if (call.IsObserver)
@@ -52,7 +53,7 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
     /// <summary>Notes a read of a staged table.</summary>
     public void Read(Call call, string table, Query query, in ReadResult result)
     {
-        // Without the lock: if this misses the arrival of a release, the next second's reads notice it.
+        // IsCounting is read without the lock. If it is stale and a release has just begun, the next second's reads catch that.
         bool isSurplus = call.StagedReads.Add(Now) > MostIdleReads && _tables.GetValueOrDefault(table)?.Readers.Tally.IsCounting != true;
         if (isSurplus || call.IsObserver || call.IsLongPoll || call.IsFromSite)
             return;
@@ -74,7 +75,7 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
             return readers.Add(revision, answer);
     }
 
-    /// <summary>One entry for each staged table.</summary>
+    /// <summary>Returns this node's reader feedback, with one entry for each staged table.</summary>
     public List<TableFeedback> Report()
     {
         List<TableFeedback> report = [];
@@ -95,7 +96,7 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
 
     private static ReaderId IdOf(Call call, KeyRange keys) => new(call.Peer, Answer.NameOf(call.Application), KeySpan.Of(keys));
 
-    /// <summary>Counting or listing keys does not expose a client to their values.</summary>
+    /// <summary>Returns the key ranges whose values a query has read. Count-only and keys-only reads are excluded.</summary>
     private static KeyRange[] ValuesRead(Query query, in ReadResult result) => query switch
     {
         Query.Paged { Range: { KeysOnly: false, CountOnly: false } range } => [UpToLimit(range.Keys, range.Limit, result.Page)],
@@ -145,11 +146,13 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
         }
         catch (Exception e) when (IsUnreadable(e))
         {
-            // The table is being replaced, or cannot be read. Its readers still have what they had.
+            // The table is being replaced or cannot be read. Keep the previous state, because its readers received nothing new.
         }
     }
 
-    /// <summary>A release can be large, so it is read without the lock that clients need.</summary>
+    /// <summary>
+    /// Loads the current release's changes if they are needed. They can be large, so they are read outside the lock that client calls take.
+    /// </summary>
     private void LoadChanges(string name)
     {
         long? release;
@@ -169,7 +172,7 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
         }
         catch (Exception e) when (IsUnreadable(e))
         {
-            // The feedback is partial until a later report has read them.
+            // The next report tries to load the changes again. Until then the feedback is marked as partial.
         }
     }
 
@@ -179,7 +182,9 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
 
         public TableReaders Readers => readers;
 
-        /// <summary>What <see cref="Readers"/> was last told.</summary>
+        /// <summary>
+        /// The versions of the release state and ring table last passed to <see cref="Readers"/>, to skip redundant updates.
+        /// </summary>
         public (long? Mark, long? Group, long? Revision) Version { get; set; }
     }
 }

@@ -5,7 +5,7 @@ namespace Regatta.Server.Kv.Readers;
 /// <summary>Why a watch was closed.</summary>
 internal enum WatchEnding
 {
-    /// <summary>The client has cancelled it, or its long poll was answered.</summary>
+    /// <summary>The client cancelled the watch, or its long poll was answered.</summary>
     Done,
 
     /// <summary>The client has left in the middle of its call.</summary>
@@ -18,10 +18,14 @@ internal enum WatchEnding
 /// Follows the readers of one table on one node, and counts what they have done since a release arrived. Times are monotonic. Not
 /// thread-safe.
 /// </summary>
-/// <remarks>Readers have no identity across connections, so a new one replaces any of its group that left (decision 0052).</remarks>
+/// <remarks>
+/// Readers cannot be recognized across connections. So a new reader counts as the replacement of any departed reader of the same changed
+/// keys (decision 0052).
+/// </remarks>
 internal sealed class ReaderTally
 {
-    // Beyond this, reads of further ranges are ignored. Watches have their own limit, and always count.
+    // The memory limit for tracking readers. Above it, reads of new ranges are ignored. Watches are always tracked, because they have their
+    // own limit.
     private const int MostBytes = 4 << 20;
     private const int BytesPerReader = 400;
 
@@ -55,8 +59,8 @@ internal sealed class ReaderTally
         reader.Open(hasContent, now);
     }
 
-    /// <summary>Opens the watch of a read that waits for a change.</summary>
-    /// <returns>The reader to close.</returns>
+    /// <summary>Records the start of a long poll (a read that blocks until a change), which is tracked like a watch.</summary>
+    /// <returns>The id to pass to <c>Close</c> when the long poll ends.</returns>
     public ReaderId OpenLongPoll(ReaderId id, TimeSpan now, CancellationToken disconnected)
     {
         ReaderId counted = _readers.ContainsKey(id) ? id : id.OfHost();
@@ -96,7 +100,7 @@ internal sealed class ReaderTally
             DiscountHost(id, now);
     }
 
-    /// <summary>Forgets the readers that no count needs any more.</summary>
+    /// <summary>Removes the readers that no longer affect the feedback.</summary>
     public void Prune(TimeSpan now)
     {
         bool wasFull = IsFull;
@@ -104,7 +108,7 @@ internal sealed class ReaderTally
         {
             bool isNeeded = reader.IsPresent(now) || (IsCounting && reader.IsEarlier);
             bool isUseful = reader.MayContinue(now) || (IsCounting && (reader.IsWatcher || reader.IsPoller));
-            // A client that reads many keys once must not crowd out those that are about to prove to be pollers.
+            // When memory is full, drop one-off reads, but keep repeated readers that might soon qualify as pollers.
             if (!isNeeded && (!isUseful || (wasFull && (reader.IsPoller || reader.Polls < 2))))
                 Remove(id);
         }
@@ -118,7 +122,7 @@ internal sealed class ReaderTally
         && _readers.Keys.Where(id => id.Application == application).ToArray() is [_, ..] own
         && own.All(id => trial.GroupOf(id.Keys) is null);
 
-    /// <summary>Sets the feedback's groups and proof.</summary>
+    /// <summary>Fills in the feedback's reader counts: per group of changed keys, and the totals that the release needs to pass.</summary>
     public void Describe(TableFeedback feedback, Trial trial, ApplicationTally answers, TimeSpan now)
     {
         HashSet<string> watching = [.. _readers.Where(static one => one.Value.Watches > 0).Select(static one => one.Key.Address)];
@@ -169,7 +173,10 @@ internal sealed class ReaderTally
 
     private static int SizeOf(ReaderId id) => BytesPerReader + id.Keys.Start.Length + id.Keys.End.Length + id.Application.Length;
 
-    /// <summary>A client in a crash loop also reads on new connections. So a host cannot become a poller during a release.</summary>
+    /// <summary>
+    /// Attributes a connection's first read to its host. During a release this counts only for hosts that were already polling, because a
+    /// client in a crash loop also reads on new connections.
+    /// </summary>
     private void ReadOnNewConnection(ReaderId host, bool showsRelease, TimeSpan now)
     {
         Reader? reader = _readers.GetValueOrDefault(host) ?? (IsCounting || IsFull ? null : Add(host, now, CancellationToken.None));
@@ -177,7 +184,10 @@ internal sealed class ReaderTally
             reader.Read(showsRelease, now);
     }
 
-    /// <summary>A client has kept its connection. Its first request was credited to its host, but may have been a restart.</summary>
+    /// <summary>
+    /// Called when a client turns out to reuse its connection. Takes back the credit that its host got for the first request, because that
+    /// new connection might have come from a restart.
+    /// </summary>
     private void DiscountHost(ReaderId client, TimeSpan now)
     {
         ReaderId id = client.OfHost();

@@ -7,11 +7,11 @@ internal static class ShortText
 {
     private const int MostNames = 5;
 
-    /// <summary>Such as "a, b, c, d, e and 4 more".</summary>
+    /// <summary>Formats a shortened list of names, such as "a, b, c, d, e and 4 more".</summary>
     public static string List(IReadOnlyList<string> names) =>
         string.Join(", ", names.Take(MostNames)) + (names.Count - MostNames is > 0 and int more ? $" and {more} more" : "");
 
-    /// <summary>One line of at most this many characters.</summary>
+    /// <summary>Truncates text to <c>most</c> characters, and replaces line breaks and other control characters with spaces.</summary>
     public static string Of(string text, int most) =>
         string.Concat(text.EnumerateRunes().Take(most).Select(static rune => Rune.IsControl(rune) ? new Rune(' ') : rune));
 }

@@ -5,7 +5,9 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Kv.Readers;
 
-/// <summary>What one node serves of one table, and how its readers react. Has no clock. Not thread-safe.</summary>
+/// <summary>
+/// Tracks which release of a table this node serves, and how the readers react. The caller supplies the time. Not thread-safe.
+/// </summary>
 /// <param name="site">The name of the node's site.</param>
 internal sealed class TableReaders(string site)
 {
@@ -17,15 +19,19 @@ internal sealed class TableReaders(string site)
 
     public ReaderTally Tally { get; } = new();
 
-    /// <summary>The release in progress, if its keys are available but <see cref="SetChanges"/> has not been called yet.</summary>
+    /// <summary>
+    /// The id of the release whose changes should now be loaded and passed to <see cref="SetChanges"/>, or null if there is none.
+    /// </summary>
     public long? NeedsChanges => Tally.IsCounting && _trial is null ? _decision!.Find(_served!.Release)?.Id : null;
 
     public bool ShowsRelease(long revision) => Tally.IsCounting && revision >= _ring!.Since;
 
-    /// <summary>Call this before anything else, whenever the decision or the ring may have changed.</summary>
-    /// <param name="decision">Null: the table is not staged.</param>
-    /// <param name="source">The name of the table that readers get.</param>
-    /// <param name="ring">Null: that is not a ring.</param>
+    /// <summary>
+    /// Updates which release the node serves. Call this before other methods whenever the release state might have changed.
+    /// </summary>
+    /// <param name="decision">The table's release state, or null if the table is not staged.</param>
+    /// <param name="source">The name of the table that serves the reads: the staged table or one of its ring tables.</param>
+    /// <param name="ring">The state of the ring table that serves the reads, or null if no ring table does.</param>
     public void Serve(Decision? decision, string source, RingState? ring, TimeSpan now)
     {
         ServedRelease? served = decision is null ? null : new()
@@ -41,14 +47,14 @@ internal sealed class TableReaders(string site)
             _applications.BeginRelease();
         }
 
-        // At a follower site, the ring can get a release before the decision does.
+        // Go by the release being served: at a follower site, a release can reach the ring table before the decision that starts it.
         Tally.IsCounting = served?.Release > decision?.Stable;
         if (!Tally.IsCounting || !served!.Equals(_served))
             _trial = null;
         (_served, _decision, _ring) = (served, decision, ring);
     }
 
-    /// <param name="changes">Of the release that <see cref="NeedsChanges"/> names, in key order.</param>
+    /// <param name="changes">The changes of the release that <see cref="NeedsChanges"/> names, in key order.</param>
     public void SetChanges(IEnumerable<ValueChange> changes)
     {
         ByteString[] keys = [.. changes.Select(static change => change.Key)];
@@ -56,7 +62,7 @@ internal sealed class TableReaders(string site)
         _trial = new Trial(keys, [.. keys.Except(overridden)], _decision!.Plan, _decision.Plan.RingOf(site));
     }
 
-    /// <param name="revision">Must be one that the node's ring has had.</param>
+    /// <param name="revision">The revision that the application has read. It must be in the history of this node's ring table.</param>
     public AcknowledgeResponse Add(long revision, Answer answer)
     {
         bool isRollback = Tally.IsCounting && _ring!.Release.RollbackTo > 0;
@@ -66,7 +72,8 @@ internal sealed class TableReaders(string site)
             return new AcknowledgeResponse { PrecedesRollback = isRollback && !_decision!.IsInLastRing() };
         }
 
-        // An application that starts to fail now may have read a changed key at another node.
+        // Ignore a rejection only if the application was already failing and reads no changed key here. If it has only just started to
+        // fail, it might have read a changed key from another node.
         bool isUnrelated = answer.Rejection is not null && _applications.WasFailing(answer.Application)
             && _trial is not null && Tally.IsUnaffected(answer.Application, _trial);
         return new AcknowledgeResponse { Release = !isUnrelated && _applications.Add(answer, isRollback) ? _served!.Release : 0 };

@@ -11,7 +11,7 @@ namespace Regatta.Server.Kv.Reads;
 /// <summary>A point in the history of one incarnation of a table, from which a watch can continue at any node of any site.</summary>
 internal sealed record ResumePoint(Incarnation Incarnation, WatchStart Start);
 
-/// <summary>Where a listing continues.</summary>
+/// <summary>The position from which a paged listing continues.</summary>
 /// <param name="Origin">The point right after the first page's revision.</param>
 internal sealed record ListCursor(ResumePoint Origin, ReadOnlyMemory<byte> LastKey);
 
@@ -24,8 +24,8 @@ internal sealed class Listings(ServedTables tables, Sessions sessions, RingAlias
     private static readonly ServerError OtherHistory =
         new(ErrorKind.Compacted, "the table was recovered, restored or recreated; start again at the first page");
 
-    /// <summary>What the next page reads.</summary>
-    /// <param name="cursor">Null: the first page.</param>
+    /// <summary>Returns the key range and the freshness requirement for reading the next page.</summary>
+    /// <param name="cursor">The cursor from the previous page, or null for the first page.</param>
     public (KeyRange Keys, Recency Recency) Next(ByteString table, ReadOnlyMemory<byte> prefix, Recency recency, ListCursor? cursor)
     {
         KeyRange keys = KeyRange.WithPrefix(prefix);
@@ -37,14 +37,14 @@ internal sealed class Listings(ServedTables tables, Sessions sessions, RingAlias
             throw OtherHistory.ToException();
         if (alias.Resolve(tables.Find(table))?.IsForeign(cursor.Origin.Start.Revision - 1) == true)
             throw new ServerException(ErrorKind.Compacted, "the cursor is from another ring; start again at the first page");
-        // A key of the maximum length cannot be extended, not even as the start of a range.
+        // The next key is normally LastKey plus a zero byte. If that would exceed the key size limit, increment LastKey instead.
         ReadOnlyMemory<byte> successor = cursor.LastKey.Length == options.LimitsOf(table.ToStringUtf8()).KeyBytes
             ? KeyRange.WithPrefix(cursor.LastKey).End
             : (byte[])[.. cursor.LastKey.Span, 0];
         return (keys.StartingAt(successor), recency with { MinRevision = Math.Max(recency.MinRevision, cursor.Origin.Start.Revision - 1) });
     }
 
-    /// <summary>The origin of the listing that a page belongs to.</summary>
+    /// <summary>Returns a listing's origin: the point just after its first page's revision, from which a watch misses no change.</summary>
     /// <exception cref="ServerException">The earlier pages are from another incarnation of the table.</exception>
     public ResumePoint OriginOf(ByteString table, in ReplyHeader page, ListCursor? cursor)
     {
@@ -64,7 +64,9 @@ internal sealed class Listings(ServedTables tables, Sessions sessions, RingAlias
             && Math.Max(listed, 1) >= source.ReadChain(source.Revision).Oldest;
     }
 
-    /// <summary>The table's history does not continue from the point, so waiting for its revision would be in vain.</summary>
+    /// <summary>
+    /// Whether the table's history has diverged from the resume point, so that waiting for the point's revision is useless.
+    /// </summary>
     private static bool HasLeft(ServedTable table, ResumePoint point) =>
         table.Incarnation.History != point.Incarnation.History || point.Start.Revision < table.Group.Reader.Break.Revision;
 }

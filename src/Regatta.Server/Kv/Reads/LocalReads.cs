@@ -27,10 +27,13 @@ internal sealed class LocalReads(
 
     private readonly int _pageBytes = (int)options.PageBytes;
 
-    /// <summary>The views of iterations. A slow client costs one page and its view.</summary>
+    /// <summary>Limits concurrent IterateRange calls, because a slow client holds a page of memory and a read snapshot.</summary>
     public ViewLimit Iterations { get; } = new((int)options.MaxIterations, "IterateRange");
 
-    /// <summary>A local read of one key, by far the most frequent call, needs no view, no timer and no other thread.</summary>
+    /// <summary>
+    /// Serves a read from this node. A serializable read of one key, by far the most common call, takes a fast path without a snapshot,
+    /// timer or thread switch.
+    /// </summary>
     public ValueTask<ReadResult> ReadAsync(Call call, ByteString name, Query query, Recency recency)
     {
         ServedTable table = tables.GetOpen(name);
@@ -45,7 +48,7 @@ internal sealed class LocalReads(
     }
 
     /// <summary>Reads when this node's state is recent enough.</summary>
-    /// <param name="running">The call's deadline, if it has begun already.</param>
+    /// <param name="running">The call's deadline if the caller has already started it, or null to start one here.</param>
     public async ValueTask<ReadResult> WaitAndReadAsync(
         Call call, ServedTable table, Query query, Recency recency, CallDeadline? running = null)
     {
@@ -59,7 +62,7 @@ internal sealed class LocalReads(
         return result with { Origin = new ReadOrigin(staleness) };
     }
 
-    /// <summary>Reads all pages from one view.</summary>
+    /// <summary>Reads and sends all pages of a range from one consistent view of the table.</summary>
     public async Task<ReadOrigin> IterateAsync(
         Call call, ByteString name, Query.Paged query, Recency recency, Func<ReadResult, CancellationToken, Task> send)
     {
@@ -83,7 +86,10 @@ internal sealed class LocalReads(
     private async ValueTask<ReadResult> FindAndReadAsync(Call call, ByteString name, Query query, Recency recency) =>
         await WaitAndReadAsync(call, await FindAsync(call, name, recency), query, recency);
 
-    /// <summary>A read waits for a table that has not arrived if it asks for a revision, or if the table was just opened.</summary>
+    /// <summary>
+    /// Finds the table to read. Waits for its initial sync if the read requires a minimum revision, or briefly if the table was just
+    /// opened.
+    /// </summary>
     private async ValueTask<ServedTable> FindAsync(Call call, ByteString name, Recency recency)
     {
         ServedTable table = tables.GetOpen(name);
@@ -104,7 +110,7 @@ internal sealed class LocalReads(
             await table.WaitForArrivalAsync(time, limit.Token);
         }
 
-        // The session was checked against this table, not against a later one of that name.
+        // Fail if the table was replaced during the wait, because the session was checked only against the old table.
         return tables.Get(name) == table ? table : throw ServerError.TableClosed.ToException();
     }
 
@@ -127,12 +133,12 @@ internal sealed class LocalReads(
         bool matches = read.Found && point.Matches(read.Header);
         ImmutableArray<KeyRecord> records =
             matches && !point.CountOnly ? [new KeyRecord(point.Keys.Start, read.Header, withValue ? read.Value : default)] : [];
-        // A sorted read also counts the keys that its filters drop.
+        // For a sorted (etcd-style) read, the count includes keys that the revision filters exclude.
         bool counts = matches || (read.Found && query is Query.Sorted);
         return new ReadResult(table.Header(read.Revision), new RangePage(records, More: false, counts ? 1 : 0));
     }
 
-    /// <param name="revision">0: the newest. This node must have applied it.</param>
+    /// <param name="revision">The revision to read, which this node must already have applied, or 0 for the newest.</param>
     private static ITableView OpenView(ITableReader table, long revision) =>
         revision == 0 ? table.OpenView() : (revision < table.Compacted ? null : table.OpenPast(revision)) ?? throw NotKept.ToException();
 
@@ -174,7 +180,7 @@ internal sealed class LocalReads(
     private async ValueTask<ReadResult> ReadTxnAsync(ServedTable table, TxnCommand txn, CallDeadline deadline)
     {
         ITableReader reader = table.Group.Reader;
-        // Under etcd's rules a transaction is evaluated in one piece.
+        // A transaction with etcd semantics is evaluated in one go rather than in time slices, so limit its cost first.
         if (txn.IsEtcd)
             await cost.ThrowIfTooLargeAsync(reader, txn, deadline);
         using ITableView view = reader.OpenView();
@@ -220,7 +226,7 @@ internal sealed class LocalReads(
         }
         catch (OperationCanceledException)
         {
-            // A stalled client does not receive this message: it would have to follow the page that the client does not read.
+            // A stalled client never sees this error, because it is queued after the page that the client is not reading.
             throw new ServerException(
                 ErrorKind.Cancelled, "the call was cancelled or its deadline passed; the pages received before are complete");
         }

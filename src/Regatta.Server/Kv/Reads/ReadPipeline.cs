@@ -19,11 +19,14 @@ internal sealed class ReadPipeline(
     SiteLeadership leadership, Freshness freshness, CatchUp catchUp, Traffic traffic, RingReads rings, CallDeadlines deadlines,
     ReaderFeedback feedback, TimeProvider time)
 {
-    // How long a read waits for replication before it is forwarded. Changes in flight arrive sooner than a reply of the leader site.
+    // How long a read waits for replication before it is forwarded. Changes that are already on their way arrive sooner than the leader
+    // site could reply.
     private static readonly TimeSpan ForwardAfter = TimeSpan.FromMilliseconds(100);
 
-    /// <summary>Answers a query; of a paged one, the first page. A local read of one key completes on the caller's thread.</summary>
-    /// <exception cref="ServerException">It was refused, or could not be answered before the deadline.</exception>
+    /// <summary>
+    /// Runs a query. For a paged query, returns the first page. A local read of one key completes on the caller's thread.
+    /// </summary>
+    /// <exception cref="ServerException">The read was refused, or could not be answered before the deadline.</exception>
     public async ValueTask<ReadResult> ExecuteAsync(Call call, ByteString table, Query query, Recency recency)
     {
         access.Authorize(call, table, query);
@@ -63,8 +66,10 @@ internal sealed class ReadPipeline(
         }
     }
 
-    /// <summary>Sends all pages of a range, which show one revision. The next page is read when the one before was sent.</summary>
-    /// <param name="send">Sends a page. The call's session has seen the revision before the first one.</param>
+    /// <summary>
+    /// Sends all pages of a range, all at the same revision. Each page is read only after the previous one has been sent.
+    /// </summary>
+    /// <param name="send">Sends a page. The call's session token is updated before the first page is sent.</param>
     public async Task<ReadOrigin> IterateAsync(
         Call call, ByteString table, Query.Paged query, Recency recency, Func<ReadResult, CancellationToken, Task> send)
     {
@@ -110,7 +115,7 @@ internal sealed class ReadPipeline(
 
     private ReadResult Finish(Call call, ByteString table, RingChoice? choice, Query query, in Recency needed, ReadResult result)
     {
-        // The table may have been erased while the read waited.
+        // Revision 0 can mean that this site erased its copy while the read waited. Fail rather than return an empty result.
         if (result.Header.Revision == 0)
         {
             bool isErased = (choice?.Source ?? tables.Find(table))?.Group.Reader.IsErased == true;
@@ -127,7 +132,7 @@ internal sealed class ReadPipeline(
         return result;
     }
 
-    /// <returns>The ring if the table is staged, and what the read requires, given its session.</returns>
+    /// <returns>The ring to read from if the table is staged, and the read's freshness requirement, including its session's.</returns>
     private async ValueTask<(RingChoice?, Recency)> ChooseAsync(Call call, ByteString table, Query query, Recency recency)
     {
         ServedTable? found = tables.Find(table);
@@ -159,7 +164,7 @@ internal sealed class ReadPipeline(
             least = Math.Max(least, paged.Revision);
         }
 
-        // The session may have waited for a newer table of that name.
+        // Look the table up again: the session check might have waited for a newer table of the same name.
         if (call.Session is not null)
             found = tables.Find(table);
         if (found is null && least > 0 && recency.Consistency != ReadConsistency.Global && tables.Snapshot.Fault(table.Span) is null)
@@ -192,13 +197,15 @@ internal sealed class ReadPipeline(
             : throw deadline.NotArrived($"the table has not arrived at this node, and {why}");
     }
 
-    /// <returns>What the read requires, given this site's role. Only a global read is forwarded.</returns>
+    /// <returns>
+    /// The read's freshness requirement, adjusted for this site's role. The read is forwarded only if the result is global.
+    /// </returns>
     private async ValueTask<Recency> PrepareAsync(Call call, ByteString table, RingChoice? choice, Query query, Recency recency)
     {
         if (choice is not null)
         {
             RingReads.Admit(call, choice, query, recency);
-            // The ring would never reach a revision of another ring.
+            // Fail now if the session's revision is from another ring, because this ring's table would never reach it.
             sessions.ThrowIfGivenUp(call, table, recency);
             table = choice.Ring is null ? table : choice.RingName;
         }
@@ -217,7 +224,9 @@ internal sealed class ReadPipeline(
         return lags ? recency with { Consistency = ReadConsistency.Global } : recency;
     }
 
-    /// <summary>A replaced table gets no more changes, so only a read that needs none can use it.</summary>
+    /// <summary>
+    /// Whether a table that a restore has replaced can serve the read. It gets no more changes, so the read must not need to wait for any.
+    /// </summary>
     private static bool IsRecentEnough(ServedTable replaced, Query query, Recency recency) =>
         Freshness.NeedsNoWait(recency with { MinRevision = Math.Max(recency.MinRevision, query.Revision) }, replaced);
 
@@ -228,8 +237,8 @@ internal sealed class ReadPipeline(
         deadline => ForwardAsync(call, table, query, recency, deadline));
 
     /// <summary>
-    /// Clients under etcd's rules have no session that would notice a leader site with another history, or make their next local read wait
-    /// for what they have seen. So the histories are compared, and the answer waits until this node has its revision, as that of a write.
+    /// Forwards a read to the leader site. etcd clients have no session token to detect divergence or keep reads monotonic. So for them the
+    /// sites' histories are compared, and the reply is held until this node has applied its revision.
     /// </summary>
     private async Task<ReadResult> ForwardAsync(Call call, ByteString table, Query query, Recency recency, CallDeadline deadline)
     {
@@ -251,7 +260,8 @@ internal sealed class ReadPipeline(
         router.Prepare(call, table, recency.ComparesHistory || !query.IsBasic()) with { SeenRevision = recency.SeenRevision };
 
     /// <summary>
-    /// Waits briefly for the revision. It does not wait for a bound on staleness: that takes as long as a forwarded read.
+    /// Returns whether this node is fresh enough for the read, after waiting briefly for its minimum revision. Does not wait to meet a
+    /// staleness bound, because that takes as long as forwarding the read.
     /// </summary>
     private async ValueTask<bool> CatchesUpAsync(ByteString name, Recency recency, CancellationToken cancellationToken)
     {

@@ -13,7 +13,7 @@ internal sealed class ReadScheduler(int atOnce)
     private const long FirstTurn = 1_000_000;
     private const long Turn = 4_000_000;
 
-    // Each waiting read holds up to a page of results.
+    // Limits the long reads in progress, because each holds up to a page of results while it waits for its next time slice.
     private const int MostStarted = 16;
 
     private SemaphoreSlim Turns { get; } = new(atOnce);
@@ -23,11 +23,11 @@ internal sealed class ReadScheduler(int atOnce)
     public static ReadScheduler ForThisMachine() => new(Math.Max(1, Environment.ProcessorCount - 1));
 
     /// <summary>
-    /// Reads an answer. If it takes long and many others are reading, it is discarded and started again at its turn: waiting reads hold no
-    /// memory.
+    /// Runs a read in time slices. If the first slice is not enough and too many long reads are in progress, discards the partial result
+    /// and restarts the read later, so that queued reads hold no memory.
     /// </summary>
     /// <param name="open">Starts the read.</param>
-    /// <param name="isLarge">As below.</param>
+    /// <param name="isLarge">Whether the request is expensive to process, so that even its first time slice must wait for a turn.</param>
     /// <exception cref="OperationCanceledException">Cancelled between two time slices.</exception>
     public async ValueTask<T> ReadAsync<T>(Func<IAnswerReader<T>> open, bool isLarge, CancellationToken cancellationToken)
     {

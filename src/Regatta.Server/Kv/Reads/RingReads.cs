@@ -9,8 +9,8 @@ using Regatta.Server.Sites.Staleness;
 namespace Regatta.Server.Kv.Reads;
 
 /// <summary>
-/// The checks that a read of a staged table needs. A read chooses its ring without waiting, so the choice may be outdated. The read is
-/// then repeated. Thread-safe.
+/// Checks that a read of a staged table uses the right ring table (the copy with this site's release). The ring is chosen from local state,
+/// which can be outdated; if it was, the read is retried. Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0051-appendix.md.</remarks>
 internal sealed class RingReads(
@@ -19,18 +19,21 @@ internal sealed class RingReads(
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
 
-    // No other error of a read has this kind, so a follower site also recognizes it in the leader site's answer.
+    // Makes a read retry. No other read error uses Aborted, so a follower site can also recognize it in the leader site's reply.
     private static readonly ServerError NeedsRing =
         new(ErrorKind.Aborted, "the table uses staged releases, and this read needs the table of this site's ring");
 
-    /// <summary>Another site names its ring itself. If it names the staged table, it does not have its ring yet.</summary>
+    /// <summary>
+    /// Chooses the ring table that serves a read. A read forwarded by another site is not redirected, because that site already names its
+    /// own ring table if it has one.
+    /// </summary>
     /// <returns>Null unless the table is staged.</returns>
     public RingChoice? Choose(Call call, ServedTable? table) =>
         alias.Resolve(table) is not { } choice ? null : call.IsFromSite ? choice with { Ring = null } : choice;
 
     /// <summary>
-    /// After <c>release remove</c> a table uses all revisions, and to a lagging node they look like those of other rings. So it catches up
-    /// before it refuses one that is later than the next step of the staged table.
+    /// Catches up with the leader site before a revision far ahead of the table is refused as another ring's. After <c>release remove</c>
+    /// the table uses all revision numbers again, which a lagging node would mistake for those of other rings.
     /// </summary>
     public Task ConfirmStagedAsync(Call call, ServedTable table, long seen, long named)
     {
@@ -40,8 +43,8 @@ internal sealed class RingReads(
             revision - Staging.Stride > table.Group.Reader.Revision && alias.Resolve(table)?.IsForeign(revision) == true;
     }
 
-    /// <summary>Call this before the read.</summary>
-    /// <exception cref="ServerException">The chosen table cannot answer it.</exception>
+    /// <summary>Checks, before a read, that the chosen table (the staged table or its ring table) can serve it.</summary>
+    /// <exception cref="ServerException">The chosen table cannot serve the read.</exception>
     public static void Admit(Call call, RingChoice choice, Query query, in Recency recency)
     {
         if (choice.IsForeign(query.Revision) && !call.IsFromSite)
@@ -54,18 +57,23 @@ internal sealed class RingReads(
             throw NeedsRing.ToException();
     }
 
-    /// <summary>Waits until the choice of the ring is as recent as the read has to be. May run at the same time as the read.</summary>
+    /// <summary>
+    /// Waits until the state from which the ring table was chosen is as fresh as the read requires. Can run concurrently with the read.
+    /// </summary>
     public Task ConfirmAsync(Call call, RingChoice? choice, Query query, in Recency recency) =>
         choice is null || !NeedsLatest(query, recency) ? Task.CompletedTask
         : choice.Ring is not null ? ConfirmPlanAsync(call, choice.Table, recency)
         : recency.Consistency == ReadConsistency.Site && !leadership.Accepts(choice.Table) ? ConfirmMissingAsync(call, choice)
         : Task.CompletedTask;
 
-    /// <summary>Call this after the read and its confirmation.</summary>
+    /// <summary>
+    /// Checks that the right table served the read. Call this after both the read and <c>ConfirmAsync</c> have completed.
+    /// </summary>
     /// <exception cref="ServerException">The answer comes from the wrong table.</exception>
     public void Verify(Call call, ByteString name, RingChoice? choice, Query query, in Recency recency, in ReplyHeader answer)
     {
-        // The revision rules out that the table was staged meanwhile, which saves most reads a lookup.
+        // A staged table's revisions are multiples of Stride. Any other revision proves that the table did not become staged during the
+        // read, which saves most reads a lookup.
         if (choice is null && (answer.Revision % Staging.Stride != 0 || recency.ReplacedGroup != 0))
             return;
         if (HasChanged(call, name, choice) || (choice is not null && answer.GroupId != choice.Source.Group.GroupId)
@@ -73,7 +81,7 @@ internal sealed class RingReads(
             throw NeedsRing.ToException();
     }
 
-    /// <summary>Turns the source's answer into an answer of the staged table.</summary>
+    /// <summary>Rewrites a result from a ring table so that it appears to come from the staged table that the client named.</summary>
     public static ReadResult Present(RingChoice choice, in ReadResult answer)
     {
         long revision = choice.Shown(answer.Header.Revision);
@@ -85,7 +93,9 @@ internal sealed class RingReads(
         };
     }
 
-    /// <summary>Once the rings may differ from the staged table, its staleness says nothing about them.</summary>
+    /// <summary>
+    /// Reports the staleness as unknown if the staged table served a read in place of a ring table whose content might differ.
+    /// </summary>
     public static ReadOrigin Present(RingChoice? choice, ReadOrigin origin) =>
         choice is { Ring: null } && choice.Table.Group.Reader.Revision != choice.Since ? origin with { Staleness = null } : origin;
 
@@ -95,7 +105,7 @@ internal sealed class RingReads(
         {
             ErrorKind.Aborted => true,
             ErrorKind.TableNotFound => choice?.Ring is not null,
-            // The session's token has been reset, and the client must learn that.
+            // Do not retry: the session token has been reset, and the client must see this error to learn of it.
             ErrorKind.FailedPrecondition => false,
             _ => HasChanged(call, name, choice),
         };
@@ -138,7 +148,10 @@ internal sealed class RingReads(
         await freshness.WaitAsync(plan, table, deadline);
     }
 
-    /// <summary>A follower site pulls each table separately, so another node may serve a ring that is ahead of the staged table.</summary>
+    /// <summary>
+    /// Confirms that no node of this site has data in the ring table, and otherwise makes the read retry. A follower site pulls each table
+    /// separately, so another node could be serving a ring table that is ahead of the staged table.
+    /// </summary>
     private async Task ConfirmMissingAsync(Call call, RingChoice choice)
     {
         using CallDeadline deadline = deadlines.Start(call);

@@ -22,7 +22,7 @@ internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options
         new(ErrorKind.ResourceExhausted,
             $"the answer has more than {MostAnswerBytes >> 20} MiB: set a limit, and read the range in pages");
 
-    /// <exception cref="ServerException">The revision cannot be read, or the answer is too large or late.</exception>
+    /// <exception cref="ServerException">The revision cannot be read, the reply is too large, or the deadline passed.</exception>
     public async ValueTask<ReadResult> ReadAsync(ServedTable table, Selection selection, CallDeadline deadline)
     {
         ITableReader reader = table.Group.Reader;
@@ -48,7 +48,10 @@ internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options
         }
     }
 
-    /// <summary>Refuses a transaction with reads that this node could not answer afterwards.</summary>
+    /// <summary>
+    /// Refuses a transaction that reads a past revision that this node no longer has. Call this before proposing it, because such reads run
+    /// after the commit.
+    /// </summary>
     public static void ThrowIfLost(TxnCommand txn, ITableReader table)
     {
         foreach (long revision in PastRevisions(txn).Where(revision => revision >= table.Compacted && revision <= table.Revision))

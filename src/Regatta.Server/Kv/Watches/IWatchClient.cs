@@ -12,7 +12,10 @@ namespace Regatta.Server.Kv.Watches;
 /// </summary>
 internal interface IWatchClient
 {
-    /// <returns>Null: the client sends no more requests. Its watches go on, and the stream ends with the last one.</returns>
+    /// <returns>
+    /// The next request, or null if the client has finished sending. Open watches then continue, and the stream ends when the last one
+    /// does.
+    /// </returns>
     ValueTask<WatchCommand?> ReceiveAsync(CancellationToken cancellationToken);
 
     Task SendAsync(WatchMessage message, CancellationToken cancellationToken);
@@ -29,7 +32,9 @@ internal abstract record WatchCommand(long Id)
         long Id, ByteString Table, WatchedKeys Keys, WatchStart Start, bool WantsProgress, Incarnation? Known = null)
         : WatchCommand(Id)
     {
-        /// <summary>False: the client filters out puts, so it does not receive a release.</summary>
+        /// <summary>
+        /// False if the client filters out put events. Such a watcher sees no values, so it does not count as a reader of a release.
+        /// </summary>
         public bool WantsValues { get; init; } = true;
     }
 
@@ -45,8 +50,8 @@ internal abstract record WatchCommand(long Id)
     public sealed record Progress(long Id) : WatchCommand(Id);
 
     /// <summary>
-    /// Asks for a <see cref="WatchMessage.StreamProgress"/>. There is none unless the stream has watches, all of one table, and the table
-    /// has reached the start of each.
+    /// Requests a <see cref="WatchMessage.StreamProgress"/>. No reply is sent unless the stream has watches, they are all on one table, and
+    /// that table has reached each watch's start revision.
     /// </summary>
     public sealed record StreamProgress() : WatchCommand(0);
 }

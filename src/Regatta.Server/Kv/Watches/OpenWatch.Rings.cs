@@ -4,33 +4,40 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Kv.Watches;
 
-// Keeps a watch of a staged table in this site's ring. A watch that began in the staged table moves there, unnoticed by its client.
+// Handles watches of staged tables, whose events must come from this site's ring table (the copy with this site's release). A watch that
+// began on the staged table is moved to the ring table without the client noticing.
 internal sealed partial class OpenWatch
 {
     private static readonly WatchItem.Ended OtherRing = new(new WatchEnd.OtherRing());
 
-    /// <summary>The highest revision that the client has been told, or has named itself.</summary>
+    /// <summary>The highest revision reported to the client. Initially the revision just before the watch's start.</summary>
     private long _told;
 
-    /// <summary>The value of <see cref="_told"/> before the last item, which may have to be sent again.</summary>
+    /// <summary>The value of <see cref="_told"/> before the last item, which is restored if that item has to be read again.</summary>
     private long _toldBefore;
 
     /// <summary>The client waits for a progress notification.</summary>
     private volatile bool _owesProgress;
 
-    /// <summary>The last item announced more events of its revision.</summary>
+    /// <summary>Whether the last batch of events ended in the middle of a revision, so that the client expects more.</summary>
     private bool _isInRevision;
 
-    /// <summary>The watch moves or ends within its next turns.</summary>
+    /// <summary>Whether a different table now serves this site's readers, so that the watch is about to move to it or end.</summary>
     public bool IsLeaving => _alias.Serving(Table) != Source;
 
-    /// <summary>The watch starts at a revision of the ring, which this node does not have yet.</summary>
+    /// <summary>
+    /// Whether the watch must wait for this site's ring table to reach this node, because its start revision belongs to that table.
+    /// </summary>
     public bool AwaitsRing => Source == Table && !Source.Group.Reader.Staging.CanWatchFrom(Start.Revision)
         && _alias.MayGetRing(Table) && _alias.Resolve(Table) is { } choice
         && (choice.Ring is not null || choice.Awaits(Start.Revision) || choice.Awaits(Start.Revision - 1));
 
-    /// <summary>As <see cref="Watch.Next"/>. For the stream's sending loop.</summary>
-    /// <param name="barrier">The revision of the stream's <see cref="ProgressBarrier"/>. A watch does not move while there is one.</param>
+    /// <summary>
+    /// Like <see cref="Watch.Next"/>, but also moves the watch to its ring table when needed. Only the stream's sending loop calls this.
+    /// </summary>
+    /// <param name="barrier">
+    /// The revision of the stream's pending <see cref="ProgressBarrier"/>, if any. The watch does not switch tables while one is pending.
+    /// </param>
     public WatchItem? Next(long? barrier)
     {
         ServedTable serving = _alias.Serving(Table);
@@ -40,7 +47,7 @@ internal sealed partial class OpenWatch
             return Note(Drain(serving));
 
         WatchItem? item = Watch.Next(barrier ?? long.MaxValue);
-        // After the read: the table may have been staged meanwhile.
+        // Check this after reading the item, because the table might have become staged during the read.
         Staging staging = Source.Group.Reader.Staging;
         if (!staging.CanWatchFrom(Start.Revision))
             return AwaitsRing && barrier is null && item is not WatchItem.Ended { End: WatchEnd.Replaced } ? null : OtherRing;
@@ -49,7 +56,7 @@ internal sealed partial class OpenWatch
 
     private static long? RevisionOf(WatchItem? item) => (item as WatchItem.Events)?.Revision ?? (item as WatchItem.Progress)?.Revision;
 
-    /// <param name="item">Has no events after the revision.</param>
+    /// <param name="item">The item whose reported revision is capped. It must contain no events after <c>revision</c>.</param>
     private static WatchItem? UpTo(WatchItem? item, long revision) => item switch
     {
         WatchItem.Events events when events.Revision > revision => events with { Revision = revision, IsComplete = true, Chain = null },
@@ -67,14 +74,17 @@ internal sealed partial class OpenWatch
         return item;
     }
 
-    /// <summary>Sends the events that the staged table shares with the ring, and then moves the watch.</summary>
+    /// <summary>
+    /// Returns the next events from before the ring table was forked from the staged table. Once none remain, moves the watch to the ring
+    /// table.
+    /// </summary>
     private WatchItem? Drain(ServedTable ring)
     {
         Staging staging = ring.Group.Reader.Staging;
         long sent = _told;
         if (sent <= staging.Fork && Source.Group.Reader.Staging.CanWatchFrom(Start.Revision))
         {
-            // Only the table knows how far an idle watch has come.
+            // Request progress to learn the watch's position: a watch without events can be far past the last revision it sent.
             Watch.AskForProgress();
             WatchItem? item = UpTo(Watch.Next(until: staging.Fork), staging.Fork);
             if (item is not WatchItem.Progress reached)
@@ -106,7 +116,7 @@ internal sealed partial class OpenWatch
 
     private Watch Open()
     {
-        // The ring's first revision has no events, and may have left the changelog.
+        // Skip a ring table's first revision: it has no events, and might already have been compacted from the changelog.
         long next = Source.Group.Reader.Staging.Stored(Start.Revision - 1) + 1;
         return _watchesOf(Source).Watch(Request.Keys, next == Start.Revision ? Start : new(next, Skip: 0, Chain: null), _ => Wake());
     }

@@ -11,13 +11,16 @@ namespace Regatta.Server.Kv.Watches;
 /// </summary>
 internal sealed partial class OpenWatch
 {
-    /// <summary>The client has been told that it is open.</summary>
+    /// <summary>Whether the Created message for this watch has been queued for the client.</summary>
     public volatile bool HasBegun;
 
-    /// <summary>The client may know the table's chain hash. With it, one could guess the values of keys that one may not read.</summary>
+    /// <summary>
+    /// Whether the client gets the table's chain hash (a hash of all changes). This needs read access to the whole table, because the hash
+    /// could be used to guess the values of other keys.
+    /// </summary>
     public volatile bool HasHashes;
 
-    /// <summary>Why the client may not have it any more; null: it may.</summary>
+    /// <summary>The error that ends the watch because the client has lost access. Null while the watch is allowed.</summary>
     public volatile ServerError? Forbidden;
 
     private readonly Lock _gate = new();
@@ -43,7 +46,7 @@ internal sealed partial class OpenWatch
     /// <summary>The table that the client has named.</summary>
     public ServedTable Table { get; }
 
-    /// <summary>Where the events come from: <see cref="Table"/>, or its ring.</summary>
+    /// <summary>The table that the events come from: <see cref="Table"/>, or this site's ring table if the table is staged.</summary>
     public ServedTable Source { get; private set; }
 
     /// <summary>The header with the newest revision of the source.</summary>
@@ -53,18 +56,20 @@ internal sealed partial class OpenWatch
     /// <summary>The client's address and port.</summary>
     public required string Connection { get; init; }
 
-    /// <summary>It starts at a revision that the table did not have yet, which may belong to another incarnation.</summary>
+    /// <summary>
+    /// Whether the start revision was still in the future when the watch opened. It might then be from another incarnation of the table.
+    /// </summary>
     public required bool IsAhead { get; init; }
 
-    /// <summary>What it counts as in the evidence about releases; null: nothing.</summary>
+    /// <summary>The id under which this watch is tracked in the feedback on staged releases, or null if it is not tracked.</summary>
     public ReaderId? Reader { get; set; }
 
-    /// <summary>Where the watch began in its source.</summary>
+    /// <summary>The position at which the watch started in the <c>Source</c> table.</summary>
     public WatchStart Start { get; private set; }
 
     public Watch Watch { get; private set; }
 
-    /// <summary>The revision of the last event that was sent; 0: none. For the stream's sending loop.</summary>
+    /// <summary>The revision of the last event sent, or 0 if none. Used only by the stream's sending loop.</summary>
     public long LastSent { get; set; }
 
     /// <summary>Gives the watch a turn in the stream's sending loop.</summary>
@@ -88,7 +93,7 @@ internal sealed partial class OpenWatch
         }
     }
 
-    /// <summary>Restarts the watch at events that were not sent.</summary>
+    /// <summary>Rewinds the watch, so that events that were read but not sent are read again.</summary>
     public void Repeat(WatchItem.Events unsent)
     {
         _told = _toldBefore;

@@ -18,7 +18,7 @@ internal sealed class ProgressBarrier
             watch.Watch.AskForProgress(revision);
     }
 
-    /// <summary>Has the revision: the table's newest when the client asked.</summary>
+    /// <summary>The header to report. Its revision is the table's newest at the time of the progress request.</summary>
     public ReplyHeader Header { get; }
 
     public bool IsReached => _lagging.Count == 0;
@@ -28,16 +28,17 @@ internal sealed class ProgressBarrier
     {
         if (watches is not [var first, ..])
             return null;
-        // A watch can read a revision from the changelog just before the table reports it.
+        // Include LastSent, because a watch can send a revision from the changelog just before the table reports it as its newest.
         long revision = Math.Max(first.Newest.Revision, watches.Max(static watch => watch.LastSent));
-        // A client resumes after the reported revision, and would get events from before the start of its watch.
+        // Report nothing if a watch starts in the future: a client that resumed from the reported revision would get events from before
+        // that watch's start.
         return watches.All(watch => watch.Table.Group == first.Table.Group && watch.Source.Group == first.Source.Group
                 && watch.Start.Revision <= revision + 1 && !watch.AwaitsRing)
             ? new ProgressBarrier(watches, revision)
             : null;
     }
 
-    /// <summary>The watch has sent its events up to the revision, or has ended.</summary>
+    /// <summary>Records that a watch has sent all its events up to the barrier's revision, or has ended.</summary>
     public void Arrive(OpenWatch watch) => _lagging.Remove(watch);
 
     /// <summary>Lets the watches send what was held back.</summary>

@@ -31,7 +31,9 @@ internal sealed class WatchHub(
     /// <summary>The most bytes of one revision's events that a client may get in one message.</summary>
     public long MostRevisionBytes => Math.Min(256 << 20, options.HeapBytes / 12);
 
-    /// <summary>Serves a client's stream until it is cancelled, a request cannot be received, or no message can follow.</summary>
+    /// <summary>
+    /// Serves a watch stream until it is cancelled, receiving fails, or the client has finished sending and all its watches have ended.
+    /// </summary>
     public async Task RunAsync(Call call, IWatchClient client, CancellationToken cancellationToken)
     {
         tables.ThrowIfClosed();
@@ -39,18 +41,20 @@ internal sealed class WatchHub(
         await stream.RunAsync(options.ApiProgressInterval, cancellationToken);
     }
 
-    /// <summary>A table's newest revision, and the one before which its clients have compacted it.</summary>
+    /// <summary>Returns a table's newest revision, and the revision up to which clients have compacted it.</summary>
     public (ReplyHeader Newest, long Compacted) Position(ByteString name)
     {
         ServedTable table = tables.FindReplaced(name) ?? tables.Get(name);
         ITableReader source = alias.Serving(table).Group.Reader;
         long compacted = source.Compacted;
-        // After a retraction the watch itself decides: one that was up to date continues.
+        // After an aborted release is retracted, report no compaction and let each watch check, so that up-to-date watches continue.
         return (alias.Newest(table), source.Retracted > 0 ? 0 : compacted);
     }
 
     /// <summary>Opens a watch, which the caller starts and closes.</summary>
-    /// <exception cref="ServerException">It is refused.</exception>
+    /// <exception cref="ServerException">
+    /// The request is invalid, not allowed or over the watch limit, or the table is unavailable.
+    /// </exception>
     public OpenWatch Open(Call call, WatchCommand.Create request, Action<OpenWatch> isReady)
     {
         Validation.ThrowOnForm(request.Table, new RangeQuery(request.Keys.Range, 0, KeysOnly: false, CountOnly: false));
@@ -63,7 +67,7 @@ internal sealed class WatchHub(
         ServedTable source = choice?.Ring ?? table;
         if (source.Group.Withheld is { } reason)
             throw ServerError.Unavailable($"table '{source.Name}' is not served by this node: {reason}").ToException();
-        // A watch from before a history break ends as compacted, whichever table it has watched.
+        // Skip the incarnation check for a watch that starts before a history break: it ends with a compaction error anyway.
         bool isBeforeBreak = request.Start.Revision > 0 && request.Start.Revision < source.Group.Reader.Break.Revision;
         if (request.Known is { } known && known != table.Incarnation && !isBeforeBreak)
             throw OtherIncarnation(known, table.Incarnation).ToException();
@@ -78,13 +82,13 @@ internal sealed class WatchHub(
             IsAhead = first - 1 > newest,
         };
         _limit.Take(watch.Connection, request.Keys.Range);
-        // A client that names its start has the table's content up to there, or is about to get it.
+        // A client that gives a start revision is assumed to have, or to be fetching, the table's content up to that revision.
         if (request.WantsValues)
             watch.Reader = feedback.WatchOpened(call, table.Name, request.Keys.Range, hasContent: request.Start.Revision > 0);
         return watch;
     }
 
-    /// <param name="byServer">False: the client has cancelled the watch, or is gone.</param>
+    /// <param name="byServer">True if the server ended the watch. False if the client cancelled it or disconnected.</param>
     public void Close(Call call, OpenWatch watch, bool byServer)
     {
         watch.Close();
@@ -131,7 +135,7 @@ internal sealed class WatchHub(
         watch.Forbidden = access.Refusal(call, [Required(watch.Request)]) ?? tables.Snapshot.Exclusion(watch.Request.Table.Span);
     }
 
-    /// <summary>The last message of a watch that its table has ended.</summary>
+    /// <summary>Builds the final message, with the error for the client, for a watch that its table cannot continue.</summary>
     public WatchMessage.Ended Ended(OpenWatch watch, WatchEnd end) => end switch
     {
         _ when tables.Snapshot.Exclusion(watch.Request.Table.Span) is { } exclusion => new(watch.Id, exclusion),
@@ -171,7 +175,9 @@ internal sealed class WatchHub(
     private static RequiredAccess Required(WatchCommand.Create watch) =>
         new(AccessRights.Read, watch.Table.ToStringUtf8(), watch.Keys.Range);
 
-    /// <summary>Whether the client continues from a table that this node lacks, and may still get.</summary>
+    /// <summary>
+    /// Whether the client resumes a watch on a table that this node does not know yet, but might still receive through replication.
+    /// </summary>
     private bool MayBeTooNew(WatchCommand.Create request)
     {
         TableSnapshot open = tables.Snapshot;
@@ -184,7 +190,9 @@ internal sealed class WatchHub(
         return known.History == catalogue.History && known.Number > CatalogueKeys.NumberOf(catalogue.Epoch.Number, open.Revision);
     }
 
-    /// <summary>Whether the table can never arrive: it is from an earlier epoch, and the catalogue gets no more tables of those.</summary>
+    /// <summary>
+    /// Whether a missing table can never reach this node, because it was created under a former leader site (an earlier epoch).
+    /// </summary>
     private bool IsLost(Incarnation missing) =>
         CatalogueKeys.EpochOf(missing.Number) < catalogue.Epoch.Number && tables.Snapshot.Revision == catalogue.Group.Reader.Revision;
 
@@ -196,7 +204,7 @@ internal sealed class WatchHub(
                 $"the watched table had the incarnation {known}, but here it is {here}: it was recreated, discarded in a recovery, "
                     + $"or belongs to another leader site; {ReadAgain}");
 
-    /// <summary>Null: it is not available.</summary>
+    /// <summary>Returns the table's chain hash (the hash of all changes) up to a revision, or null if it is not available.</summary>
     private static ChainHash? ChainAt(ServedTable table, long revision)
     {
         try
@@ -207,7 +215,7 @@ internal sealed class WatchHub(
                 return null;
             if (revision == newest)
                 return reader.ReadChain(revision) is { Found: true } read ? read.Chain : null;
-            // For a revision that a release has skipped, the changelog returns the next record.
+            // Check the record's revision: staged tables skip revision numbers, and the changelog then returns the next record.
             return reader.OpenChanges(revision, ChangeParts.Effects).Read(1) is ChangelogRead.Records { Items: [var record, ..] }
                 && record.Revision == revision
                 ? ChangeCodec.ReadChain(record.Record)
@@ -220,7 +228,8 @@ internal sealed class WatchHub(
         }
     }
 
-    // A client that has seen the replacement starts at a later revision, or names its incarnation.
+    // Returns the old table if the watch can use it while its restored replacement is still syncing. Not for a client that has already seen
+    // the replacement, as shown by its start revision or incarnation.
     private ServedTable? ReplacedFor(WatchCommand.Create request) =>
         tables.FindReplaced(request.Table) is { } replaced && request.Start.Revision <= alias.Serving(replaced).Group.Reader.Revision + 1
             && (request.Known ?? replaced.Incarnation) == replaced.Incarnation
@@ -231,7 +240,7 @@ internal sealed class WatchHub(
     {
         if (tables.Snapshot.Find(watched.Name) is not { } table)
             return 0;
-        // A draft or ring continues the history that it was copied from.
+        // The first revision of a draft or ring table is not a break: it continues the history of the table it was copied from.
         bool continues = table.Incarnation == watched.Incarnation && StagedName.IsCompanion(table.Name);
         return Math.Max(continues ? 0 : table.First, alias.Serving(table).Group.Reader.Break.Revision);
     }

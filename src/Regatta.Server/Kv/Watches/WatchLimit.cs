@@ -10,7 +10,7 @@ internal sealed class WatchLimit(long most)
 {
     private const int OwnPerFree = 9;
 
-    /// <summary>The size of a watch's queue.</summary>
+    /// <summary>A watch counts as one more for every this many bytes of keys. The value equals the size of a watch's event queue.</summary>
     private const int KeyBytesPerWatch = 16 << 10;
 
     private readonly Lock _gate = new();

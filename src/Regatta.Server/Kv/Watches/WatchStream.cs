@@ -23,10 +23,12 @@ internal sealed class WatchStream(
     private readonly Dictionary<long, OpenWatch> _open = [];
     private readonly SemaphoreSlim _answers = new(MostAnswers);
 
-    // Bounded in practice: each watch is in it once, plus once per change of the rings, and the number of answers is limited.
+    // The queue is bounded in practice: each watch appears once, plus once per ring change, and MostAnswers limits the answers.
     private readonly Channel<Work> _work = Channel.CreateUnbounded<Work>(new UnboundedChannelOptions { SingleReader = true });
 
-    /// <summary>The stream's progress that is being established, and who waits for it; null: none.</summary>
+    /// <summary>
+    /// The pending progress request for the whole stream, and the task to complete once it is answered. Null if there is none.
+    /// </summary>
     private (ProgressBarrier Barrier, TaskCompletionSource Answered)? _progress;
 
     public async Task RunAsync(TimeSpan progressInterval, CancellationToken cancellationToken)
@@ -102,7 +104,9 @@ internal sealed class WatchStream(
         }
     }
 
-    /// <summary>Applies the present rules. From now on the writer sends nothing of a forbidden watch but its end.</summary>
+    /// <summary>
+    /// Checks a watch against the current access rules. If it is now forbidden, the client gets only its final error message.
+    /// </summary>
     private void Reauthorize(OpenWatch watch)
     {
         hub.Reauthorize(call, watch);
@@ -133,7 +137,7 @@ internal sealed class WatchStream(
         await AnswerAsync(
             new WatchMessage.Created(watch.Id, before, watch.Table.Incarnation, watch.HasHashes ? watch.Start.Chain : null),
             cancellationToken);
-        // Later changes of the rules or the ring are noticed by OnEachChangeAsync.
+        // Set HasBegun before checking access again. From then on OnEachChangeAsync handles rule and ring changes, so none is missed.
         watch.HasBegun = true;
         Reauthorize(watch);
         watch.Watch.Start();
@@ -145,7 +149,9 @@ internal sealed class WatchStream(
         _work.Writer.TryWrite(new Work(null, answer));
     }
 
-    /// <summary>Sends messages until cancelled, until reading requests fails, or until no message can follow.</summary>
+    /// <summary>
+    /// Sends messages until cancelled, until reading requests fails, or until the client has finished sending and no watch is left.
+    /// </summary>
     private async Task WriteAsync(Task reading, CancellationToken cancellationToken)
     {
         _ = reading.ContinueWith(
@@ -190,7 +196,7 @@ internal sealed class WatchStream(
         OpenWatch[] watches;
         lock (_gate)
             watches = [.. _open.Values];
-        // The watches must be in the same ring first. Each one that is leaving gets a turn before the next attempt.
+        // Progress needs all watches on the same ring table. Wake those that still have to switch, and requeue the request after them.
         if (watches.Where(static watch => watch.IsLeaving).ToList() is [_, ..] leaving)
         {
             leaving.ForEach(static watch => watch.Wake());
@@ -220,7 +226,7 @@ internal sealed class WatchStream(
 
     private async ValueTask WriteNextAsync(OpenWatch watch, CancellationToken cancellationToken)
     {
-        // Changes that were fed from memory are small.
+        // Reserve memory only before reading the changelog. Events from the watch's in-memory queue are small.
         if (!watch.Watch.IsFed)
             await _memory.TakeToReadAsync(cancellationToken);
         WatchMessage? message;
@@ -294,7 +300,7 @@ internal sealed class WatchStream(
             Encodings = events.Encodings,
         };
 
-    /// <summary>The memory that a message needs; 0: it is small.</summary>
+    /// <summary>Returns the bytes to reserve for a message with these events, or 0 if it is too small to need a reservation.</summary>
     private static long LargeSize(WatchItem.Events events)
     {
         long bytes = 0;
@@ -362,7 +368,7 @@ internal sealed class WatchStream(
     }
 
     /// <summary>An item in the queue of the sending loop: a watch with changes, an answer, or a request for progress.</summary>
-    /// <param name="EndsRequests">The client sends no more requests, and all answers precede this item.</param>
+    /// <param name="EndsRequests">Marks that the client has finished sending requests. All answers are queued before this item.</param>
     private readonly record struct Work(
         OpenWatch? Watch, WatchMessage? Answer, TaskCompletionSource? Progress = null, bool EndsRequests = false);
 }

@@ -52,7 +52,8 @@ internal sealed class ForwardedWrites(
     }
 
     /// <summary>
-    /// Waits until this node refuses reads before the revision, too, or until the deadline: the compaction is done in any case.
+    /// Waits until a forwarded compaction has taken effect on this node too. Reaching the deadline is not an error, because the leader site
+    /// has already committed the compaction.
     /// </summary>
     private async Task CompactedAsync(ByteString name, long revision, CancellationToken deadline)
     {

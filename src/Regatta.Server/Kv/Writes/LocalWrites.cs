@@ -25,7 +25,7 @@ internal sealed class LocalWrites(
         await readOnly.ThrowIfReadOnlyAsync(table, deadline);
         if (command is GrantLeaseCommand && StagedName.IsDraft(table.Name))
             throw ServerError.Precondition("a draft cannot have leases; keep locks and expiring keys in another table").ToException();
-        // The write may have waited for a forced promotion.
+        // Check the session again: a forced promotion might have discarded its revision while the write was waiting.
         sessions.ThrowIfGivenUp(call, name, seen);
         ITableReader reader = table.Group.Reader;
         Validation.ThrowOnLimits(command, table.Limits);
@@ -60,7 +60,9 @@ internal sealed class LocalWrites(
         return new WriteResult(table.Header(result.Revision), result);
     }
 
-    /// <summary>The transaction was applied: no error may say that nothing has happened.</summary>
+    /// <summary>
+    /// Fills in an applied transaction's reads of past revisions. If they fail, the error tells the client that the write was applied.
+    /// </summary>
     private async ValueTask<TxnResult> CompleteAsync(ServedTable table, TxnCommand txn, TxnResult answer, CallDeadline deadline)
     {
         try

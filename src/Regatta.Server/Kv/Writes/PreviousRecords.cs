@@ -13,8 +13,8 @@ internal static class PreviousRecords
     // The size of a record as PageSize counts it: an upper bound of its tags, lengths, revisions and version on the wire.
     private const int RecordBytes = 48;
 
-    /// <returns>Bytes; 0 for a command with etcd's rules, whose replies have no limit.</returns>
-    /// <exception cref="ServerException">They are too large for a reply, or the deadline passed.</exception>
+    /// <returns>The size in bytes. 0 for a command with etcd semantics, whose reply size is not limited.</returns>
+    /// <exception cref="ServerException">The previous records are too large for a reply, or the deadline passed.</exception>
     public static long Measure(ITableReader reader, TableCommand command, int pageBytes, CallDeadline deadline) => command switch
     {
         PutCommand { WantPrevious: true } put => Size(put.Key.Length, reader.Get(put.Key.Span, withValue: true).Value.Length),
@@ -53,7 +53,7 @@ internal static class PreviousRecords
         return pageBytes - left + Math.Min(read, pageBytes);
     }
 
-    /// <summary>The maximum size of a reply, for a write of several keys.</summary>
+    /// <summary>Returns an upper bound on the bytes that a range read inside a transaction adds to the reply.</summary>
     private static long MostOf(ITableView view, KeyRange keys, int pageBytes)
     {
         if (!keys.IsSingle)
@@ -65,7 +65,7 @@ internal static class PreviousRecords
     {
         if (keys.IsSingle)
         {
-            // A single record always fits, but a transaction may return many.
+            // One record always fits in a reply, but check anyway, because a transaction can return many single records.
             if (view.TryGet(keys.Start.Span, out _, out ReadOnlyMemory<byte> value) && (left -= Size(keys.Start.Length, value.Length)) < 0)
                 throw TooLarge(pageBytes);
             return;

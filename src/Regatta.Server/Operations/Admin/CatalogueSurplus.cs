@@ -7,13 +7,20 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Operations.Admin;
 
-/// <summary>Translates the changes of a catalogue that a site has given up into words for <c>regatta site surplus</c>.</summary>
+/// <summary>
+/// Describes, for <c>regatta site surplus</c>, the catalogue changes that this site discarded when another site was promoted.
+/// </summary>
 internal static class CatalogueSurplus
 {
-    /// <summary>The changes of tables, rules and tokens. A key names the thing, and a value has a rule's rights.</summary>
-    /// <param name="changes">Of <paramref name="catalogue"/>.</param>
-    /// <param name="table">Only the creation and deletion of this table; empty: everything.</param>
-    /// <param name="showsAccess">False: the caller may not list the rules, and only learns that one was changed.</param>
+    /// <summary>
+    /// Rewrites changes to tables, access rules and tokens as readable text. Each key describes the changed item, and each value has
+    /// details such as a rule's rights.
+    /// </summary>
+    /// <param name="changes">The discarded changes of <paramref name="catalogue"/>.</param>
+    /// <param name="table">If not empty, only the creation and deletion of this table are returned.</param>
+    /// <param name="showsAccess">
+    /// False if the caller is not allowed to list access rules. The result then says only that a rule or token changed.
+    /// </param>
     public static IEnumerable<WatchEvent> Describe(ITableReader catalogue, IEnumerable<WatchEvent> changes, string table, bool showsAccess)
     {
         PastValues past = new(catalogue.OpenChanges);

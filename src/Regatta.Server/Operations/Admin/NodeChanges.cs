@@ -20,14 +20,14 @@ internal sealed class NodeChanges(
     private const string FateUnknown = "the change may still be made; check with `regatta node list`, or repeat the command";
 
     /// <exception cref="ServerException">
-    /// It was refused, and nothing was changed. After <see cref="ErrorKind.DeadlineExceeded"/> the change may still be made.
+    /// The change was refused and had no effect. Only after <see cref="ErrorKind.DeadlineExceeded"/> might it still take effect.
     /// </exception>
     public async Task ChangeAsync(Call call, ChangeNodeRequest request)
     {
         access.Authorize(call, RequiredAccess.SiteAdmin);
         access.CheckTablesToken(call);
         tables.ThrowIfClosed();
-        // A new node would not know that the site has lost the right to write.
+        // A site that was recovered from one node's disk must not write until it is promoted, and a newly added node would not know that.
         if (leadership.Role == SiteRole.Recovered)
             throw ServerError.Precondition("this site was recovered, and is not promoted yet; /readyz says why").ToException();
         using CallDeadline deadline = deadlines.Start(call);
@@ -43,7 +43,7 @@ internal sealed class NodeChanges(
                 .ToException();
         }
 
-        // A site of one node opens its port for others now.
+        // Recheck the security options, because a single-node site opens its Raft port when a second node is added.
         IEnumerable<KeyValuePair<long, string>> all = membership.Nodes.Select(static node => KeyValuePair.Create(node.Id, node.Address))
             .Append(KeyValuePair.Create((long)request.NodeId, request.Address));
         if (exposedPort(all) is { } exposed)
@@ -56,7 +56,8 @@ internal sealed class NodeChanges(
                 : await membership.RemoveAsync(id, deadline.Token);
             if (obstacle is not null)
                 throw ServerError.Precondition(obstacle).ToException();
-            // This node stops when it has left, so the caller could not ask it for the outcome later.
+            // When this node removes itself, wait for the removal to finish. The node then shuts down, so the caller could not ask for the
+            // outcome later.
             if (request.Address.Length == 0 && id == options.RaftNodeId)
                 await membership.Dismissed.WaitAsync(deadline.Token);
         }

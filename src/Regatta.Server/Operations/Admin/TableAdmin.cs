@@ -30,7 +30,7 @@ internal sealed class TableAdmin(
             throw ServerError.Invalid(problem).ToException();
         return await router.RunAsync(call, ByteString.Empty, HereAsync, deadline => forwarded.CreateAsync(call, name, deadline));
 
-        // If it exists, that is the error to report, not that there are too many.
+        // Skip the table limit check if the table exists, so that the error is "already exists" rather than "too many tables".
         async ValueTask<long> HereAsync(CallDeadline deadline) => CatalogueKeys.GroupOf(served.Snapshot.Find(name) is null
             ? await admission.RunAsync(() => CreateAsync(name, deadline), deadline.Token)
             : await CreateAsync(name, deadline));
@@ -55,7 +55,7 @@ internal sealed class TableAdmin(
         }
     }
 
-    /// <summary>Sorted by name.</summary>
+    /// <summary>Lists all tables, sorted by name.</summary>
     public async Task<ImmutableArray<CatalogueTable>> ListAsync(Call call)
     {
         if (call.IsFromSite)
@@ -77,7 +77,7 @@ internal sealed class TableAdmin(
         sessions.ThrowIfOtherHistory(call, ByteString.CopyFromUtf8(name));
     }
 
-    /// <returns>The number of the table's incarnation.</returns>
+    /// <returns>The new table's incarnation number, which distinguishes it from earlier tables of the same name.</returns>
     private async Task<long> CreateAsync(string name, CallDeadline deadline)
     {
         long epoch = catalogue.Epoch.Number;
@@ -96,7 +96,7 @@ internal sealed class TableAdmin(
         string fate = $"table '{name}' is created, but does not accept writes yet";
         await ReconciledAsync(CatalogueKeys.RevisionOf(number), deadline, fate);
         TableSnapshot tables = served.Snapshot;
-        // The table was created, but another client has already deleted it.
+        // If neither branch applies, another client has already deleted the new table. The creation still counts as successful.
         if (tables.Find(name) is { } table && table.Incarnation.Number == number)
             await AcceptsAsync(table, deadline, fate);
         else if (tables.Faults.TryGetValue(name, out ServerError? fault))
@@ -109,7 +109,8 @@ internal sealed class TableAdmin(
         BarrierOutcome outcome = await table.Group.ReadBarrierAsync(deadline.Token);
         if (outcome.Succeeded)
             return;
-        // Do not use UNAVAILABLE or the group's message, which may say that the call had no effect.
+        // The table was created, so avoid UNAVAILABLE and the Raft group's own message. Both could tell the client that the call had no
+        // effect.
         throw deadline.Token.IsCancellationRequested ? deadline.Expired(fate, WriteOutcome.Applied) : Done(fate);
     }
 
@@ -133,7 +134,7 @@ internal sealed class TableAdmin(
 
     private async Task ThrowIfStagedAsync(string name, CallDeadline deadline)
     {
-        // A damaged draft or ring can be deleted. It is then copied again.
+        // Always allow deleting a damaged table. If it is a draft or ring (a copy used for staged releases), it is then copied again.
         if (served.Snapshot.Faults.ContainsKey(name)
             || served.Snapshot.Find(StagedName.TableOf(name)) is not { Group.Reader.Staging.IsStaged: true } table)
             return;
@@ -157,7 +158,7 @@ internal sealed class TableAdmin(
                 catalogue.DeleteAsync(table, served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0, deadline.Token), deadline);
             if (outcome.Result is not TxnResult deleted)
                 throw Failures.Proposal(outcome, deadline);
-            // Otherwise the table was deleted, and perhaps created again, between the read and the transaction: repeat.
+            // If the transaction failed, the table was deleted (and perhaps recreated) after the read above, so try again.
             if (deleted.Succeeded)
                 return deleted.Revision;
         }

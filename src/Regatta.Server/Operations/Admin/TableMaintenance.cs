@@ -17,7 +17,7 @@ namespace Regatta.Server.Operations.Admin;
 
 /// <summary>The status of a table's replica on this node, for health checks: Raft indexes, size and fault.</summary>
 /// <param name="StoreBytes">Estimated bytes on disk and in write buffers.</param>
-/// <param name="Fault">Why the table does not work; null while it does.</param>
+/// <param name="Fault">The reason why the table is out of service, or null if it is healthy.</param>
 internal sealed record TableHealth(ReplyHeader Header, long CommitIndex, long AppliedIndex, long StoreBytes, string? Fault);
 
 /// <summary>
@@ -30,17 +30,19 @@ internal sealed class TableMaintenance(
 {
     private const int WritesPerPage = 1000;
 
-    // How often the adopt request is repeated. It is lost when the table's Raft leader changes.
+    // How often to resend the request to adopt the leader site's copy of a table. The request is lost if the table's Raft leader changes.
     private static readonly TimeSpan OrderInterval = TimeSpan.FromMilliseconds(200);
 
-    // Serializes reads of quarantined states, which only one reader can have open.
+    // Serializes reads of quarantined (discarded) table data, which only one reader can open at a time.
     private SemaphoreSlim Turn { get; } = new(1);
 
-    /// <summary>The header of the table's newest revision. The caller checks access.</summary>
+    /// <summary>Returns a reply header with the table's newest revision. The caller is responsible for authorization.</summary>
     public async Task<ReplyHeader> HeaderAsync(Call call, ByteString name) => alias.Newest(await OpenAsync(call, name));
 
-    /// <summary>The header for an etcd call that has nothing to do here, but needs the same rights as in etcd.</summary>
-    /// <param name="needsAdmin">False: any identity will do.</param>
+    /// <summary>
+    /// Authorizes an etcd call that is a no-op in Regatta but needs the same rights as in etcd, and returns its reply header.
+    /// </summary>
+    /// <param name="needsAdmin">If false, any authenticated caller is allowed.</param>
     public Task<ReplyHeader> AuthorizedHeaderAsync(Call call, ByteString name, bool needsAdmin)
     {
         if (needsAdmin)
@@ -50,7 +52,7 @@ internal sealed class TableMaintenance(
         return HeaderAsync(call, name);
     }
 
-    /// <summary>Needs an identity, but no right.</summary>
+    /// <summary>Returns the status of this node's replica of a table. Open to any authenticated caller.</summary>
     public async Task<TableHealth> HealthAsync(Call call, ByteString name)
     {
         access.AuthorizeListing(call);
@@ -60,7 +62,7 @@ internal sealed class TableMaintenance(
     }
 
     /// <summary>This node's chain hash at a revision. It covers the whole history, and is the same on all nodes of all sites.</summary>
-    /// <param name="revision">0 or less: the newest.</param>
+    /// <param name="revision">The revision to hash, or 0 or less for the newest.</param>
     public async Task<(ReplyHeader Header, ChainRead Chain)> ChainAsync(Call call, ByteString name, long revision)
     {
         access.Authorize(call, RequiredAccess.ReadAll(name.ToStringUtf8()));
@@ -76,8 +78,8 @@ internal sealed class TableMaintenance(
         return read.Found && !isBeforeBreak ? (newest, read) : throw Failures.Of(TxnRefusal.Compacted).ToException();
     }
 
-    /// <summary>The hashes of all nodes of the site at one revision.</summary>
-    /// <param name="revision">0: the newest.</param>
+    /// <summary>Collects a table's hashes at one revision from all nodes of the site.</summary>
+    /// <param name="revision">The revision to hash, or 0 for the newest.</param>
     public async Task<(ReplyHeader Header, NodeHashes[] Nodes)> HashAsync(Call call, ByteString name, ulong revision)
     {
         access.Authorize(call, RequiredAccess.ReadAll(name.ToStringUtf8()));
@@ -119,7 +121,7 @@ internal sealed class TableMaintenance(
         }
     }
 
-    /// <summary>How this site follows the leader site. Needs an identity, but no right.</summary>
+    /// <summary>Returns the status of this site's replication from the leader site. Open to any authenticated caller.</summary>
     public async Task<FollowingResponse> FollowingAsync(Call call)
     {
         access.AuthorizeListing(call);
@@ -135,9 +137,9 @@ internal sealed class TableMaintenance(
         }
     }
 
-    /// <summary>At a follower site: gives up the table's state for that of the leader site.</summary>
-    /// <param name="waits">Complete when the table has been replaced, not when that is ordered.</param>
-    /// <returns>The header of the state that is given up.</returns>
+    /// <summary>Replaces this follower site's copy of a table with the leader site's copy.</summary>
+    /// <param name="waits">True to wait until the table has been replaced. False to return once the replacement has been requested.</param>
+    /// <returns>A header with the table's revision before the replacement.</returns>
     public async Task<ReplyHeader> AdoptAsync(Call call, ByteString name, bool waits)
     {
         access.Authorize(call, RequiredAccess.Admin(name.ToStringUtf8()));
@@ -167,8 +169,8 @@ internal sealed class TableMaintenance(
         }
     }
 
-    /// <summary>The writes that this node gave up because another site leads and does not have them, in pages.</summary>
-    /// <param name="name">Empty: of all tables.</param>
+    /// <summary>Returns, in pages, the writes that this node discarded because the newly promoted leader site did not have them.</summary>
+    /// <param name="name">The table's name, or empty for all tables.</param>
     public async IAsyncEnumerable<(string Table, WatchEvent[] Writes)> SurplusAsync(Call call, string name)
     {
         Action reauthorize = access.AuthorizeStream(call, RequiredAccess.ReadAll(name.Length > 0 ? name : AccessRule.AllTables));

@@ -8,9 +8,9 @@ namespace Regatta.Server.Operations.Backups;
 
 /// <summary>
 /// Backs up all tables at the configured interval. Nodes that share a backup storage need no coordination: each reads the time of the last
-/// backup from it, and their start times are staggered. The node that made the last backup is first, because it has the least to upload;
-/// the others follow in the order of their ids. A node that is up to date goes by the age of the data instead, so the backups of a site
-/// that is cut off do not delay it.
+/// backup from the storage, and their start times are staggered. The node that made the last backup goes first, because it has the least to
+/// upload; the others follow in id order. An up-to-date node schedules by the age of the backed-up data rather than of the backup, so stale
+/// backups from a disconnected site do not delay its own.
 /// </summary>
 internal sealed partial class BackupSchedule(
     ServerOptions server, NodeTables tables, TableCatalogue catalogue, SiteRpc site, TimeProvider time, ILogger<BackupSchedule> logger)
@@ -27,13 +27,13 @@ internal sealed partial class BackupSchedule(
     /// <summary>Age of the data of the newest complete backup; time since this node's start if there is none. Thread-safe.</summary>
     public TimeSpan Age => time.GetUtcNow() - (Newest?.Manifest.AsOf ?? _start);
 
-    /// <summary>The newest complete backup when this node last read the storage; null: it knows of none. Thread-safe.</summary>
+    /// <summary>The newest complete backup as of this node's last look at the storage, or null if none is known. Thread-safe.</summary>
     public StoredBackup? Newest { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
     /// <summary>Why the last attempt failed; null if it did not. Thread-safe.</summary>
     public string? Failure { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
-    /// <summary>Runs until it is cancelled. A storage that cannot be opened fails at once.</summary>
+    /// <summary>Makes scheduled backups until cancelled. Throws immediately if the backup storage cannot be opened.</summary>
     public Task RunAsync(CancellationToken cancellationToken) =>
         RunAsync(BackupStorage.Open(_options.Storage, _options.EncryptionKeyFile, time), cancellationToken);
 
@@ -47,13 +47,13 @@ internal sealed partial class BackupSchedule(
             await running.WaitAsync(cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             if (running.IsFaulted)
                 await running;
-            // A network file system may hang.
+            // Wait only briefly for the loop to end, because I/O on a network file system can hang.
             await running.WaitAsync(CloseTime, time, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }
 
     /// <summary>Makes a backup if it is time for one.</summary>
-    /// <returns>When to look again.</returns>
+    /// <returns>The delay before the next check.</returns>
     private async Task<TimeSpan> PassAsync(BackupSet backups, CancellationToken token)
     {
         try
@@ -77,7 +77,8 @@ internal sealed partial class BackupSchedule(
         {
             Failure = e.Message;
             LogFailed(_options.Storage, e.Message);
-            // A new follower node fails until its tables have arrived, so the pause grows with the time since the start.
+            // The retry delay grows with uptime. Early retries are quick, because backups on a new follower node fail only until it has
+            // fetched its tables.
             return TimeSpan.FromTicks(Math.Clamp((time.GetUtcNow() - _start).Ticks, FirstRetryPause.Ticks, RetryPause.Ticks));
         }
     }
@@ -87,11 +88,13 @@ internal sealed partial class BackupSchedule(
         int rank = site.Nodes.IndexOf(server.RaftNodeId);
         TimeSpan turn = _options.Interval / 4;
         StoredBackup? last = await backups.LastOfNodesAsync(catalogue.History, token);
-        // The backups of a deposed leader site do not count.
+        // Ignore backups whose data predates the current leader site's promotion. If none remains, schedule from this node's start or its
+        // own last backup.
         if (last is null || await backups.NewestOfNodesAsync((ulong)catalogue.Group.Reader.Epoch.Number, token) is not { } newest)
             return (_lastOwn > _start ? _lastOwn + _options.Interval : _start + rank * turn) - time.GetUtcNow();
         Newest = newest;
-        // A stale node would otherwise repeat its backup without a pause.
+        // Only an up-to-date node schedules by the age of the backed-up data. A stale node's backups always hold old data, so it would back
+        // up continuously.
         bool isFresh = tables.IsFresherThan(_options.Interval);
         BackupManifest counted = (isFresh ? newest : last).Manifest;
         DateTimeOffset since = counted.Node == tables.Node

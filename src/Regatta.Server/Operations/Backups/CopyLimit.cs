@@ -1,8 +1,8 @@
 namespace Regatta.Server.Operations.Backups;
 
 /// <summary>
-/// Limits the copies of tables that clients keep open, in all and for each client: one that reads slowly must not keep others from making
-/// backups. Scheduled backups do not count. Thread-safe.
+/// Limits the table snapshots that clients hold open for backups, in total and per client, so that a slow client cannot block the others.
+/// Scheduled backups do not count. Thread-safe.
 /// </summary>
 internal sealed class CopyLimit
 {

@@ -16,7 +16,9 @@ internal static class CopyMessages
     private const int HashBytes = 16;
     private const ulong MostBytes = 1UL << 40;
 
-    /// <param name="epoch">Number of a site epoch that the table had reached. Manifests do not record it.</param>
+    /// <param name="epoch">
+    /// The number of a site epoch (a leader site's period of leadership) that the table had reached. The manifest does not record it.
+    /// </param>
     public static TableFiles Write(SnapshotManifest manifest, long epoch)
     {
         AppliedState state = manifest.Applied;
@@ -36,7 +38,7 @@ internal static class CopyMessages
         return message;
     }
 
-    /// <exception cref="InvalidDataException">A field has a value that no copy has.</exception>
+    /// <exception cref="InvalidDataException">A field is invalid, or the backup has a different format version.</exception>
     public static SnapshotManifest Read(TableFiles message)
     {
         if (FormatVersion.Mismatch("the backup", message.FormatVersion) is { } mismatch)

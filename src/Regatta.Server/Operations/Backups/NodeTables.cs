@@ -19,7 +19,7 @@ internal sealed class NodeTables(
 {
     public string? Node => options.EffectiveNodeName;
 
-    /// <summary>Whether no table is known to be staler than this.</summary>
+    /// <summary>Whether every table's staleness is below the bound. Also true if this site cannot measure staleness at all.</summary>
     public bool IsFresherThan(TimeSpan bound) =>
         !freshness.IsKnown || served.Snapshot.Tables.All(table => freshness.StalenessAtBarrier(table) < bound);
 
@@ -29,11 +29,14 @@ internal sealed class NodeTables(
         return barrier.Succeeded ? ReadCatalogue() : throw new TryAgainException($"the catalogue cannot be read: {barrier.Reason}");
     }
 
-    /// <summary>Call it after a read barrier. Lists also tables that cannot be read here: then another node must make the backup.</summary>
+    /// <summary>
+    /// Reads the catalogue for a backup; call this after a read barrier. The list includes tables that this node cannot read, in which case
+    /// another node must make the backup.
+    /// </summary>
     public CatalogueCopy ReadCatalogue()
     {
         served.ThrowUnlessListed();
-        // Read the epoch before the content, so that the backup never claims a later epoch than it has.
+        // Read the site epoch before the content, so that the backup is never labeled with an epoch that is newer than its data.
         long epoch = catalogue.Group.Reader.Epoch.Number;
         CatalogueState state = catalogue.Read();
         using ITableView view = catalogue.Group.Reader.OpenView();
@@ -45,7 +48,7 @@ internal sealed class NodeTables(
     {
         Epoch = (ulong)epoch,
         Revision = (ulong)state.Revision,
-        // Rings are rebuilt from their staged table.
+        // Skip ring tables (the copies used for staged releases), because they are rebuilt from the table that they belong to.
         Tables = { state.Tables.Select(static table => table.Name).Where(static name => !StagedName.IsRing(name)) },
         Access = AccessRecords.Copy(AccessRecords.Read(view)),
         Quotas = QuotaRecords.Read(view) is { IsEmpty: false } quotas ? quotas.ToMessage() : null,
@@ -63,7 +66,8 @@ internal sealed class NodeTables(
         long purged = groups.Purges.PurgedThrough(table.Group.GroupId) ?? 0;
         ITableFiles copy = await groups.CopyAsync(table.Group.GroupId, revision, cancellationToken);
         TableFiles files = CopyMessages.Write(copy.Manifest, epoch);
-        // Asked twice: a purge may end during the copy, or a snapshot may replace the purged state.
+        // Use the lower of the purge revisions from before and after the copy. Meanwhile a purge might have finished, or a snapshot might
+        // have replaced the purged data.
         files.PurgedThrough = (ulong)Math.Min(purged, groups.Purges.PurgedThrough(table.Group.GroupId) ?? 0);
         if (freshness.IsKnown)
             files.StalenessMs = staleness is { } known ? (ulong)Freshness.Milliseconds(known) : BackedUpTable.UnknownStaleness;
@@ -82,7 +86,7 @@ internal sealed class NodeTables(
         if (!found.HasArrived)
             throw new TryAgainException(found.NotArrived);
         ITableGroup group = found.Group;
-        // A node that is cut off must not pass old tables off as new.
+        // The read barrier keeps a partitioned node from backing up stale data as if it were current.
         BarrierOutcome barrier = await group.ReadBarrierAsync(cancellationToken);
         if (!barrier.Succeeded || group.Withheld is not null)
             throw new TryAgainException($"table '{table}' cannot be read by this node: {barrier.Reason ?? group.Withheld}");

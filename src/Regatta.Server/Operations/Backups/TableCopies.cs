@@ -19,8 +19,8 @@ internal sealed class TableCopies(
     private readonly CopyLimit _limit = new();
 
     /// <summary>
-    /// The tables and access rules. The right to read all tables is enough: a backup job should not be an administrator, and the hash of a
-    /// token grants nothing.
+    /// Returns the table list and the access rules for a backup. Requires only read access to all tables: a backup job should not need
+    /// admin rights, and the included token hashes cannot be used to sign in.
     /// </summary>
     public async Task<CatalogueCopy> CopyCatalogueAsync(Call call)
     {
@@ -31,9 +31,11 @@ internal sealed class TableCopies(
         return source.ReadCatalogue();
     }
 
-    /// <summary>Copies the files of a table with every write that was acknowledged before.</summary>
-    /// <param name="parts">What the client asks for after it has the list of files. The copy is deleted when this ends.</param>
-    /// <param name="send">Gets the list of files, and then the bytes of each part.</param>
+    /// <summary>Streams a snapshot of a table's files. The snapshot includes every write that was acknowledged before the call.</summary>
+    /// <param name="parts">
+    /// The byte ranges that the client requests after receiving the file list. The snapshot is deleted when this sequence ends.
+    /// </param>
+    /// <param name="send">Sends a reply to the client: first the file list, then the bytes of each requested range.</param>
     /// <exception cref="IOException">The node cannot make a copy now.</exception>
     public async Task CopyAsync(
         Call call, string name, IAsyncEnumerable<FilePart> parts, Func<CopyResponse, CancellationToken, Task> send, CancellationToken token)
@@ -66,7 +68,9 @@ internal sealed class TableCopies(
     }
 
     /// <summary>Sends a backup of a table as a tar archive, followed by its SHA-256 hash.</summary>
-    /// <param name="send">Gets each part and the number of bytes after it. The memory is valid until it has completed.</param>
+    /// <param name="send">
+    /// Sends one chunk, with the number of bytes that remain after it. The buffer is valid only until the callback completes.
+    /// </param>
     public async Task ArchiveAsync(Call call, ByteString name, Func<ReplyHeader, ReadOnlyMemory<byte>, long, CancellationToken, Task> send)
     {
         Action reauthorize = access.AuthorizeStream(call, RequiredAccess.ReadAll(name.ToStringUtf8()));

@@ -18,7 +18,10 @@ using Regatta.Tables.Snapshots;
 
 namespace Regatta.Server.Operations.Backups;
 
-/// <summary>Restores tables from backups, at the leader site, through <see cref="HiddenTables"/>. Thread-safe.</summary>
+/// <summary>
+/// Restores tables from backups at the leader site. <see cref="HiddenTables"/> keeps each table invisible to clients until it is fully
+/// restored. Thread-safe.
+/// </summary>
 internal sealed partial class TableRestores(
     HiddenTables hidden, TableCatalogue catalogue, IGroupHost groups, Authorizer access, SiteLeadership leadership, ServedTables served,
     HistoryBreaks breaks, NodeDirectory directory, ServerOptions options, StagedRestores staged, ILogger<TableRestores> logger)
@@ -30,14 +33,16 @@ internal sealed partial class TableRestores(
         new(ErrorKind.AlreadyExists,
             "a table of that name exists, and nothing was changed: restore under another name (--as), or use --replace");
 
-    /// <summary>Completes when the table can be used on this node.</summary>
-    /// <param name="read">Reads a part of a file: its position in the list, the offset and the number of bytes.</param>
-    /// <returns>The number of the table's incarnation; 0 for a dry run.</returns>
+    /// <summary>Restores a table from a backup, and completes when the table is usable on this node.</summary>
+    /// <param name="read">Reads part of a backup file, given the file's index in the manifest, an offset and a byte count.</param>
+    /// <returns>
+    /// The restored table's incarnation number, which distinguishes it from earlier tables of the same name. 0 for a dry run.
+    /// </returns>
     /// <exception cref="ServerException">
-    /// It was refused, and nothing was changed. With UNKNOWN its outcome is unknown, or it was done.
+    /// The restore was refused and changed nothing, unless the status is UNKNOWN: then it might have taken effect.
     /// </exception>
-    /// <exception cref="InvalidDataException">The copy is damaged; nothing was changed.</exception>
-    /// <exception cref="IOException">The site cannot store it now; nothing was changed.</exception>
+    /// <exception cref="InvalidDataException">The backup is damaged; nothing was changed.</exception>
+    /// <exception cref="IOException">The site cannot store the table at the moment; nothing was changed.</exception>
     public async Task<long> RestoreAsync(
         Call call, RestoreTable table, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read,
         CancellationToken cancellationToken)
@@ -50,8 +55,8 @@ internal sealed partial class TableRestores(
     }
 
     /// <summary>
-    /// Restores a backup in the format of Go Regatta, and replaces an existing table, as Go Regatta does.
-    /// Errors as <see cref="RestoreAsync"/>.
+    /// Restores a backup in Go Regatta's format. Like Go Regatta, it replaces an existing table. Throws the same exceptions as
+    /// <see cref="RestoreAsync"/>.
     /// </summary>
     public async Task RestoreGoBackupAsync(
         Call call, string name, IAsyncEnumerable<ReadOnlyMemory<byte>> chunks, CancellationToken cancellationToken)
@@ -59,7 +64,7 @@ internal sealed partial class TableRestores(
         Admit(call, name);
         using ReceivedSnapshot backup =
             await ReceivedSnapshot.ReceiveAsync(chunks, directory.ScratchPath, () => groups.DiskShortage, cancellationToken);
-        // The backup has no revisions. Its keys get one that no table of this name has used.
+        // A Go Regatta backup has no revisions, so give all its keys a revision above any that a table of this name has used.
         long revision = breaks.Above(KnownRevision(name), bump: 0);
         await using ITableFiles files = await groups.BuildAsync(
             catalogue.Incarnation, revision, epoch: default, backup.Pages(revision, cancellationToken).ToAsyncEnumerable(),
@@ -121,7 +126,7 @@ internal sealed partial class TableRestores(
         }
     }
 
-    /// <summary>The highest revision that this node knows of any table of that name.</summary>
+    /// <summary>The highest revision that any current or former table with this name has reached, as far as this node knows.</summary>
     private long KnownRevision(string name) => Math.Max(
         Math.Max(catalogue.FormerRevision(name) ?? 0, catalogue.Find(name)?.First ?? 0),
         served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0);

@@ -6,14 +6,15 @@ using Regatta.Tables;
 
 namespace Regatta.Server.Operations.Health;
 
-/// <summary>Remembers the latest changes of Raft leaders that this node has seen, until it stops. Thread-safe.</summary>
+/// <summary>An in-memory log of the recent Raft leader changes that this node has seen. Thread-safe.</summary>
 internal sealed class ElectionLog(
     ServedTables served, TableCatalogue catalogue, GroupLeaders leaders, TimeProvider time, ILogger<ElectionLog> logger)
 {
     private const int MostEvents = 200;
     private const int MostNames = 5;
 
-    // When a node fails, all its tables hold elections at about the same time.
+    // Elections within this window can be merged into one event: when a node fails, all tables that it led hold elections at about the same
+    // time.
     private const long MergeMilliseconds = 3000;
 
     private readonly Lock _gate = new();
@@ -23,11 +24,11 @@ internal sealed class ElectionLog(
     /// <summary>The last known leader of each group.</summary>
     private Dictionary<long, long> _last = [];
 
-    /// <summary>Runs until it is cancelled.</summary>
+    /// <summary>Records leader changes until cancelled.</summary>
     public Task RunAsync(CancellationToken cancellationToken) =>
         WorkLoop.RunAsync(ObserveAsync, [served.Published, leaders.Changed], time, logger, cancellationToken);
 
-    /// <summary>The elections, oldest first, and the Unix time from which on none was dropped.</summary>
+    /// <summary>Returns the elections, oldest first, and the Unix time in milliseconds since which the list is complete.</summary>
     public (TimelineEvent[] Events, long SinceMs) Read()
     {
         lock (_gate)
@@ -42,7 +43,7 @@ internal sealed class ElectionLog(
         {
             (long known, long leader) = (_last.GetValueOrDefault(group.GroupId), group.LeaderNodeId);
             seen[group.GroupId] = leader != 0 ? leader : known;
-            // The first leader that a node learns of may have been elected long ago.
+            // Do not record the first leader that this node sees for a group, because that election might have happened long ago.
             if (known != 0 && leader != 0 && leader != known)
                 Add(name, (ulong)leader);
         }
@@ -56,7 +57,8 @@ internal sealed class ElectionLog(
         long now = time.GetUtcNow().ToUnixTimeMilliseconds();
         lock (_gate)
         {
-            // An election must not move before an earlier one of the same table.
+            // Look for a recent event with the same leader to merge into. Stop at this table's previous election, to keep its elections in
+            // order.
             LeaderElection? election = _events.Reverse()
                 .TakeWhile(one => now - one.TimeMs is >= 0 and < MergeMilliseconds && !one.Election.Tables.Contains(table))
                 .FirstOrDefault(one => one.Election.Leader == leader)?.Election;

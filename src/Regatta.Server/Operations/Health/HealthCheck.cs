@@ -9,11 +9,14 @@ using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
 namespace Regatta.Server.Operations.Health;
 
-/// <summary>Answers <c>regatta status</c>. Any identity may ask; what it may not see counts as unchecked. Thread-safe.</summary>
+/// <summary>
+/// Answers <c>regatta status</c> for any authenticated caller. Checks that the caller has no right to see are reported as unchecked.
+/// Thread-safe.
+/// </summary>
 internal sealed class HealthCheck(
     Authorizer access, SiteCheck check, SiteReports reports, LatestReports latest, NodeStatus status, ServedTables served)
 {
-    /// <param name="sites">Patterns for the other sites that count. Empty: all.</param>
+    /// <param name="sites">Name patterns that select the other sites to include in the verdict. If empty, all sites are included.</param>
     public async Task<HealthResponse> RunAsync(Call call, IList<string> sites)
     {
         access.AuthorizeListing(call);

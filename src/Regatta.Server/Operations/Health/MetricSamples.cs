@@ -16,7 +16,7 @@ internal sealed class MetricSamples(Traffic traffic, TimeProvider time)
     private volatile MetricSample[] _samples = [];
     private Totals? _previous;
 
-    /// <summary>Oldest first.</summary>
+    /// <summary>The samples of the last hour, oldest first.</summary>
     public IReadOnlyList<MetricSample> All => _samples;
 
     /// <summary>Adds a sample for the time since the previous call. The first call only reads the counters.</summary>
@@ -47,7 +47,9 @@ internal sealed class MetricSamples(Traffic traffic, TimeProvider time)
         return sample;
     }
 
-    /// <summary>Leaves out the age of the report, which would make the graph a sawtooth.</summary>
+    /// <summary>
+    /// Returns a site's staleness as of the time of its report. Including the report's age would turn the graph into a sawtooth.
+    /// </summary>
     private static SiteStaleness AsReported(SiteReport site) =>
         new() { Name = site.Name, StalenessMs = site.StalenessMs - Math.Min(site.AgeMs, site.StalenessMs) };
 

@@ -19,9 +19,9 @@ using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
 namespace Regatta.Server.Operations.Health;
 
-/// <summary>Checks the health of this node, without asking any other. Thread-safe.</summary>
-/// <param name="backups">Null: the node schedules none.</param>
-/// <param name="issuer">Null: sign-in by OpenID Connect is off.</param>
+/// <summary>Checks the health of this node without contacting other nodes. Thread-safe.</summary>
+/// <param name="backups">Null if this node has no scheduled backups.</param>
+/// <param name="issuer">Null if OpenID Connect sign-in is disabled.</param>
 internal sealed class NodeCheck(
     Func<IEnumerable<(string File, DateTimeOffset NotAfter)>> certificates, Readiness readiness, ServedTables served, Freshness freshness,
     IGroupHost groups, EpochGossip gossip, NodeAddresses addresses, TablePositions positions, ServerOptions options, TimeProvider time,
@@ -32,7 +32,7 @@ internal sealed class NodeCheck(
         "a site with other data (another history id) is trying to follow this one. If this site has lost its disks, "
             + "stop it and promote another site. Otherwise rebuild that site, or correct its replication.leader-address";
 
-    // The same as in the alert RegattaCertificateExpires.
+    // How long before a certificate expires to start warning. Matches the alert rule RegattaCertificateExpires.
     private static readonly TimeSpan CertificateNotice = TimeSpan.FromDays(7);
 
     private readonly long _started = time.GetTimestamp();

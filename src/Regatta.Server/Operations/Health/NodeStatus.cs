@@ -29,8 +29,8 @@ internal sealed class NodeStatus(
     Readiness readiness, HotKeys hot, EpochGossip gossip, AccessControl control, SiteRpc rpc, ServerOptions options, TimeProvider time)
 {
     /// <summary>
-    /// A part of the store id, enough to tell disks apart. The whole id is part of the key that authenticates members, which clients must
-    /// not get.
+    /// How many digits of the store id to show: enough to tell disks apart. Clients must not see the whole id, because it is part of the
+    /// key that authenticates the site's nodes.
     /// </summary>
     private const int StoreDigits = 8;
 
@@ -41,7 +41,9 @@ internal sealed class NodeStatus(
     public static string Version { get; } =
         typeof(NodeStatus).Assembly.GetCustomAttribute<AssemblyInformationalVersionAttribute>()?.InformationalVersion ?? "unknown";
 
-    /// <summary>The keys with the most calls at all nodes of the site that answer quickly.</summary>
+    /// <summary>
+    /// Returns the most frequently accessed keys, summed over the site's nodes. Nodes that do not answer in time are left out.
+    /// </summary>
     public async Task<HotKeysResponse> HotKeysAsync(Call call)
     {
         access.Authorize(call, RequiredAccess.ReadAll(AccessRule.AllTables));
@@ -51,7 +53,7 @@ internal sealed class NodeStatus(
 
     public StatusResponse Describe(Call call)
     {
-        // The status has the hashes of all content, with which values could be guessed.
+        // Require read access to all tables, because the status includes content hashes that could be used to guess values.
         access.Authorize(call, RequiredAccess.ReadAll(AccessRule.AllTables));
         StatusResponse reply = new() { Id = Id, Version = Version, Info = Info() };
         TableSnapshot tables = served.Snapshot;
@@ -71,7 +73,10 @@ internal sealed class NodeStatus(
         return reply;
     }
 
-    /// <summary>A warning for each token or rule that should no longer be valid. Not for callers with few rights.</summary>
+    /// <summary>
+    /// Returns a warning for each token or access rule that was revoked but is still in effect. Show these only to callers who can read all
+    /// tables.
+    /// </summary>
     public IEnumerable<string> PendingRevocations() => control.Policy.PendingRevocations.Select(static what =>
         $"{what} was revoked at a former leader site, but is still valid here, because no administrator would remain without it; "
             + "add an administrator and revoke it again, or grant it again to keep it");

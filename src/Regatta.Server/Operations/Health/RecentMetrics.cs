@@ -14,7 +14,7 @@ internal sealed class RecentMetrics(Traffic traffic, SiteReports reports, TimePr
     public Task RunAsync(CancellationToken cancellationToken) =>
         WorkLoop.RunAsync(SampleAsync, MetricSamples.Interval, time, logger, cancellationToken);
 
-    /// <summary>The samples of the last hour. The caller checks access.</summary>
+    /// <summary>Returns the samples of the last hour. The caller is responsible for authorization.</summary>
     public RecentMetricsResponse Read() => new() { Samples = { _samples.All } };
 
     private Task SampleAsync(CancellationToken cancellationToken)

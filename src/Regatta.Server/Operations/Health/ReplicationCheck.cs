@@ -6,8 +6,8 @@ using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
 namespace Regatta.Server.Operations.Health;
 
-/// <summary>Judges the replication of a follower site's tables. A pure function of its arguments.</summary>
-/// <param name="probeInterval">How often the staleness is measured: even a table that is up to date gets that stale.</param>
+/// <summary>Evaluates the replication health of a follower site's tables. The result depends only on the arguments.</summary>
+/// <param name="probeInterval">How often staleness is measured. Even an up-to-date table can appear stale by this much.</param>
 internal sealed class ReplicationCheck(IReadOnlyList<FollowedTable> tables, TimeSpan probeInterval)
 {
     private const int MostTables = 100;
@@ -23,7 +23,7 @@ internal sealed class ReplicationCheck(IReadOnlyList<FollowedTable> tables, Time
         site.BehindBytes = tables.Aggregate(0UL, static (sum, table) => sum + table.Following.BehindBytes);
     }
 
-    /// <summary>One finding for each state that tables should not be in, however many they are.</summary>
+    /// <summary>Returns one finding for each unhealthy replication state, regardless of how many tables are in that state.</summary>
     public IEnumerable<HealthFinding> Judge(SiteReport site)
     {
         HealthFinding[] found = [.. tables.Where(IsProblem).GroupBy(static table => table.Following.State).Select(Finding)];
@@ -54,18 +54,21 @@ internal sealed class ReplicationCheck(IReadOnlyList<FollowedTable> tables, Time
             State.Fenced or State.LeaderBehind => (Kind.Diverged, "has stopped"),
             _ => (Kind.Lagging, "has stopped"),
         };
-        // The catalogue comes first, and its reason is usually the cause of the others.
+        // Report the first reason. The catalogue is listed first, and its problem is usually the cause of the other tables' problems.
         string? reason = same.Select(static table => table.Following.Reason).FirstOrDefault(static text => text.Length > 0);
         HealthFinding finding = Findings.Of(kind, $"replication of {subject} {state}{(reason is null ? "" : ": " + reason)}");
 
-        // No table can be adopted while the catalogue is fenced.
+        // Name no table if the catalogue itself has diverged from the leader site, because `regatta table adopt` cannot repair a table
+        // then.
         finding.Table = kind == Kind.Diverged && named.Length < same.Count() ? "" : named.FirstOrDefault()?.Name ?? "";
         return finding;
     }
 
     private bool IsLate(FollowedTable table) => table.Following.State != State.Following || table.Following.StalenessMs > _limitMs;
 
-    /// <summary>Catching up is normal under load, as long as the table stays fresh.</summary>
+    /// <summary>
+    /// Whether a table's replication is unhealthy. Catching up is normal under load, as long as the staleness stays within the limit.
+    /// </summary>
     private bool IsProblem(FollowedTable table) =>
         table.Following is not { Reason: "", State: State.Following or State.CatchingUp } || table.Following.StalenessMs > _limitMs;
 }

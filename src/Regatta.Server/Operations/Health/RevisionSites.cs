@@ -14,9 +14,9 @@ using Presence = Regatta.Protocol.V1Ext.RevisionAtSite.Types.Presence;
 namespace Regatta.Server.Operations.Health;
 
 /// <summary>
-/// Answers "which sites have this revision?" from the sites' reports. A site has revision R if it reports a position P &gt;= R whose chain
-/// hash equals this node's at P. The number alone proves nothing: after a recovery, a site may have reached it by other writes.
-/// Thread-safe.
+/// Determines from the sites' status reports which sites have a revision. A site has revision R if it reports a revision P &gt;= R whose
+/// chain hash (a hash of the table's history) equals this node's at P. The number alone proves nothing: after a recovery, a site might have
+/// reached it through different writes. Thread-safe.
 /// </summary>
 internal sealed class RevisionSites(
     Authorizer access, ServedTables served, SiteReports reports, TablePositions positions, SiteLeadership leadership, RingAlias alias,
@@ -27,7 +27,9 @@ internal sealed class RevisionSites(
 
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
 
-    /// <summary>Answers when the sites have the revision, or when the request's time is up.</summary>
+    /// <summary>
+    /// Waits until the requested sites have the revision or the request's wait time is up, and returns each site's status.
+    /// </summary>
     /// <exception cref="ServerException">The revision is not part of the table's history here, or a pattern matches no site.</exception>
     public async Task<RevisionSitesResponse> FindAsync(Call call, RevisionSitesRequest request)
     {
@@ -46,7 +48,7 @@ internal sealed class RevisionSites(
         }
     }
 
-    /// <summary>Why a revision cannot be looked up; null: it is part of the table's history.</summary>
+    /// <summary>Returns the reason why a revision cannot be looked up, or null if the revision is part of the table's history.</summary>
     public static string? Objection(ITableReader table, ulong requested)
     {
         if (!table.Staging.Owns((long)requested))
@@ -74,8 +76,9 @@ internal sealed class RevisionSites(
     }
 
     /// <summary>
-    /// A watermark from after the sites' reports shows that the leader site still had its lease. A forced promotion catches up only after
-    /// that lease, so it finds the revision at those sites.
+    /// Confirms that the leader site still held its leadership lease after the sites reported the revision, by waiting for a newer
+    /// freshness watermark. A forced promotion collects data from other sites only after that lease has ended, so it will find the revision
+    /// there.
     /// </summary>
     private async Task<RevisionSitesResponse> ConfirmLeaseAsync(Call call, RevisionSitesRequest request, ulong revision)
     {
@@ -90,15 +93,16 @@ internal sealed class RevisionSites(
                 ErrorKind.Unavailable, "the leader site has not confirmed that it still leads, and a promotion may discard the revision");
         }
 
-        // The watermark may be from a new leader site.
+        // Check the sites again, because the confirmation might have come from a newly promoted leader site.
         return await LookAsync(request, revision, call.Cancellation);
     }
 
-    /// <summary>Answers at once, without authorization.</summary>
+    /// <summary>Returns which sites have the revision now, without waiting for the others. Does not check authorization.</summary>
     public async Task<RevisionSitesResponse> LookAsync(RevisionSitesRequest request, ulong revision, CancellationToken cancellationToken)
     {
         ServedTable named = served.Get(request.Table);
-        // Up to the copy, a ring has the history of its staged table.
+        // A ring (a copy of the table for staged releases) shares the table's history up to the fork revision, so use the ring only for
+        // later revisions.
         ServedTable table = alias.Serving(named) is var ring && revision > (ulong)ring.Group.Reader.Staging.Fork ? ring : named;
         ReleasePlan? plan = table == named ? null : staged.DecisionOf(named)?.Plan;
         positions.Want(table.Name);
@@ -121,8 +125,8 @@ internal sealed class RevisionSites(
     }
 
     /// <summary>
-    /// The result for a site that is not allowed to have the table. Uses the catalogue, not reports, so that such a site delays no wait
-    /// even if it is silent.
+    /// Returns an Excluded result if the site is not allowed to have the table; otherwise null. The decision is based on the catalogue, so
+    /// that callers do not wait for such a site even if it has stopped reporting.
     /// </summary>
     private RevisionAtSite? Excluded(SiteReport site, IEnumerable<SiteNodeRecord> nodes, string table)
     {
@@ -140,7 +144,10 @@ internal sealed class RevisionSites(
             };
     }
 
-    /// <summary>Every site stores all rings, but its readers see only one.</summary>
+    /// <summary>
+    /// Returns an Unknown result if the site is in another ring (rollout group); otherwise null. Every site stores the tables of all rings,
+    /// but its clients read only their own ring's revisions.
+    /// </summary>
     private RevisionAtSite? InOtherRing(SiteReport site, ReleasePlan? plan) =>
         plan?.RingOf(site.Name).Name is { } ring && ring != plan.RingOf(options.ClusterName).Name
             ? new RevisionAtSite

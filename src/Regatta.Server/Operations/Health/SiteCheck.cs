@@ -17,10 +17,14 @@ using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 namespace Regatta.Server.Operations.Health;
 
 /// <summary>The result of a <see cref="SiteCheck"/>.</summary>
-/// <param name="Report">As of the start of the check.</param>
+/// <param name="Report">The site's health report, as of the start of the check.</param>
 /// <param name="CheckedNodes">Ids of the nodes that answered.</param>
-/// <param name="WantedTables">See <see cref="TablePositions.Wanted"/>; of all these nodes.</param>
-/// <param name="Feedback">Not for clients: the reason of a rejection may quote a value.</param>
+/// <param name="WantedTables">
+/// The tables whose revision at other sites any of the checked nodes wants to know; see <see cref="TablePositions.Wanted"/>.
+/// </param>
+/// <param name="Feedback">
+/// Applications' feedback on staged releases. Must not be shown to clients, because a rejection reason can quote a stored value.
+/// </param>
 internal sealed record CheckedSite(
     SiteReport Report, SiteNode[] Nodes, long[] CheckedNodes, FollowingResponse Following, string[] WantedTables, TableFeedback[] Feedback,
     PurgeReport? Purges);
@@ -32,7 +36,9 @@ internal sealed class SiteCheck(
 {
     private static readonly TimeSpan PeerTimeout = TimeSpan.FromSeconds(1);
 
-    /// <param name="withDetails">False: the report is fit for other sites, and for callers without rights.</param>
+    /// <param name="withDetails">
+    /// False to omit sensitive details, so that the report can be shown to other sites and to unprivileged callers.
+    /// </param>
     public async Task<CheckedSite> RunAsync(bool withDetails, CancellationToken cancellationToken)
     {
         Task<FollowingResponse> replication = following.AllAsync(cancellationToken);
@@ -87,7 +93,7 @@ internal sealed class SiteCheck(
             Tables = (uint)served.Snapshot.Tables.Count,
             SchedulesBackups = all.Any(static node => node.HasIsBackupOverdue),
         };
-        // Clients read at any node, so the stalest one counts.
+        // Clients can read from any node, so the site's staleness is that of its stalest node.
         if (!report.Leads && report.Tables > 0 && all.All(static node => node.HasStalenessMs))
             report.StalenessMs = all.Max(static node => node.StalenessMs);
         if (all.Min(static node => node.HasBackupAgeMs ? node.BackupAgeMs : (ulong?)null) is { } age)
@@ -110,13 +116,14 @@ internal sealed class SiteCheck(
         foreach (SiteNode node in Unanswered(nodes, answers))
             yield return Findings.Of(Kind.Unchecked, $"node {node.NodeId} did not answer: it is busy or starting");
 
-        // Nodes take turns, and learn of each other's backups only at their own turn.
+        // Warn only if all nodes consider the backup overdue. Nodes take turns, and a node sees the others' backups only when its own turn
+        // comes.
         NodeHealth[] scheduling = [.. answers.Values.Where(static node => node.HasIsBackupOverdue)];
         if (scheduling.Length > 0 && scheduling.All(static node => node.IsBackupOverdue))
             yield return Findings.Of(Kind.Backup, "no backup has data from the last two backup intervals");
     }
 
-    /// <summary>Lists a problem that several nodes have only once.</summary>
+    /// <summary>Merges the findings of all nodes, so that a problem shared by several nodes is listed only once.</summary>
     private IEnumerable<HealthFinding> OfNodes(Dictionary<long, NodeHealth> answers) => answers
         .SelectMany(static node => node.Value.Findings, static (node, finding) => (Node: node.Key, Finding: finding))
         .GroupBy(static one => one.Finding.Message)

@@ -12,8 +12,8 @@ using Regatta.Server.Sites.Reports;
 namespace Regatta.Server.Operations.Health;
 
 /// <summary>
-/// Moves reports up the tree of sites. In each site one node makes the site's report: the Raft leader of the catalogue (the list of
-/// tables). Every node passes on the reports that downstream sites have sent to it, merged into one call a second.
+/// Sends health reports upstream, toward the leader site. Each site's report is made by the Raft leader of its catalogue (the list of
+/// tables). Every node also forwards the reports that it receives from downstream sites, merged into one call per second.
 /// </summary>
 internal sealed class SiteReporter(
     ServerOptions options, SiteLeadership leadership, TableCatalogue catalogue, SiteCheck check, LatestReports latest,
@@ -23,7 +23,7 @@ internal sealed class SiteReporter(
     private static readonly TimeSpan ReportInterval = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan RelayInterval = TimeSpan.FromSeconds(1);
 
-    // While a client waits for sites to reach a revision.
+    // The shorter interval that applies while a client is waiting for sites to reach a revision.
     private static readonly TimeSpan WantedInterval = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan ShortestDelay = TimeSpan.FromMilliseconds(10);
 
@@ -32,21 +32,22 @@ internal sealed class SiteReporter(
     private Guid _upstream;
     private TimeSpan _due;
 
-    // News is reported ahead of time, but at most once per RelayInterval.
+    // The earliest time for the next unscheduled report. Changes trigger such a report, but at most once per RelayInterval.
     private TimeSpan _newsDue;
 
     private bool MakesReports => catalogue.Group.LeaderNodeId == options.RaftNodeId;
 
-    /// <summary>Runs until it is cancelled. Call it once.</summary>
+    /// <summary>Makes and forwards reports until cancelled. Call this only once.</summary>
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(PassAsync, [positions.Asked], time, logger, stopping);
 
     private async Task<TimeSpan> PassAsync(CancellationToken stopping)
     {
-        // A report names the port for clients, which the system may not have chosen yet.
+        // Wait until the client port is bound, because the report includes its address.
         if (addresses.Api.Port == 0)
             return WantedInterval;
 
-        // Name the new upstream without waiting for its receipt. If it never answers, the report must not blame the former one.
+        // Put a new upstream site in the report without waiting for its acknowledgement. Otherwise, if it never answers, the report would
+        // blame the previous upstream.
         if ((leadership.Upstream.Relay?.Id ?? leadership.Current.Source) is { } upstream && upstream != _upstream)
             (_upstream, _sender.Upstream) = (upstream, CommandMessages.Id(upstream));
         if (MakesReports && (latest.Now + ShortestDelay >= _due || HasNews()))
@@ -83,7 +84,9 @@ internal sealed class SiteReporter(
         _sender.AddOwn(_last, began);
     }
 
-    /// <returns>False: the upstream does not answer, or knows another epoch.</returns>
+    /// <returns>
+    /// False if the upstream site does not answer, or if it disagrees about the current site epoch (which determines the leader site).
+    /// </returns>
     private async Task<bool> TrySendAsync(CancellationToken stopping)
     {
         try

@@ -17,7 +17,7 @@ internal sealed class Timeline(
 
     public async Task<TimelineResponse> ReadAsync(Call call)
     {
-        // The reason for aborting a release may quote any value.
+        // Require read access to all tables, because the reason for an aborted release can quote any stored value.
         access.Authorize(call, RequiredAccess.ReadAll(Access.AccessRule.AllTables));
         served.ThrowUnlessListed();
         (TimelineEvent[] elected, long since) = elections.Read();
@@ -40,7 +40,9 @@ internal sealed class Timeline(
     private IEnumerable<TimelineEvent> ReleasesOf(ServedTable table) => staged.DecisionOf(table)?.Log.Reverse()
         .Select(step => new TimelineEvent { TimeMs = step.TimeMs, Table = table.Name, Release = step }) ?? [];
 
-    /// <summary>Each promotion begins a site epoch in the catalogue.</summary>
+    /// <summary>
+    /// Finds past promotions of sites by scanning the catalogue's changelog, where each promotion starts a new site epoch.
+    /// </summary>
     private async Task<(List<TimelineEvent> Found, bool LacksOlder)> PromotionsAsync(Call call)
     {
         List<TimelineEvent> promotions = [];

@@ -16,8 +16,8 @@ using Regatta.Tables.Snapshots;
 namespace Regatta.Server.Operations.Imports;
 
 /// <summary>
-/// Begins an import: creates the table with the other store's state at one revision. It works like a restore, but makes no history break,
-/// because the revisions must stay those of the other store. Thread-safe.
+/// Begins an import from another store, such as etcd, by creating the table with that store's keys at one revision. Unlike a restore, it
+/// does not jump to a higher revision, because revisions must match the source's. Thread-safe.
 /// </summary>
 internal sealed partial class ImportLoads(
     TableImports imports, HiddenTables hidden, TableCatalogue catalogue, IGroupHost groups, CallDeadlines deadlines,
@@ -25,8 +25,8 @@ internal sealed partial class ImportLoads(
 {
     private const int MostSourceLength = 128;
 
-    /// <param name="next">Receives the request after one that has <c>more</c>.</param>
-    /// <exception cref="ServerException">As <see cref="TableRestores.RestoreAsync"/>.</exception>
+    /// <param name="next">Receives the client's next request. Called after each request that has <c>more</c> set.</param>
+    /// <exception cref="ServerException">In the same cases as for <see cref="TableRestores.RestoreAsync"/>.</exception>
     /// <exception cref="IOException">The site cannot store the table now; nothing was changed.</exception>
     public async Task<ImportStatus> LoadAsync(
         Call call, ImportLoadRequest first, Func<CancellationToken, Task<ImportLoadRequest>> next, CancellationToken cancellationToken)
@@ -54,7 +54,9 @@ internal sealed partial class ImportLoads(
         return new ImportStatus { Incarnation = number, Revision = first.Revision, Source = first.Source };
     }
 
-    /// <summary>An import never replaces what clients have written.</summary>
+    /// <summary>
+    /// Returns an error if the existing table must not be replaced; otherwise null. An import never overwrites data that clients wrote.
+    /// </summary>
     private async Task<ServerError?> ObjectAsync(CatalogueTable? present, long restarts, CancellationToken cancellationToken)
     {
         if (present is null || (present.IsImporting && present.Number == restarts))
@@ -75,7 +77,8 @@ internal sealed partial class ImportLoads(
     }
 
     /// <summary>
-    /// Loads the keys. The table starts in the site's current epoch, because beginning the epoch later would use up a revision.
+    /// Loads the keys. The table starts out in the current site epoch (this leader site's period of leadership), because recording the
+    /// epoch later would use up a revision.
     /// </summary>
     private async Task FillAsync(
         CatalogueRestore restore, ITableGroup group, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
@@ -83,7 +86,8 @@ internal sealed partial class ImportLoads(
     {
         SiteEpoch epoch = catalogue.Epoch;
         Incarnation incarnation = new(catalogue.History, restore.Number);
-        // A store that was never compacted is imported with its whole history, so a watch can start at revision 1.
+        // An import at revision 1 replays the whole history of a source that was never compacted. Write that revision as a command instead
+        // of installing a snapshot, so that a watch can start there.
         TableCommand fill = restore.First == 1
             ? new ReplicatedBatch(incarnation, 0, [epoch == default ? new DummyCommand() : new EpochCommand(epoch, incarnation)])
             : await StageAsync();

@@ -10,8 +10,8 @@ namespace Regatta.Server.Operations.Imports;
 /// <summary>Validates the keys that an import sends, and converts them to records and commands. Pure.</summary>
 internal static class ImportedKeys
 {
-    /// <summary>A key of the state at a revision.</summary>
-    /// <exception cref="ServerException">No such state can have it, or it exceeds a limit.</exception>
+    /// <summary>Validates one key of the source's snapshot at the given revision, and converts it to a record.</summary>
+    /// <exception cref="ServerException">The key's metadata is inconsistent, or the key or value exceeds a size limit.</exception>
     public static LoadedRecord Record(ImportedKey key, long revision, Limits limits)
     {
         KeyValue kv = Checked(key, limits);
@@ -23,8 +23,13 @@ internal static class ImportedKeys
         return new LoadedRecord(new KeyRecord(kv.Key.Memory, header, kv.Value.Memory), key.LeaseTtlSeconds);
     }
 
-    /// <summary>One command for each revision, as a follower site gets them. The table derives versions and create revisions.</summary>
-    /// <exception cref="ServerException">There are no changes, their revisions have a gap, or one exceeds a limit.</exception>
+    /// <summary>
+    /// Converts imported changes to a replication batch with one command per revision. The table computes the keys' versions and create
+    /// revisions itself.
+    /// </summary>
+    /// <exception cref="ServerException">
+    /// There are no changes, their revisions are not consecutive, or a key or value exceeds a size limit.
+    /// </exception>
     public static ReplicatedBatch Batch(Incarnation incarnation, IReadOnlyList<ImportedKey> changes, Limits limits)
     {
         if (changes.Count == 0 || Checked(changes[0], limits).ModRevision is not (> 1 and < HistoryBreak.HighestRequested and var first))

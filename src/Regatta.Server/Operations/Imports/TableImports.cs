@@ -22,7 +22,9 @@ internal sealed partial class TableImports(
     Authorizer access, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteLeadership leadership,
     IGroupHost groups, CallDeadlines deadlines, ServerOptions options, TimeProvider time, ILogger<TableImports> logger)
 {
-    /// <summary>A revision reaches follower sites in one message, of which they accept 64 MiB by default.</summary>
+    /// <summary>
+    /// The maximum size of a batch. Each revision is replicated in a single message, and follower sites accept up to 64 MiB by default.
+    /// </summary>
     private const int MostBatchBytes = 32 << 20;
 
     private const int MostLeases = 1000;
@@ -30,8 +32,10 @@ internal sealed partial class TableImports(
     private static readonly ServerError Elsewhere = ServerError.Precondition(
         "tables are imported at the leader site and reach all sites from there: send this to one of its nodes that has tables.enabled");
 
-    /// <param name="isAudited">False: only a refusal is recorded. A line for each revision would displace all other lines.</param>
-    /// <exception cref="ServerException">The caller may not import this table, or not here.</exception>
+    /// <param name="isAudited">
+    /// If false, only denied calls go to the audit log. An entry for every imported revision would flood it.
+    /// </param>
+    /// <exception cref="ServerException">The caller is not allowed to import this table, or this node does not accept imports.</exception>
     public void Admit(Call call, string name, bool isAudited)
     {
         if (isAudited)
@@ -54,7 +58,7 @@ internal sealed partial class TableImports(
         return (await FindAsync(name, deadline))?.Status ?? new ImportStatus();
     }
 
-    /// <param name="next">Receives the request after one that has <c>more</c>.</param>
+    /// <param name="next">Receives the client's next request. Called after each request that has <c>more</c> set.</param>
     public async Task<ImportStatus> ApplyAsync(
         Call call, ImportApplyRequest first, Func<CancellationToken, Task<ImportApplyRequest>> next, CancellationToken cancellationToken)
     {
@@ -70,10 +74,11 @@ internal sealed partial class TableImports(
         using CallDeadline deadline = deadlines.Start(call);
         (_, ServedTable table, ImportStatus status) = await FindAsync(first.Table, first.Incarnation, deadline);
         ReplicatedBatch batch = ImportedKeys.Batch(table.Incarnation, changes, table.Limits);
-        // The status says that revision Before is the other store's, and the batch is applied to no other one.
+        // Apply the batch only if the import is still running and the table is at exactly the revision that precedes the batch.
         if (status.FinishedRevision > 0 || status.Revision != batch.Before)
             return status;
-        // Such batches may use the reserve of a disk, because a follower site cannot refuse them.
+        // Check disk space here. Replication batches are allowed to use the disk's reserved space, because follower sites cannot refuse
+        // them.
         if (groups.DiskShortage is { } shortage)
             throw new ServerException(ErrorKind.DiskFull, $"the import cannot continue until disk space is freed: {shortage}");
         ProposalOutcome outcome = await leadership.ConfirmAsync(table.Group.ProposeAsync(batch, deadline.Token), deadline);
@@ -109,7 +114,7 @@ internal sealed partial class TableImports(
         ServerException Changed(string how) => new(ErrorKind.Aborted, $"table '{table.Name}' {how}: stop other imports of it");
     }
 
-    /// <summary>Completes when this node serves a table of the catalogue, and has applied all that was committed to it.</summary>
+    /// <summary>Waits until this node has opened the given table and applied all its committed entries.</summary>
     public async Task<ServedTable> OpenAsync(CatalogueTable entry, CallDeadline deadline)
     {
         await reconciler.WaitAsync(entry.Written, deadline.Token);
@@ -121,7 +126,7 @@ internal sealed partial class TableImports(
         return table;
     }
 
-    /// <summary>Grants the leases that the table lacks, and verifies the others.</summary>
+    /// <summary>Grants the leases that the table does not have yet, and verifies that the existing ones have the expected TTL.</summary>
     private static async Task GrantAsync(ServedTable table, IReadOnlyList<LeaseInfo> leases, CallDeadline deadline)
     {
         Dictionary<long, long> known =
@@ -135,13 +140,13 @@ internal sealed partial class TableImports(
         foreach (ProposalOutcome outcome in await Task.WhenAll(leases.Where(lease => !known.ContainsKey(lease.Id)).Select(
             lease => table.Group.ProposeAsync(new GrantLeaseCommand(lease.Id, lease.TtlSeconds), deadline.Token).AsTask())))
         {
-            // A grant of an earlier call, whose outcome was unknown, may have come first.
+            // Accept LeaseExists: an earlier call whose outcome was unknown might have granted the lease in the meantime.
             if (outcome.Result is not (AcceptedResult or TxnRefusedResult { Reason: TxnRefusal.LeaseExists }))
                 throw Failures.Proposal(outcome, deadline);
         }
     }
 
-    /// <exception cref="ServerException">The table is not that import, or the import cannot continue.</exception>
+    /// <exception cref="ServerException">The table was deleted or replaced during the import, or the import cannot continue.</exception>
     private async Task<Found> FindAsync(string name, long incarnation, CallDeadline deadline) => await FindAsync(name, deadline) switch
     {
         { Status.Obstacle: { Length: > 0 } obstacle } => throw ServerError.Precondition(obstacle).ToException(),
@@ -149,7 +154,7 @@ internal sealed partial class TableImports(
         _ => throw ServerError.Precondition($"table '{name}' was deleted or replaced during its import").ToException(),
     };
 
-    /// <returns>Null: there is no such table.</returns>
+    /// <returns>Null if the table does not exist.</returns>
     private async Task<Found?> FindAsync(string name, CallDeadline deadline)
     {
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
@@ -157,7 +162,8 @@ internal sealed partial class TableImports(
             return null;
         ServedTable table = await OpenAsync(entry, deadline);
         ITableReader reader = table.Group.Reader;
-        // Read the revision before checking the import: if it is still running afterwards, the revision came from the source.
+        // Read the revision first. If the import is still running afterwards, no client can have written, so the revision is the source
+        // store's.
         ImportStatus status = new() { Incarnation = entry.Number, Revision = reader.Revision, Source = entry.Import?.Source ?? "" };
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         if (catalogue.Find(name) != entry)

@@ -8,12 +8,14 @@ using Regatta.Tables.Hosting;
 
 namespace Regatta.Server.Operations.Purges;
 
-/// <summary>Finds what this node still has of purged tables: in its tables, its quarantine and its backup storage. Thread-safe.</summary>
+/// <summary>
+/// Finds purged history that this node still holds in its tables, its quarantine directory or its backup storage. Thread-safe.
+/// </summary>
 internal sealed partial class NodeRemnants(
     TablePurger purger, IGroupHost host, TableCatalogue catalogue, ServedTables served, ServerOptions options, TimeProvider time,
     ILogger<NodeRemnants> logger)
 {
-    // A report must stay small.
+    // The maximum number of items in each list, to keep the report small.
     private const int MostNames = 10;
 
     private static readonly TimeSpan ListingTimeout = TimeSpan.FromMinutes(1);
@@ -22,10 +24,12 @@ internal sealed partial class NodeRemnants(
     private volatile Progress? _due;
     private volatile Listing? _listing;
 
-    /// <summary>Lists the backups whenever <see cref="Report"/> needs that, until it is cancelled.</summary>
+    /// <summary>Lists the backups in the background whenever <see cref="Report"/> needs a fresh listing. Runs until cancelled.</summary>
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(ListAsync, [_wanted], time, logger, stopping);
 
-    /// <returns>Null: there is no order, or this node has not opened the tables as of the latest one.</returns>
+    /// <returns>
+    /// Null if no purge was ever requested, or if this node's open tables do not yet reflect the catalogue revision of the latest request.
+    /// </returns>
     public PurgeReport? Report()
     {
         if (catalogue.Read(PurgeOrder.ReadAll) is not [.., var latest] orders || served.Snapshot.Revision < latest.Written)
@@ -35,7 +39,7 @@ internal sealed partial class NodeRemnants(
         foreach (PurgeOrder order in orders)
             Add(order, purger.Unfinished(order, state), needsOperator: false);
 
-        // Until a table is purged, new backups have its history too.
+        // A backup listing is valid only for the current purge progress: until a table is purged, new backups still contain its history.
         Progress now = new(latest.Id, string.Join(',', report.Remnants.Select(static one => one.Table)));
         foreach (PurgeOrder order in orders)
         {
@@ -93,7 +97,7 @@ internal sealed partial class NodeRemnants(
             return Timeout.InfiniteTimeSpan;
         try
         {
-            // A network file system may hang.
+            // List on another thread and with a timeout, because I/O on a network file system can hang.
             _listing = await Task.Run(ReadAsync, stopping).WaitAsync(ListingTimeout, time, stopping);
         }
         catch (Exception e) when (!stopping.IsCancellationRequested)
@@ -113,11 +117,11 @@ internal sealed partial class NodeRemnants(
         }
     }
 
-    /// <summary>How far the purges of this node have come: the latest order, and the tables that are not done.</summary>
+    /// <summary>This node's purge progress: the id of the latest purge request, and the tables that are not yet purged.</summary>
     private sealed record Progress(Guid Order, string Unfinished);
 
     /// <summary>The content of the backup storage.</summary>
-    /// <param name="Backups">Null: the storage cannot be read.</param>
+    /// <param name="Backups">Null if the backup storage could not be read.</param>
     private sealed record Listing(Progress After, BackupList? Backups, string[] LooseFiles);
 
     [LoggerMessage(LogLevel.Warning, "Backups in {Storage} could not be checked for purged history: {Reason}")]

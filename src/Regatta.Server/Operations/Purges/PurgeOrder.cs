@@ -7,20 +7,25 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Operations.Purges;
 
 /// <summary>
-/// Tells all nodes to purge a table, at the catalogue's key <c>purge/TABLE</c>. It is never deleted: a node may be offline for any time.
+/// A request for all nodes to purge a table's history, stored in the catalogue at <c>purge/TABLE</c>. It is never deleted, because a node
+/// can be offline for arbitrarily long.
 /// </summary>
-/// <param name="Incarnation">The number of the table's incarnation; 0: the table was deleted.</param>
+/// <param name="Incarnation">
+/// The table's incarnation number (which changes when the table is recreated), or 0 if the table has been deleted.
+/// </param>
 /// <param name="Through">The last revision to purge. Never decreases within an incarnation.</param>
-/// <param name="Id">New with each run of the command. A report that repeats it was made after that run began.</param>
+/// <param name="Id">
+/// A new id for each run of the purge command. A report that echoes this id must have been made after that run began.
+/// </param>
 internal sealed record PurgeOrder(string Table, long Incarnation, long Through, Guid Id)
 {
     private const string Prefix = "purge/";
 
-    /// <summary>The catalogue revision that wrote it.</summary>
+    /// <summary>The catalogue revision at which this purge order was written.</summary>
     [JsonIgnore]
     public long Written { get; init; }
 
-    /// <summary>All orders, the latest last.</summary>
+    /// <summary>Reads all purge orders from the catalogue, oldest first.</summary>
     public static PurgeOrder[] ReadAll(ITableView catalogue)
     {
         List<PurgeOrder> orders = [];
@@ -34,10 +39,14 @@ internal sealed record PurgeOrder(string Table, long Incarnation, long Through, 
         return [.. orders.OrderBy(static order => order.Written)];
     }
 
-    /// <summary>Whether a name is this table's, or that of a draft or ring that it once had.</summary>
+    /// <summary>
+    /// Whether the name is that of the purged table, or of one of the copies (draft or ring) that it had for staged releases.
+    /// </summary>
     public bool Concerns(string name) => name == Table || StagedName.TableOf(name) == Table;
 
-    /// <summary>The write that stores this order. It fails unless <paramref name="former"/> is still the table's order.</summary>
+    /// <summary>
+    /// Builds the transaction that stores this purge order, provided that <paramref name="former"/> is still the table's current order.
+    /// </summary>
     public TxnCommand Replacing(PurgeOrder? former)
     {
         byte[] key = Encoding.UTF8.GetBytes(Prefix + Table);

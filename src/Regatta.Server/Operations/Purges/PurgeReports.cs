@@ -4,11 +4,14 @@ using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Server.Operations.Purges;
 
-/// <summary>Combines reports about purges. A node or site that has not confirmed the latest order still has the data. Pure.</summary>
+/// <summary>
+/// Combines purge progress reports. A node or site that has not confirmed the latest purge is assumed to still have the data. No side
+/// effects.
+/// </summary>
 internal static class PurgeReports
 {
-    /// <param name="own">Of the node that makes the site's report.</param>
-    /// <param name="nodes">All nodes of the site; the report is null for one that gave none.</param>
+    /// <param name="own">The purge report of this node, which assembles the site's report.</param>
+    /// <param name="nodes">All nodes of the site with their reports. The report is null if the node did not provide one.</param>
     public static PurgeReport? OfSite(PurgeReport? own, IEnumerable<(long Id, PurgeReport? Report)> nodes) => own is null ? null : new()
     {
         Order = own.Order,
@@ -20,8 +23,8 @@ internal static class PurgeReports
         },
     };
 
-    /// <summary>What a site may still have of a table.</summary>
-    /// <param name="order">The id of the latest order for any table.</param>
+    /// <summary>Lists the places at a site that might still hold a table's purged history.</summary>
+    /// <param name="order">The id of the most recent purge request across all tables.</param>
     public static IEnumerable<Remnant> RemnantsAt(SiteReport site, string table, ByteString order)
     {
         if (site.Purges is not { } report || report.Order != order)

@@ -7,8 +7,8 @@ using Regatta.Tables.Hosting;
 namespace Regatta.Server.Operations.Purges;
 
 /// <summary>
-/// Removes from this node's disk what the catalogue says must go: purged history, erased tables and deleted tables. Each pass compares
-/// states, so it also completes what a crash or an outage has interrupted. Thread-safe.
+/// Removes purged history, deleted tables and tables that this site is no longer allowed to have from this node's disk. Each pass compares
+/// the disk with the catalogue, so it also finishes work that a crash or an outage interrupted. Thread-safe.
 /// </summary>
 internal sealed partial class TablePurger(
     IGroupHost host, TableCatalogue catalogue, ServedTables served, TableReconciler reconciler, SiteLeadership leadership,
@@ -18,16 +18,19 @@ internal sealed partial class TablePurger(
 
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
-    // No signal tells that a snapshot has replaced a purged state, or that a duplicate has entered the Raft log.
+    // Recheck periodically, because purged data can return without any notification: through a snapshot, or as a duplicate entry in the
+    // Raft log.
     private static readonly TimeSpan RecheckInterval = TimeSpan.FromSeconds(5);
 
-    /// <summary>What the last pass has left undone, and why, by group.</summary>
+    /// <summary>The reason why the last pass could not purge a table, keyed by Raft group id.</summary>
     private volatile Dictionary<long, string> _obstacles = [];
 
-    /// <summary>Runs until it is cancelled.</summary>
+    /// <summary>Runs purge passes until cancelled.</summary>
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(PassAsync, [reconciler.Passed], time, logger, stopping);
 
-    /// <summary>Why this node's tables or its Raft log may still have what an order removes. Empty: they do not.</summary>
+    /// <summary>
+    /// Returns the reasons why this node's tables or Raft log might still hold the data to be purged. Empty if the purge is complete here.
+    /// </summary>
     public IEnumerable<string> Unfinished(PurgeOrder order, CatalogueState state)
     {
         foreach (long groupId in state.Dropped.Where(id => !host.Purges.IsGone(id)).Order())
@@ -44,7 +47,8 @@ internal sealed partial class TablePurger(
             yield return "the table is not open; see `regatta status`";
         else if (excluded is not null || order.Through > 0)
         {
-            // List the other states first, or a snapshot that is installed between the two checks would escape both.
+            // List the table's other copies on disk before checking the live one. Otherwise a snapshot installed between the two checks
+            // would escape both.
             string[] others = [.. host.Purges.OtherStates(group)];
             long through = excluded is null ? order.Through : 0;
             if (Objection(found, through) is { } objection)
@@ -66,7 +70,8 @@ internal sealed partial class TablePurger(
                 obstacles[table.Group.GroupId] = obstacle;
         }
 
-        // Not the catalogue's list: the reconciler may still be opening a group that was just deleted.
+        // Take the deleted groups from the reconciler rather than the catalogue: the reconciler might still be opening a group that was
+        // just deleted.
         if (reconciler.Reached > 0 && reconciler.Dropped is var dropped)
         {
             string? obstacle = await host.Purges.PurgeDeletedAsync(dropped.Except(host.OnDisk), stopping);
@@ -80,7 +85,9 @@ internal sealed partial class TablePurger(
             : Timeout.InfiniteTimeSpan;
     }
 
-    /// <summary>The tables to purge. Revision 0 stands for a table that this site may not have.</summary>
+    /// <summary>
+    /// Returns the tables to purge, each with the last revision to remove. Revision 0 marks a table that this site is not allowed to have.
+    /// </summary>
     private static IEnumerable<(ServedTable Table, long Through)> Due(PurgeOrder[] orders, TableSnapshot tables)
     {
         foreach (PurgeOrder order in orders)
@@ -98,7 +105,10 @@ internal sealed partial class TablePurger(
 
     private bool IsPurged(ServedTable table, long through) => host.Purges.PurgedThrough(table.Group.GroupId) >= through;
 
-    /// <summary>Why the table must not be purged yet. In another history, the revision would mean other writes.</summary>
+    /// <summary>
+    /// Returns the reason why the table must not be purged yet, or null. The table must first be known to match its leader, because in a
+    /// diverged copy the same revision would cover different writes.
+    /// </summary>
     private string? Objection(ServedTable table, long through) => table.Group.Reader.Revision switch
     {
         > 0 when !leadership.IsCurrent(table) => "the table predates the current leader site, and may have surplus writes",

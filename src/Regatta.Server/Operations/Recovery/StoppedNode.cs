@@ -13,8 +13,8 @@ using SiteEpoch = Regatta.Core.SiteEpoch;
 namespace Regatta.Server.Operations.Recovery;
 
 /// <summary>
-/// The data directory of a stopped node, for <c>regatta site recover</c> and for a backup. Opening it locks it, and applies the logs in a
-/// clone: only <see cref="RecoverAsync"/> changes the directory's data. Not thread-safe.
+/// The data directory of a stopped node, for <c>regatta site recover</c> and for offline backups. Opening the directory locks it and
+/// replays the Raft logs in a temporary clone; only <see cref="RecoverAsync"/> changes the original data. Not thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0038.</remarks>
 public sealed class StoppedNode : IDisposable
@@ -22,7 +22,7 @@ public sealed class StoppedNode : IDisposable
     private readonly NodeDirectory _directory;
     private readonly TimeProvider _time;
 
-    /// <summary>Groups of which the disk has no state that can be opened.</summary>
+    /// <summary>The ids of the Raft groups whose data is missing from the disk or cannot be opened.</summary>
     private readonly HashSet<long> _lost = [];
     private NodeDirectory? _clone;
     private OfflineGroups? _cloned;
@@ -38,9 +38,11 @@ public sealed class StoppedNode : IDisposable
 
     private GroupSpec CatalogueSpec => TableCatalogue.Spec(Identity.History);
 
-    /// <exception cref="StorageException">It is no data directory, its node runs, or its catalogue is damaged.</exception>
-    /// <exception cref="InvalidDataException">Its log is damaged.</exception>
-    /// <exception cref="IOException">It cannot be read or written.</exception>
+    /// <exception cref="StorageException">
+    /// The path is not a data directory, the node is still running, or the catalogue is damaged.
+    /// </exception>
+    /// <exception cref="InvalidDataException">The Raft log is damaged.</exception>
+    /// <exception cref="IOException">The directory cannot be read or written.</exception>
     public static async Task<StoppedNode> OpenAsync(string path, TimeProvider time, CancellationToken cancellationToken)
     {
         StoppedNode node = new(NodeDirectory.OpenStopped(path), time);
@@ -57,8 +59,8 @@ public sealed class StoppedNode : IDisposable
     }
 
     /// <summary>
-    /// Makes the directory a site of one node, with a new site id. If its site was the leader site, the node promotes it by force when it
-    /// starts. After an interruption no node starts from the directory until this is repeated.
+    /// Turns the directory into a single-node site with a new site id. If the old site was the leader site, the node force-promotes the new
+    /// one at startup. If this method is interrupted, no node can start from the directory until it is run again.
     /// </summary>
     /// <exception cref="StorageException">A table cannot be read or written.</exception>
     /// <exception cref="InvalidDataException">An entry of the log cannot be applied.</exception>
@@ -83,8 +85,10 @@ public sealed class StoppedNode : IDisposable
         _directory.CompleteDetach(succeeds: Contents.Leads ? _epoch : Identity.Succeeds, _time.GetUtcNow());
     }
 
-    /// <summary>The tables and access rules, for a backup. They can be read until this is disposed, but not after a recovery.</summary>
-    /// <exception cref="StorageRefusedException">The node lacks a part of the catalogue.</exception>
+    /// <summary>
+    /// Opens the tables and access rules as a backup source. The source is valid until this object is disposed or a recovery begins.
+    /// </summary>
+    /// <exception cref="StorageRefusedException">The node had not finished fetching the catalogue (the list of tables).</exception>
     public ITableSource OpenTables()
     {
         OfflineGroups groups = _cloned ?? throw new InvalidOperationException("The tables cannot be read after a recovery.");
@@ -167,7 +171,10 @@ public sealed class StoppedNode : IDisposable
             ? found with { Problem = "it had not arrived at this node yet, or its site may not have it" }
             : found;
 
-    /// <summary>All groups that a node may open. It may serve a deleted table until the one that replaces it has arrived.</summary>
+    /// <summary>
+    /// All Raft groups that the node might open. Includes deleted tables, because a node can keep serving one until it has fetched the
+    /// replacement.
+    /// </summary>
     private IEnumerable<GroupSpec> Groups() => _catalogue.Groups.Select(table => SpecOf(table.GroupId, table.Name))
         .Concat(_catalogue.Dropped.Select(groupId => SpecOf(groupId, "deleted")));
 

@@ -14,7 +14,7 @@ namespace Regatta.Server.Releases.Guards;
 /// </remarks>
 internal sealed class BoundedSchema
 {
-    // The library resolves references recursively, before any checkpoint exists.
+    // Limits the number of $refs, because JsonSchema.Net resolves them recursively while parsing, before our work limits apply.
     private const int MostReferences = 256;
     private const int MostSchemaDepth = 32;
 
@@ -22,14 +22,15 @@ internal sealed class BoundedSchema
     private const int BaseSteps = 10_000;
     private const int StepsPerByte = 2;
 
-    // To explain a mismatch, the library keeps a result for each part of the value.
+    // Mismatches in larger values are not explained, because JsonSchema.Net would keep a result for every part of the value.
     private const int MostExplainedBytes = 256 << 10;
 
     private static readonly TimeSpan PatternTimeout = TimeSpan.FromSeconds(1);
     private static readonly Dialect[] Dialects = [Dialect.Draft202012, Dialect.Draft201909, Dialect.Draft07, Dialect.Draft06];
     private static readonly EvaluationOptions Explaining = new() { OutputFormat = OutputFormat.Hierarchical };
 
-    // The syntax that `regatta apply` accepts. A repeated name is refused, because a reader might use the value that was not checked.
+    // The JSON syntax that `regatta apply` accepts. Duplicate properties are refused, because an application might use the one that was not
+    // validated.
     private static readonly JsonDocumentOptions Syntax =
         new() { CommentHandling = JsonCommentHandling.Skip, AllowTrailingCommas = true, AllowDuplicateProperties = false };
 
@@ -53,7 +54,9 @@ internal sealed class BoundedSchema
         }
     }
 
-    /// <summary>A value has exceeded the limits. Further values would probably take as long.</summary>
+    /// <summary>
+    /// Whether checking a value has exceeded the work limits. Callers should then stop, because other values probably would too.
+    /// </summary>
     public bool HasGivenUp { get; private set; }
 
     /// <returns>What is wrong with the value, which may quote parts of it; null if it matches.</returns>
@@ -91,7 +94,7 @@ internal sealed class BoundedSchema
         }
     }
 
-    // The library passes on whatever its parsers of numbers, URIs, pointers and patterns throw.
+    // JsonSchema.Net does not wrap the exceptions from parsing numbers, URIs, pointers and patterns, so treat almost any as bad input.
     private static bool IsBadInput(Exception e) => e is not (OperationCanceledException or OutOfMemoryException);
 
     private static BuildOptions Isolated(Dialect dialect) => new() { Dialect = dialect, SchemaRegistry = new(), DialectRegistry = new() };
@@ -108,7 +111,9 @@ internal sealed class BoundedSchema
         _ => 0,
     };
 
-    /// <summary>Describes the innermost failure. A failed <c>if</c> or <c>not</c> subschema is not one.</summary>
+    /// <summary>
+    /// Describes the innermost validation failure. Skips <c>if</c> and <c>not</c> subschemas, whose failure is not an error.
+    /// </summary>
     private static string Explain(EvaluationResults failed)
     {
         if (failed.Details?.Find(part => !part.IsValid
@@ -135,21 +140,21 @@ internal sealed class BoundedSchema
                 Array.ForEach(keyword.Subschemas, pending.Push);
                 if (!PrepareForCheckpoint(keyword))
                     continue;
-                // Only the library can create a KeywordData.
+                // Only JsonSchema.Net can construct a KeywordData, so get one by parsing a one-keyword schema.
                 node.Keywords[i] = JsonSchema.FromText($$"""{"{{_checkpoint.Name}}": true}""", options).Root.Keywords[0];
                 node.Keywords[i].Value = keyword;
             }
         }
     }
 
-    /// <returns>False if the keyword needs no checkpoint.</returns>
+    /// <returns>Whether the keyword can recurse or backtrack, and so must be wrapped in a checkpoint that limits its work.</returns>
     private static bool PrepareForCheckpoint(KeywordData keyword)
     {
         switch (keyword.Handler.Name)
         {
             case "$dynamicRef" or "$recursiveRef":
                 throw new FormatException($"{keyword.Handler.Name} is not supported, only $ref");
-            // The meta-schemas in the global registry are shared, and must not get checkpoints.
+            // Also refuse references to the global meta-schemas: they are shared, so we must not modify them by adding checkpoints.
             case "$ref" when keyword.Subschemas is not [var target] || SchemaRegistry.Global.Get(target.BaseUri) is not null:
                 throw new FormatException($"$ref '{keyword.RawValue}' is not in this document, and other documents are never fetched");
             case "$ref":

@@ -12,7 +12,7 @@ internal static class Excerpt
 
     public static string Quoted(string name) => $"'{Of(name, NameLength)}'";
 
-    /// <summary>At most this many characters, on one line.</summary>
+    /// <summary>Puts text on one line and truncates it to <c>length</c> characters, appending "..." if it was longer.</summary>
     public static string Of(string text, int length)
     {
         string start = ShortText.Of(text, length);

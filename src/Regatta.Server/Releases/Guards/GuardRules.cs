@@ -8,17 +8,17 @@ namespace Regatta.Server.Releases.Guards;
 /// <summary>Checks the content of a release or hotfix against a valid plan. Violations are messages, and may quote values.</summary>
 internal static class GuardRules
 {
-    // Percentages mean little at this size: from "on" to "off" is 50%.
+    // Growth up to this many bytes is always allowed. Percentages mean little for small values: "on" to "off" grows by 50%.
     private const int FreeValueGrowth = 64;
     private const int FreeTableGrowth = 4 << 10;
 
-    // Overridden violations are stored in the decision, and errors travel in headers.
+    // Keep lists of violations short: they are stored with a release that overrides them, and sent in the headers of errors.
     private const int MostViolations = 20;
     private const int MostInAnError = 3;
     private const int ViolationLength = 250;
 
-    /// <summary>Evaluated lazily, so that the work ends with the last violation that is reported.</summary>
-    /// <param name="table">The number of keys before the changes, and their size with their values.</param>
+    /// <summary>Returns the guard violations of a set of changes. Evaluated lazily, so checking stops once the caller has enough.</summary>
+    /// <param name="table">The table's number of keys and total size before the changes.</param>
     public static IEnumerable<string> Violations(
         ReleasePlan plan, IReadOnlyList<ValueChange> changes, (long Keys, long Bytes) table, CancellationToken cancellationToken) =>
         plan.Guards is not { } guards ? []
@@ -28,7 +28,10 @@ internal static class GuardRules
     /// <summary>The first violations, followed by a note if there are more.</summary>
     public static string[] Limited(IEnumerable<string> violations) => Limited(violations, MostViolations);
 
-    /// <summary>Puts the violations after the first line, which is all that the audit log keeps: they may quote values.</summary>
+    /// <summary>
+    /// Builds the error for a refused release or hotfix. Violations can quote values, so they start on the second line: the audit log
+    /// records only the first.
+    /// </summary>
     public static ServerException Refusal(string summary, IEnumerable<string> violations) =>
         ServerError.Precondition(string.Join("\n  ", Limited(violations, MostInAnError).Prepend(summary))).ToException();
 

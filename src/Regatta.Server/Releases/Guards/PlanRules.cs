@@ -8,10 +8,10 @@ namespace Regatta.Server.Releases.Guards;
 /// <summary>Validates release plans. Each problem reads "line N: what is wrong; what to do". Pure.</summary>
 internal static class PlanRules
 {
-    // While a plan is being replaced, its rings and the new ones all need a slot.
+    // Each ring needs one of 31 revision slots, and while a plan is being replaced, the old and new rings need them at the same time.
     private const int MostRings = 15;
 
-    // Every decision repeats the plan.
+    // The plan's size is limited because it is stored again with every step of a release.
     private const int MostBytes = 128 << 10;
 
     private const int MostChecks = 20;
@@ -47,7 +47,9 @@ internal static class PlanRules
             .FirstOrDefault(static problem => problem is not null);
     }
 
-    /// <summary>Finds a ring that would test nothing. The last ring may be empty, because it also takes future sites.</summary>
+    /// <summary>
+    /// Returns an error if a ring matches no known site. The last ring is exempt, because it also takes sites that are added later.
+    /// </summary>
     public static ServerError? EmptyRing(ReleasePlan plan, IReadOnlyCollection<string> sites) =>
         plan.Rings.SkipLast(1).FirstOrDefault(ring => !sites.Any(site => plan.RingOf(site).Name == ring.Name)) is { } empty
             ? At(empty.Line, $"ring '{empty.Name}' matches no known site; start the site first, or use one of: "
@@ -105,7 +107,7 @@ internal static class PlanRules
     private static string? CheckProblem(ReleaseCheck check) => check switch
     {
         { HasHttp: false, HasPrometheus: false } => "a check has no URL; add http or prometheus",
-        // Variables such as $ring may be part of the host name.
+        // Replace '$' before parsing, because variables such as $ring are allowed in the host name.
         _ when !IsWebUrl((check.HasHttp ? check.Http : check.Prometheus).Replace('$', 'x')) =>
             "the check's URL is not valid; use the form http://HOST:PORT/PATH, or https",
         { HasPrometheus: true } when string.IsNullOrWhiteSpace(check.Query) =>

@@ -2,7 +2,7 @@ using System.Text.RegularExpressions;
 
 namespace Regatta.Server.Releases.Guards;
 
-/// <summary>Reads as much of a Prometheus query as the rules for plans need. Prometheus reports syntax errors. Pure.</summary>
+/// <summary>Parses just enough PromQL to validate release plans. Syntax errors are left to Prometheus. No side effects.</summary>
 internal static partial class PromQl
 {
     /// <summary>
@@ -45,7 +45,7 @@ internal static partial class PromQl
         """)]
     private static partial Regex Token();
 
-    /// <summary>The expression in one pair of brackets, as far as it has been read.</summary>
+    /// <summary>The parser's state for one level of nested brackets.</summary>
     private readonly record struct Level(bool BeginsOperand, bool IsInCondition = false, bool Compares = false)
     {
         public Level WithComparison() => this with { Compares = Compares || !IsInCondition };

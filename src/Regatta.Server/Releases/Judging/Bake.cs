@@ -5,7 +5,7 @@ using Regatta.Server.Releases.Steps;
 
 namespace Regatta.Server.Releases.Judging;
 
-/// <summary>What the controller commits next.</summary>
+/// <summary>What the release controller does next: nothing, store its verdict, pass the current ring, or abort the release.</summary>
 internal enum BakeStep
 {
     None,
@@ -14,15 +14,20 @@ internal enum BakeStep
     Abort,
 }
 
-/// <summary>How long one controller has seen the same verdict, and what follows from it. Times are monotonic. Immutable and pure.</summary>
+/// <summary>
+/// Tracks how long a release has had the same health verdict in its ring, and derives the controller's next step. Times are monotonic.
+/// Immutable.
+/// </summary>
 /// <param name="Since">When the verdict began.</param>
 /// <param name="Recorded">When the controller last tried to commit the judgement.</param>
 internal sealed record Bake(Judgement Judgement, KeptEvidence Kept, BakeStep Step, TimeSpan Since, TimeSpan Recorded)
 {
-    // Every commit rewrites the decision at every site.
+    // If only the details of a verdict change, commit them at most this often, because each commit is replicated to every site.
     private static readonly TimeSpan DetailInterval = TimeSpan.FromSeconds(5);
 
-    /// <summary>For the release's log: the first evidence against it, if there is any.</summary>
+    /// <summary>
+    /// Returns the reason to write to the release log: the most serious evidence against the release, or empty if there is none.
+    /// </summary>
     public static string ReasonOf(Judgement? judgement) => judgement?.Evidence
         .Where(static one => one.Verdict != ReleaseVerdict.Pass || one.IsPending)
         .OrderBy(static one => one.Verdict != ReleaseVerdict.Fail).ThenBy(static one => one.IsPending)
@@ -30,10 +35,10 @@ internal sealed record Bake(Judgement Judgement, KeptEvidence Kept, BakeStep Ste
         .FirstOrDefault() ?? "";
 
     /// <param name="last">The previous result; null for a new controller.</param>
-    /// <param name="clock">Only shown to people.</param>
+    /// <param name="clock">The wall-clock time. Used for display, not to measure the bake time.</param>
     public static Bake Next(Bake? last, Decision decision, Assessment found, TimeSpan now, DateTimeOffset clock)
     {
-        // Entering a ring and resuming both clear the decision's judgement, and so restart the bake.
+        // The bake timer keeps running only while the stored verdict is unchanged. Entering a ring or resuming clears that verdict.
         bool continues = last is not null && decision.Judgement is { } recorded && recorded.SinceMs == last.Judgement.SinceMs
             && recorded.Verdict == found.Verdict && last.Judgement.Verdict == found.Verdict;
         Judgement judgement = new()
@@ -59,7 +64,7 @@ internal sealed record Bake(Judgement Judgement, KeptEvidence Kept, BakeStep Ste
         return new Bake(judgement, found.Kept, step, last.Since, step == BakeStep.None ? last.Recorded : now);
     }
 
-    /// <param name="next">Must start from the decision that was judged.</param>
+    /// <param name="next">The release state to update. It must be based on the same state that this verdict was computed from.</param>
     public void ApplyTo(NextDecision next)
     {
         next.Judge(Judgement, Kept);

@@ -5,8 +5,10 @@ using static System.FormattableString;
 
 namespace Regatta.Server.Releases.Judging;
 
-/// <summary>What the response of an external check means. Pure.</summary>
-/// <param name="Remedy">What to do about a check that does not work; null: it works, whatever its verdict.</param>
+/// <summary>The verdict derived from the response to an HTTP or Prometheus health check. No side effects.</summary>
+/// <param name="Remedy">
+/// Advice for fixing a check that is misconfigured or unreachable. Null if the check works, whatever its verdict.
+/// </param>
 internal sealed record CheckAnswer(ReleaseVerdict Verdict, string Detail, string? Remedy = null)
 {
     public static CheckAnswer Unusable(string detail, string remedy) => new(ReleaseVerdict.Unknown, detail, remedy);
@@ -43,7 +45,10 @@ internal sealed record CheckAnswer(ReleaseVerdict Verdict, string Detail, string
         }
     }
 
-    /// <summary>Partial data proves nothing either way: it can lack the bad series, or make a sum too low.</summary>
+    /// <summary>
+    /// Returns a message if the query result might be partial, or null. Partial data can neither pass nor fail a check: it can omit the bad
+    /// series, or make a sum too low.
+    /// </summary>
     private static string? Warning(JsonElement root)
     {
         // VictoriaMetrics sets this flag. Prometheus and Thanos add a warning.
@@ -63,7 +68,7 @@ internal sealed record CheckAnswer(ReleaseVerdict Verdict, string Detail, string
             return new(ReleaseVerdict.Fail, Invariant($"returned {low[0].Value}, below min {check.Min}, for {Names(low)}"));
         if (Array.FindAll(all, static one => double.IsNaN(one.Value)) is [_, ..] undefined)
             return new(ReleaseVerdict.Unknown, $"returned NaN for {Names(undefined)}");
-        // A pass omits the values, because each change of a detail rewrites the decision at every site.
+        // Leave the values out of a passing result: every change to this text is committed and replicated to all sites.
         return all.Length == 0
             ? new(ReleaseVerdict.Unknown, "returned no data")
             : new(ReleaseVerdict.Pass, $"is within bounds for {all.Length} series");
@@ -77,7 +82,7 @@ internal sealed record CheckAnswer(ReleaseVerdict Verdict, string Detail, string
         return new Series($"{{{string.Join(", ", labels)}}}", ValueOf(series.GetProperty("value")));
     }
 
-    /// <param name="sample">[time, "value"].</param>
+    /// <param name="sample">A Prometheus sample, which is the JSON array [time, "value"].</param>
     private static double ValueOf(JsonElement sample) => double.Parse(
         sample.EnumerateArray().Last().ToString().Replace("Inf", "Infinity", StringComparison.Ordinal), CultureInfo.InvariantCulture);
 

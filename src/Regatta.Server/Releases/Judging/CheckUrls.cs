@@ -10,7 +10,7 @@ internal static partial class CheckUrls
     /// <summary>Hides the user information and the query string.</summary>
     public static string Redact(string url) => Credentials().Replace(url, "***");
 
-    /// <summary>The path of a webhook is often a credential, too.</summary>
+    /// <summary>Hides everything but the scheme, host and port, because the path of a webhook URL is often a secret too.</summary>
     public static string RedactWithPath(string url) =>
         new Uri(url).GetComponents(UriComponents.SchemeAndServer, UriFormat.UriEscaped) + "/***";
 
@@ -19,7 +19,7 @@ internal static partial class CheckUrls
         ? null
         : new("Basic", Convert.ToBase64String(Encoding.UTF8.GetBytes(Uri.UnescapeDataString(url.UserInfo))));
 
-    // Uri cannot parse a host that contains a variable.
+    // Uses a regex because System.Uri cannot parse a host that contains a variable such as $ring.
     [GeneratedRegex(@"(?<=^[^/]*//)[^/?#]*(?=@)|(?<=\?).+", RegexOptions.Singleline)]
     private static partial Regex Credentials();
 }

@@ -9,8 +9,10 @@ internal sealed class FailureStreaks
     private readonly Dictionary<(string Ring, int Check), long> _failures = [];
     private long _release;
 
-    /// <summary>Counts one result. An allowed failure neither restarts the bake nor lets the ring pass.</summary>
-    /// <param name="check">Its index in the plan.</param>
+    /// <summary>
+    /// Counts one check result. A failure within the allowed number does not restart the bake time, but keeps the release from moving on.
+    /// </summary>
+    /// <param name="check">The index of the check in the release plan.</param>
     public DatedEvidence Count(Decision decision, int check, Evidence result, TimeSpan now)
     {
         if (_release != decision.Release)

@@ -15,7 +15,9 @@ internal sealed class ReleaseChecks(HttpClient http, TimeProvider time)
 
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
 
-    /// <summary>Runs every check for every ring. A check that fails or has no data still works.</summary>
+    /// <summary>
+    /// Verifies that each check is usable by running it for every ring. An unhealthy or empty result still counts as usable.
+    /// </summary>
     /// <exception cref="ServerException">A check cannot be reached, or its answer cannot be used.</exception>
     public async Task ThrowIfUnusableAsync(string table, ReleasePlan plan, long release, CancellationToken cancellationToken)
     {
@@ -26,8 +28,8 @@ internal sealed class ReleaseChecks(HttpClient http, TimeProvider time)
             throw ServerError.Precondition($"the check {Describe(broken, answer)}; {answer.Remedy}").AtLine(broken.Line).ToException();
     }
 
-    /// <summary>Runs every check for the rings that have the release. Cancellation makes them unknown.</summary>
-    /// <param name="now">The date of the results.</param>
+    /// <summary>Runs every check for the rings that have the release. A cancelled check gets the verdict Unknown.</summary>
+    /// <param name="now">The monotonic time with which to stamp the results.</param>
     public async Task<DatedEvidence[]> RunAsync(
         Decision decision, FailureStreaks streaks, TimeSpan now, CancellationToken cancellationToken)
     {

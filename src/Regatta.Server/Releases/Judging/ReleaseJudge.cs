@@ -5,8 +5,8 @@ using Regatta.Server.Sites.Reports;
 namespace Regatta.Server.Releases.Judging;
 
 /// <summary>
-/// Gathers the evidence about one table's releases, for one term of one controller. Checks run in the background, so a slow one does not
-/// delay an abort by other evidence. Not thread-safe.
+/// Gathers the health evidence about one table's releases during one Raft term of this node as leader. External checks run in the
+/// background, so that a slow check does not delay an abort for other reasons. Not thread-safe.
 /// </summary>
 internal sealed class ReleaseJudge(SiteReports reports, SitePlacements sites, ReleaseChecks checks, TimeProvider time) : IAsyncDisposable
 {
@@ -18,8 +18,8 @@ internal sealed class ReleaseJudge(SiteReports reports, SitePlacements sites, Re
     private DatedEvidence[] _results = [];
     private Bake? _bake;
 
-    /// <summary>Does not wait for the network.</summary>
-    /// <param name="decision">Must have a release that has reached a ring.</param>
+    /// <summary>Judges the release from the evidence available now. Starts any checks that are due, but does not wait for them.</summary>
+    /// <param name="decision">The table's release state. Its current release must have reached a ring.</param>
     /// <param name="stopping">Also cancels the checks that this call starts.</param>
     public async Task<Bake> JudgeAsync(Decision decision, CancellationToken stopping)
     {
@@ -39,7 +39,9 @@ internal sealed class ReleaseJudge(SiteReports reports, SitePlacements sites, Re
 
     public async ValueTask DisposeAsync() => await _checking;
 
-    /// <summary>At least ten times per bake, if the controller asks that often.</summary>
+    /// <summary>
+    /// Whether to run the checks again: for a new release or ring, and then every tenth of the bake time, at most 10 s apart.
+    /// </summary>
     private bool AreChecksDue(Decision decision, TimeSpan now)
     {
         ulong intervalMs = Math.Min(decision.Plan.Rings.First(ring => ring.Name == decision.Ring).BakeMs / 10, LongestCheckIntervalMs);

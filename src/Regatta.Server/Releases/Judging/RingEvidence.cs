@@ -9,7 +9,7 @@ using Kind = Regatta.Protocol.V1Ext.Evidence.Types.Kind;
 namespace Regatta.Server.Releases.Judging;
 
 /// <summary>Turns the reports of one ring's sites into evidence about the release in progress.</summary>
-/// <param name="kept">Gets the ring's new rejections and numbers of readers.</param>
+/// <param name="kept">The stored evidence, to which this class adds the ring's new rejections and reader counts.</param>
 internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteReport[] sites, KeptEvidence kept, TimeSpan now)
 {
     private const uint DefaultMinSites = 90;
@@ -40,7 +40,7 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
 
         KeepReaders();
         TableFeedback current = FeedbackOf(_heard);
-        // The node that did not answer may have the readers that seem to be missing.
+        // Defer the verdict on readers if a node has not reported: readers that seem to be missing might be connected to it.
         yield return current.IsPartial ? Open(Kind.Readers, "waiting for a node that did not answer") : OfReaders(current);
         if (decision.Plan.Checks.Count == 0 && !HasPassed && !IsLast && !current.IsPartial)
             yield return OfProof(current.Proof);
@@ -55,15 +55,19 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
             yield return check;
     }
 
-    /// <summary>A recovery disturbs sites, readers and checks. A rejection still says that the release is bad.</summary>
+    /// <summary>
+    /// Returns the evidence about a release that a recovery has interrupted. Only rejections by applications count, because the recovery
+    /// itself disturbs sites, readers and checks.
+    /// </summary>
     public IEnumerable<DatedEvidence> OfInterrupted() => [OfApplications(ifRejected: Fail, ifDenied: Unknown)];
 
     /// <summary>The evidence about a rollback. Only applications that were healthy before it can reject it.</summary>
     public IEnumerable<DatedEvidence> OfRollback() => [OfApplications(ifRejected: HasPassed ? Pass : Unknown, ifDenied: Pass)];
 
     /// <summary>
-    /// A site is known to be silent only some seconds after its last report. In the first ring, the release could be the cause if it
-    /// started within those seconds. Other rings get it later.
+    /// Whether a site stopped reporting before the release could have affected it. In the first ring, the site must have been known to be
+    /// silent at the start, because the release might have broken it between two reports. Later rings get the release later, so for them a
+    /// last report before the start is enough.
     /// </summary>
     private bool WasSilentBefore(SiteReport site, DateTimeOffset clock) => Diagnosis.IsSilent(site) && !HasRelease(site)
         && (kept.SilentSites.Contains(site.Name) || (!IsFirst && site.HasAgeMs
@@ -116,7 +120,10 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
         static string Quote(Rejection rejection) => $" ({rejection.Application}: {rejection.Reason})";
     }
 
-    /// <summary>A node that restarts forgets its readers. The last ring may have thousands of sites, so it keeps only their sum.</summary>
+    /// <summary>
+    /// Stores the highest reader counts seen, because a node forgets its readers when it restarts. Counts are per site, except in the last
+    /// ring, which can have thousands of sites and stores only the total.
+    /// </summary>
     private void KeepReaders()
     {
         Dictionary<uint, ExpectedReaders> known = OwnReaders.ToDictionary(static one => one.Group);
@@ -134,7 +141,7 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
 
     private DatedEvidence OfReaders(TableFeedback current)
     {
-        // The readers of a silent site are taken to be as it last reported them. OfSites limits how many sites that can be.
+        // For a site that has stopped reporting, assume that its last reader counts still hold. OfSites limits the number of such sites.
         Dictionary<uint, ReaderGroup> heard = current.Groups.ToDictionary(static one => one.Id);
         Dictionary<uint, ReaderGroup> silent = FeedbackOf(sites.Where(Diagnosis.IsSilent)).Groups.ToDictionary(static one => one.Id);
         (string? lost, string? missing, string? unproven) = (null, null, null);
@@ -150,7 +157,7 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
             unproven ??= Excess(expected + live.Awaited - live.Survived - stale.Present, expected + live.Awaited);
         }
 
-        // Each of them may still reject.
+        // Wait for applications that have not answered yet, because any of them could still reject the release.
         if (current.Proof.Unanswered > 0)
             unproven ??= "applications";
         string turnover = heard.Values.Any(static one => one.LeftEarly > Math.Max(one.Before, 1))
@@ -163,7 +170,7 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
             : Dated(Kind.Readers, Pass, $"{heard.Values.Sum(static one => one.Present)} reading changed keys");
     }
 
-    /// <returns>Null if the plan tolerates the loss of so many readers.</returns>
+    /// <returns>A description of the loss, or null if the plan tolerates losing that many readers.</returns>
     private string? Excess(long count, long of) =>
         count * 100 > of * (_limits.HasMaxLostWatchersPercent ? _limits.MaxLostWatchersPercent : DefaultMaxLostWatchers)
             ? $"{count} of {of} readers of a changed key"
@@ -186,7 +193,7 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
 
     private TableFeedback FeedbackOf(IEnumerable<SiteReport> some) => FeedbackSums.Sum([.. some.SelectMany(OfThisRelease)]);
 
-    /// <summary>Evidence that lets the bake time run, but not end.</summary>
+    /// <summary>Creates pending evidence, which keeps the bake timer running but does not let the release leave the ring.</summary>
     private DatedEvidence Open(Kind kind, string detail) => Dated(kind, Pass, detail) with { Made = Verdicts.Never };
 
     private DatedEvidence Dated(Kind kind, ReleaseVerdict verdict, string detail) => new(

@@ -5,11 +5,14 @@ using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Server.Releases.Judging;
 
-/// <summary>Finds the sites of a ring, and what they serve, in the sites' reports. Pure.</summary>
+/// <summary>Uses the sites' health reports to find the sites of a ring and the release that each serves. No side effects.</summary>
 internal static class RingSites
 {
-    /// <summary>By name. A site that the plan names and that has never reported gets an empty report, so it counts as silent.</summary>
-    /// <param name="hasTable">Whether the site of that name may have the table. Others belong to no ring.</param>
+    /// <summary>
+    /// Returns the reports of a ring's sites, sorted by name. A site that the plan names but that has never reported gets an empty report,
+    /// so that it counts as silent.
+    /// </summary>
+    /// <param name="hasTable">Returns whether the named site is allowed to have the table. Sites that are not belong to no ring.</param>
     public static SiteReport[] Of(ReleasePlan plan, string ring, IReadOnlyList<SiteReport> reports, Func<string, bool> hasTable)
     {
         IEnumerable<SiteReport> missing = plan.Rings.SelectMany(static one => one.Sites).Where(static name => !name.EndsWith('*'))
@@ -26,7 +29,7 @@ internal static class RingSites
             Sites = { Of(decision.Plan, ring.Name, all, hasTable).Select(site => Describe(site, decision, ring)) },
         };
 
-    /// <summary>Whether all of the site's nodes that answered serve the ring's table with the ring's release.</summary>
+    /// <summary>Whether every node in the site's report serves the ring's target release, and does so from that ring's table.</summary>
     public static bool HasRelease(SiteReport site, string table, RingTarget ring) => ServedBy(site, table) is { Length: > 0 } served
         && served.All(one => one.Release == ring.Release && one.Source == StagedName.RingOf(table, ring.Name));
 
@@ -36,7 +39,7 @@ internal static class RingSites
         return new RingSite
         {
             Name = site.Name,
-            // After an abort, this shows the bad release for as long as any node has it.
+            // Take the highest id, so that an aborted release is shown for as long as any node still serves it.
             Release = served.Select(static one => one.Release).DefaultIfEmpty().Max(),
             IsCurrent = HasRelease(site, decision.Table, ring) && served.All(one => one.Hotfix >= decision.Hotfixes.LatestId()),
             IsSilent = Diagnosis.IsSilent(site),

@@ -4,18 +4,20 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Releases.Judging;
 
-/// <summary>One piece of evidence, with the time up to which it holds.</summary>
-/// <param name="Made">Monotonic, and no later than it was made. <see cref="Verdicts.Never"/>: it may still turn out to fail.</param>
+/// <summary>One observation about a release's health, and the time at which it was made.</summary>
+/// <param name="Made">
+/// A monotonic time at or before the observation. <see cref="Verdicts.Never"/> if the evidence is pending and could still fail.
+/// </param>
 internal sealed record DatedEvidence(Evidence Evidence, TimeSpan Made);
 
 /// <summary>A verdict on the release in progress.</summary>
 /// <param name="ProvenUntil">All evidence was made at this time or later.</param>
-/// <param name="Kept">What the decision should keep of the evidence.</param>
-/// <param name="IsHeld">As <see cref="Judgement.IsHeld"/>.</param>
+/// <param name="Kept">The part of the evidence to store in the table's release state.</param>
+/// <param name="IsHeld">Whether missing readers or a rejected rollback hold the release back; see <see cref="Judgement.IsHeld"/>.</param>
 internal sealed record Assessment(
     ReleaseVerdict Verdict, IReadOnlyList<Evidence> Evidence, TimeSpan ProvenUntil, KeptEvidence Kept, bool IsHeld);
 
-/// <summary>Weighs the evidence about a release (decision 0052). Pure.</summary>
+/// <summary>Combines the health evidence about a release into a verdict (docs/design/decisions/0052). No side effects.</summary>
 internal static class Verdicts
 {
     public static readonly TimeSpan Never = TimeSpan.MinValue;
@@ -23,8 +25,11 @@ internal static class Verdicts
     /// <summary>The rings that have been given the release: usually the current one, and all before it.</summary>
     public static IEnumerable<RingTarget> Reached(Decision decision) => decision.Rings.Where(ring => ring.Release == decision.Release);
 
-    /// <summary>Fails if any ring with the release fails, and passes only if all of them pass. A rollback never fails.</summary>
-    /// <param name="reports">With their ages at <paramref name="now"/> or later.</param>
+    /// <summary>
+    /// Computes a release's verdict: Fail if any ring that has the release fails, Pass if all pass, otherwise Unknown. A rollback never
+    /// fails.
+    /// </summary>
+    /// <param name="reports">The sites' reports. Their ages must have been measured at <paramref name="now"/> or later.</param>
     /// <param name="checks">The latest results of the plan's checks for this release.</param>
     /// <param name="clock">The time of day at <paramref name="now"/>.</param>
     public static Assessment Of(

@@ -6,7 +6,7 @@ namespace Regatta.Server.Releases.Steps;
 /// <param name="Name">The caller's name; null if Regatta acts by itself.</param>
 internal sealed record Actor(string? Name, string Message, DateTimeOffset Time)
 {
-    /// <summary>Whether a refusal may quote the table's values.</summary>
+    /// <summary>Whether the caller can read the whole table, so that error messages are allowed to quote its values.</summary>
     public bool SeesValues { get; init; }
 
     public CommandOrigin Origin => new(Name ?? "", Time.ToUnixTimeMilliseconds()) { Message = Message };

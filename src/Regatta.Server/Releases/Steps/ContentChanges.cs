@@ -13,7 +13,7 @@ internal static class ContentChanges
     public static ValueChange Of(KeyRecord? before, KeyRecord? after) =>
         ReleaseMessages.Change(WireBytes.Bytes((before ?? after)!.Key), ValueOf(before), ValueOf(after));
 
-    /// <summary>Reads both tables completely.</summary>
+    /// <summary>Returns the differences between two tables by scanning both in full.</summary>
     public static List<ValueChange> Between(ITableView before, ITableView after)
     {
         List<ValueChange> changes = [];
@@ -23,7 +23,7 @@ internal static class ContentChanges
     }
 
     /// <summary>The changes that bring back a completed release, apart from hotfixed keys.</summary>
-    /// <param name="to">As <see cref="RollbackRequest.To"/>.</param>
+    /// <param name="to">The release to return to, or 0 for the default; see <see cref="RollbackRequest.To"/>.</param>
     /// <exception cref="ServerException">No such release is kept, or it was rolled back.</exception>
     public static (long Release, List<ValueChange> Changes) OfRollback(StagedView table, Decision decision, long to)
     {
@@ -36,7 +36,7 @@ internal static class ContentChanges
             .Where(static change => change.OldValue() != change.NewValue())]);
     }
 
-    /// <returns>The stable release if there is nothing to undo.</returns>
+    /// <returns>The id of the release to return to. This is the current stable release if there is nothing to undo.</returns>
     private static long RollbackTarget(Decision decision, long to)
     {
         if (to == 0 && decision.IsRollingBack())

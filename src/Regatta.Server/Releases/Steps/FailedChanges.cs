@@ -6,11 +6,15 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Releases.Steps;
 
-/// <summary>What some changes have in common with the releases that were aborted or rolled back. Texts may quote values.</summary>
-/// <param name="Keys">The keys that get the same value as in such a release.</param>
-/// <param name="ReadThen">What the first ring was reading when those releases started.</param>
-/// <param name="Overlapped">How the latest release with one of these changes ended; null: there is none.</param>
-/// <param name="Repeated">How the latest release ended of which they repeat every change; null: there is none.</param>
+/// <summary>
+/// The overlap between proposed changes and earlier failed (aborted or rolled back) releases. The texts can quote table values.
+/// </summary>
+/// <param name="Keys">The keys that would get the same value as in a failed release.</param>
+/// <param name="ReadThen">The key ranges that clients in the first ring were reading when the overlapping releases started.</param>
+/// <param name="Overlapped">Describes the latest failed release that shares a change with the proposal, or null if there is none.</param>
+/// <param name="Repeated">
+/// Describes the latest failed release whose changes are all repeated in the proposal, or null if there is none.
+/// </param>
 internal sealed record FailedChanges(IReadOnlySet<ByteString> Keys, IReadOnlyList<ReadRange> ReadThen, string? Overlapped, string? Repeated)
 {
     public static ChangeHashes Hash(IEnumerable<ValueChange> changes)
@@ -21,12 +25,12 @@ internal sealed record FailedChanges(IReadOnlySet<ByteString> Keys, IReadOnlyLis
         return hashes;
     }
 
-    /// <param name="decision">The one in <paramref name="table"/>.</param>
+    /// <param name="decision">The release state that was read from <paramref name="table"/>.</param>
     public static FailedChanges Compare(StagedView table, Decision decision, IReadOnlyList<ValueChange> changes)
     {
         ILookup<(ulong, ulong), ByteString> proposed =
             changes.ToLookup(static change => (Hash(change.Key), Hash(change.NewValue())), static change => change.Key);
-        // A retry lacks the keys that were hotfixed since, and is still a retry.
+        // Ignore hotfixed keys: releases leave them out, and a retry of a failed release must still be recognized without them.
         HashSet<ulong> hotfixed = [.. decision.HotfixedKeys().Select(Hash)];
         HashSet<ByteString> keys = [];
         List<ReadRange> readThen = [];

@@ -5,36 +5,44 @@ using State = Regatta.Protocol.V1Ext.Release.Types.State;
 
 namespace Regatta.Server.Releases.Steps;
 
-// After a forced promotion, each table may have lost a different part of its history. The rings can then know more than the decision.
+// Recovers the release state after a forced promotion. Each table can lose a different amount of history, so the ring tables can have newer
+// release state than the staged table.
 internal sealed partial class NextDecision
 {
-    /// <summary>The table was restored or promoted. Only <see cref="Recover"/> is allowed.</summary>
+    /// <summary>
+    /// Whether the table was restored or the leader site has changed. If so, <see cref="Recover"/> is the only step allowed.
+    /// </summary>
     public bool NeedsRecovery => Decision.NeedsRecovery(Table.Break, Table.Epoch);
 
-    /// <summary>Merges what the rings know, and interrupts any unfinished release. Repeat while <see cref="NeedsRecovery"/>.</summary>
-    /// <param name="rings">The rings that exist, by name, read after their own history breaks.</param>
-    /// <param name="aborted">Further aborted releases: those known to rings from before a restore.</param>
-    /// <param name="above">As for <see cref="SetPlan"/>.</param>
+    /// <summary>
+    /// Merges the ring tables' release state into the staged table's, and interrupts any unfinished release. Commit and call again while
+    /// <see cref="NeedsRecovery"/> is true.
+    /// </summary>
+    /// <param name="rings">Views of the existing ring tables by ring name, each opened after that table's own history break.</param>
+    /// <param name="aborted">The ids of additional aborted releases, as recorded in ring tables from before a restore.</param>
+    /// <param name="above">A revision that the new decision's revision must exceed, as for <see cref="SetPlan"/>.</param>
     public void Recover(IReadOnlyDictionary<string, StagedView> rings, IEnumerable<long> aborted, long above)
     {
         Dictionary<string, RingState> states = rings.ToDictionary(static ring => ring.Key, static ring => ring.Value.ReadRingState());
-        // A ring ignores lower marks than its own, and may have that from a lost leader site whose clock was ahead.
+        // A ring ignores decisions with a lower mark (revision) than the last one it applied. That mark can come from a lost leader site
+        // whose clock was ahead, so choose a mark above those of all rings.
         Decision.Mark = Math.Max(Decision.Mark, Table.Staging.After(states.Values.Select(static state => state.Mark).Append(above).Max()));
         MarkAborted(
             [.. states.Values.SelectMany(static state => state.Aborted).Union(aborted).Where(id => id > Decision.Stable)],
             "the reason was lost in a restore or a promotion");
 
-        // Older hotfixes that the decision lacks were ended by a release.
+        // Recover only hotfixes newer than the stable release. An older one that is missing here was superseded by a release.
         foreach (Hotfix fix in states.Values.SelectMany(static state => state.Hotfixes).Where(fix => fix.Id > Decision.Stable))
         {
             if (!Decision.Hotfixes.Any(known => known.Key == fix.Key && known.Id >= fix.Id))
                 Override(fix);
         }
 
-        // Unknown releases are compared with the table's keys, so the hotfixes must be committed first.
+        // Commit the recovered hotfixes first, because Adopt reconstructs lost releases by comparing the rings with the table's keys.
         if (_writes.Count > 0)
             return;
-        // A planned promotion loses nothing, so the targets stay.
+        // Adopt the releases that the rings hold only after a history break. A planned promotion loses nothing, so no ring's target
+        // changes.
         foreach (RingTarget ring in Decision.Rings.Where(ring => rings.ContainsKey(ring.Name) && Decision.HistoryBreak != Table.Break))
             ring.Release = Adopt(states[ring.Name].Release, rings[ring.Name]);
 

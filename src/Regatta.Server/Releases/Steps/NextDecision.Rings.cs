@@ -5,7 +5,7 @@ using EventKind = Regatta.Protocol.V1Ext.ReleaseEvent.Types.Kind;
 
 namespace Regatta.Server.Releases.Steps;
 
-// The way of a release from ring to ring. Invariant: unless it is interrupted, a release in progress has a deadline.
+// Moves a release from ring to ring. Invariant: a release in progress has a deadline unless it is interrupted.
 internal sealed partial class NextDecision
 {
     private static readonly TimeSpan TimeForEvidence = TimeSpan.FromMinutes(10);
@@ -18,13 +18,16 @@ internal sealed partial class NextDecision
     public void Judge(Judgement judgement, KeptEvidence kept)
     {
         RequireRelease();
-        // Readers that come and go must not fill the log.
+        // Do not log Held twice in a row, so that readers that come and go cannot fill the release log.
         if (judgement.IsHeld && Decision.Judgement is not { IsHeld: true } && Decision.Log[^1].Kind != EventKind.Held)
             Log(EventKind.Held);
         (Decision.Judgement, Decision.Kept) = (judgement, kept);
     }
 
-    /// <summary>Moves on from the current ring, which must hold the release. A person can skip a pause, but not an approval.</summary>
+    /// <summary>
+    /// Moves the release past its current ring, which must already have it. A manual promotion can override a pause, but not a required
+    /// approval.
+    /// </summary>
     public void Pass()
     {
         RequireRunning();
@@ -124,7 +127,7 @@ internal sealed partial class NextDecision
 
     private void RequireSecondPerson(string act)
     {
-        // A caller without a name could be anyone.
+        // If the caller or the author is anonymous, assume that they are the same person.
         bool mayBeAuthor = _actor.Name == Current.Author || _actor.Name is "" || Current.Author is "";
         if (Decision.Plan.SecondPerson && Current.RollbackTo == 0 && mayBeAuthor)
             throw Refusal($"was started by '{Current.Author}', and its plan requires a second person; ask someone else to {act}");

@@ -10,9 +10,11 @@ internal sealed partial class NextDecision
 {
     private const int MostReasonCharacters = 400;
 
-    /// <summary>Replaces any release in progress with a rollback. If that rollback is already running, it only continues.</summary>
-    /// <param name="changes">From <see cref="ContentChanges.OfRollback"/>, like the target.</param>
-    /// <param name="now">All rings get it at once.</param>
+    /// <summary>
+    /// Replaces any release in progress with a rollback. If the same rollback is already in progress, continues it instead.
+    /// </summary>
+    /// <param name="changes">The rollback's changes, as returned with <c>target</c> by <see cref="ContentChanges.OfRollback"/>.</param>
+    /// <param name="now">Whether to send the rollback to all rings at once.</param>
     public void RollBack(long target, IReadOnlyList<ValueChange> changes, bool now)
     {
         if (Decision.Find(Decision.Release)?.RollbackTo != target)
@@ -42,7 +44,7 @@ internal sealed partial class NextDecision
         + (person is { Length: > 0 } ? $" by {person}" : "")
         + (reason.Length > 0 ? $": {string.Concat(reason.EnumerateRunes().Take(MostReasonCharacters))}" : "");
 
-    /// <param name="changes">Of the rollback that is being completed.</param>
+    /// <param name="changes">The changes of the rollback that is being completed.</param>
     private void RememberRolledBack(ValueChange[] changes)
     {
         Release rollback = Current;
@@ -50,7 +52,7 @@ internal sealed partial class NextDecision
         foreach (Release release in Decision.Completed().Where(one => !one.IsRolledBack && ContentOf(one) > rollback.RollbackTo))
         {
             release.IsRolledBack = true;
-            // A change to the value that the table is getting back cannot be repeated, and would make every retry look different.
+            // Leave out changes that set the very value being restored. No retry could contain them, so no retry would be recognized.
             IEnumerable<ValueChange> undone = Table.ReadChanges(release.Id).Where(change => change.NewValue() != Restored(change.Key));
             Remember(release, undone, Ending("rolled back", rollback.Author, rollback.Message));
         }

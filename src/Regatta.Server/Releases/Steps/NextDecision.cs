@@ -9,8 +9,9 @@ using State = Regatta.Protocol.V1Ext.Release.Types.State;
 namespace Regatta.Server.Releases.Steps;
 
 /// <summary>
-/// The state machine of releases. Takes a step from the decision in a view of a staged table, and yields the command that commits it by
-/// compare-and-swap. Has no clock and proposes nothing, so simulations run the same code. Not thread-safe.
+/// The state machine of releases. Applies a step to a staged table's decision (the record of what each ring should contain), and builds the
+/// command that commits the result by compare-and-swap. Has no clock and proposes nothing, so simulations run the same code. Not
+/// thread-safe.
 /// </summary>
 /// <remarks>
 /// Invariant: the staged table's keys are the stable release with all hotfixes. A step that is not allowed in the current phase throws a
@@ -22,7 +23,7 @@ internal sealed partial class NextDecision
     private const int KeptAborted = 3;
     private const int KeptEntries = 100;
 
-    // Every decision and every command to a ring repeats all hotfixes.
+    // The total size of hotfixes is limited because all of them are written again with every release step and ring update.
     private const int MostHotfixBytes = 256 << 10;
 
     private readonly Actor _actor;
@@ -38,17 +39,18 @@ internal sealed partial class NextDecision
 
     public StagedView Table { get; }
 
-    /// <summary>The decision, with the steps taken so far.</summary>
+    /// <summary>The table's release state, including the uncommitted steps applied through this object.</summary>
     public Decision Decision { get; }
 
-    /// <summary>What those steps have added to the log.</summary>
+    /// <summary>The events that the steps applied through this object have added to the release log.</summary>
     public List<ReleaseEvent> Events { get; } = [];
 
     public bool IsStaged => Decision.Plan is not null;
 
-    /// <summary>Stages the table, or replaces its plan.</summary>
+    /// <summary>Turns on staged releases for the table, or replaces its release plan.</summary>
     /// <param name="above">
-    /// The mark will be higher. Must be at least every ring's revision, so that a slot that is used again repeats no revision.
+    /// The plan is committed at a revision above this one. Must be at least every ring table's revision, so that a new ring that reuses an
+    /// old ring's slot does not repeat its revision numbers.
     /// </param>
     public void SetPlan(string table, ReleasePlan plan, long above)
     {
@@ -71,16 +73,18 @@ internal sealed partial class NextDecision
         Decision.Phase = ReleasePhase.Removing;
     }
 
-    /// <param name="source">Says where the content comes from. The other fields are filled in.</param>
-    /// <param name="changes">Against <see cref="Table"/>, in key order.</param>
-    /// <param name="known">What the sites' reports say at the start.</param>
+    /// <param name="source">
+    /// A template for the release that says where its content comes from. This method fills in the other fields.
+    /// </param>
+    /// <param name="changes">The release's changes relative to <see cref="Table"/>, in key order.</param>
+    /// <param name="known">The baseline from the sites' reports at the start: which sites are silent, and which keys have readers.</param>
     public void Start(Release source, IReadOnlyList<ValueChange> changes, KeptEvidence known)
     {
         RequireIdle();
         string? repeated = FailedChanges.Compare(Table, Decision, changes).Repeated;
         if (repeated is not null && !source.IsInsisted)
         {
-            // The audit log gets only the first line.
+            // The details can quote values, so they go on the second line, which the audit log omits.
             throw ServerError.Precondition("these changes have failed before; correct them, or use `regatta release start --insist`"
                 + (_actor.SeesValues ? $"\n  {repeated}" : "")).ToException();
         }
@@ -91,7 +95,7 @@ internal sealed partial class NextDecision
 
     public void Abort() => Abort(_actor.Message);
 
-    /// <param name="draftRevision">The revision at which the draft got the keys.</param>
+    /// <param name="draftRevision">The draft's revision at which the hotfix was written to it.</param>
     public void Hotfix(IEnumerable<Hotfix> keys, long draftRevision)
     {
         foreach (Hotfix key in keys)
@@ -110,7 +114,7 @@ internal sealed partial class NextDecision
         Log(EventKind.Lifted);
     }
 
-    /// <summary>Call this before writing a hotfix to the draft.</summary>
+    /// <summary>Throws if the keys would exceed the size limit for hotfixes. Call this before writing a hotfix to the draft.</summary>
     public void RequireRoomFor(IEnumerable<Hotfix> keys)
     {
         if (keys.UnionBy(Decision.Hotfixes, static fix => fix.Key).Sum(static fix => (long)fix.CalculateSize()) > MostHotfixBytes)
@@ -156,7 +160,7 @@ internal sealed partial class NextDecision
     {
         RequireRelease();
         Log(EventKind.Aborted, reason);
-        // After a recovery, rings can hold different unfinished releases.
+        // Abort all unfinished releases: after a recovery, different rings can hold different ones.
         MarkAborted([.. Decision.Releases.Where(static one => one.State == State.InProgress).Select(static one => one.Id)], reason);
         Decision.Kept = null;
         End();
@@ -219,13 +223,16 @@ internal sealed partial class NextDecision
             Decision.Log.RemoveAt(0);
     }
 
-    /// <summary>If a release is kept, so are all later completed ones. <see cref="RingCommands"/> and rollbacks rely on that.</summary>
+    /// <summary>
+    /// Drops old releases. Invariant: if a release is kept, so are all later completed ones. <see cref="RingCommands"/> and rollbacks rely
+    /// on this.
+    /// </summary>
     private void Prune()
     {
         long oldest = Decision.Completed().TakeLast(KeptCompleted).First().Id;
         Release[] surplus = [.. Decision.Releases.Where(static release => release.State == State.Aborted).SkipLast(KeptAborted)];
         Forget(release => release.Id < oldest || surplus.Contains(release));
-        // Every release that can still be rolled back to contains these.
+        // Drop lifted hotfixes that are older than all kept releases: every possible rollback target already includes them.
         RemoveAll(Decision.Hotfixes, fix => fix.IsLifted && fix.Id < oldest);
     }
 

@@ -5,7 +5,7 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Releases.Steps;
 
 /// <summary>How far a table's release has come, and whether it needs attention.</summary>
-/// <param name="LateRing">A ring that is missing or has not applied the decision; null if there is none.</param>
+/// <param name="LateRing">A ring whose table is missing or has not applied the latest release step, or null if there is none.</param>
 internal sealed record ReleaseProgress(Decision Decision, string? LateRing, DateTimeOffset Now)
 {
     private static readonly TimeSpan RingUpdateLimit = TimeSpan.FromMinutes(10);

@@ -7,17 +7,20 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Releases.Steps;
 
 /// <summary>
-/// Makes the commands that bring a ring into agreement with a decision. Any number of nodes may propose them at any time, even for an
-/// outdated decision. Pure.
+/// Builds the commands that update a ring table to match a decision, the record of what each ring should contain. It is safe for any node
+/// to propose them at any time, even for an outdated decision. No side effects.
 /// </summary>
 internal static class RingCommands
 {
-    /// <summary>Whether a ring has what this decision or a later one asks of it. Recording an abort is what fences a ring.</summary>
+    /// <summary>
+    /// Whether a ring table is up to date with this release state or a later one. The aborted releases must match too, because recording an
+    /// abort is what keeps a delayed update from installing that release.
+    /// </summary>
     public static bool Agrees(RingState ring, Decision decision, RingTarget target) => ring.Mark >= decision.Mark
         || (ring.Release.Id == target.Release && ring.Aborted.Equals(decision.Aborted) && ring.Hotfixes.Equals(decision.Hotfixes));
 
-    /// <param name="decision">The one in <paramref name="table"/>.</param>
-    /// <returns>Null if the ring agrees, or if a promotion or a recovery has to finish first.</returns>
+    /// <param name="decision">The release state that was read from <paramref name="table"/>.</param>
+    /// <returns>Null if the ring table is already up to date, or if a promotion or a recovery has to finish first.</returns>
     public static ReleaseCommand? Update(StagedView table, Decision decision, RingTarget target, StagedView ring, DateTimeOffset now)
     {
         RingState held = ring.ReadRingState();
@@ -31,18 +34,21 @@ internal static class RingCommands
         {
             Operations = [.. Writes(table, decision, target.Release, ring, held)
                 .OrderBy(static one => one.Key.Memory, KeyComparer.Instance).Select(static one => StagedView.Write(one.Key, one.Value))],
-            // A recovery can take a release back before it is aborted. The abort would then find nothing to retract.
+            // Hide the old release from watches if it was aborted, and also if the ring moves back to an older release. A recovery can do
+            // that before the abort, which would then have nothing to retract.
             Retracts = decision.Aborted.Contains(held.Release.Id) || held.Release.Id > target.Release,
             Origin = CauseOf(decision, target, held, now).Origin,
         };
     }
 
-    /// <summary>The first command of a ring, which begins as a copy of the staged table and so holds the stable release.</summary>
+    /// <summary>
+    /// Builds the first command of a ring table, which starts as a copy of the staged table and so holds the stable release.
+    /// </summary>
     public static ReleaseCommand Fork(StagedView copy, int slot)
     {
         Decision decision = copy.ReadDecision()!;
         Staging staging = copy.Staging with { Slot = slot, Fork = copy.Keys.Revision };
-        // The copied decision may still have to be applied, but no earlier one.
+        // Use Mark - 1, so that the new ring table still accepts an update for the copied release state, but none for an earlier state.
         RingState state = StateOf(decision, decision.Stable, decision.Mark - 1);
         return copy.Command(staging.After(copy.Keys.Revision), staging, [StagedView.RecordOf(state), .. DeleteChanges(decision)]);
     }
@@ -66,7 +72,7 @@ internal static class RingCommands
         Lazy<Dictionary<ByteString, ValueChange>> released =
             new(() => target == decision.Stable ? [] : table.ReadChanges(target).ToDictionary(static change => change.Key));
 
-        // In the three usual cases, only hotfixed keys are looked up. In a large table, each lookup reads a block.
+        // The three common cases use the recorded changes and look up only hotfixed keys, because each lookup can cost a block read.
         if (held.Release.Id == target)
             return LookUp(hotfixed.Except(held.Hotfixes.Intersect(decision.Hotfixes).Select(static fix => fix.Key)));
         if (held.Release.Id == decision.Stable)
@@ -85,7 +91,9 @@ internal static class RingCommands
             !overridden.Contains(key) && released.Value.TryGetValue(key, out ValueChange? change) ? change.NewValue() : table.Get(key);
     }
 
-    /// <summary>Covers all keys in which the ring can differ from the staged table, apart from hotfixes.</summary>
+    /// <summary>
+    /// Returns changes that include every key in which the ring table might differ from the staged table, apart from hotfixes.
+    /// </summary>
     private static IEnumerable<ValueChange> UnlikeStable(StagedView table, Decision decision, StagedView ring, RingState held)
     {
         if (decision.Find(held.Release.Id) is not { } known)
@@ -94,7 +102,7 @@ internal static class RingCommands
         return (known.State == Release.Types.State.Completed ? since : since.Append(known)).SelectMany(one => table.ReadChanges(one.Id));
     }
 
-    /// <summary>For <c>regatta kv history</c>.</summary>
+    /// <summary>Returns the author and message that <c>regatta kv history</c> shows for an update of a ring table.</summary>
     private static Actor CauseOf(Decision decision, RingTarget target, RingState held, DateTimeOffset now)
     {
         if (held.Release.Id < target.Release && decision.Find(target.Release) is { } release)
@@ -103,7 +111,8 @@ internal static class RingCommands
             ? (ReleaseEvent.Types.Kind.Hotfixed, "hotfix")
             : (ReleaseEvent.Types.Kind.Aborted, $"abort of release {held.Release.Id}");
         ReleaseEvent? cause = decision.Log.LastOrDefault(entry => entry.Kind == kind);
-        // Regatta's own reason may quote any value, and the reader of one key can see that key's history.
+        // Omit the reason for an automatic step. It can quote any value, and a client that can read just one key would see it in the
+        // history.
         return new Actor(cause?.Author, Titled(title, cause is { HasAuthor: true } ? cause.Message : ""), now);
 
         static string Titled(string title, string message) => message.Length == 0 ? title : $"{title}: {message}";

@@ -4,12 +4,15 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Server.Releases.Steps;
 
 /// <summary>
-/// Uses a decision's log as the queue of its webhook, so an event is queued by the commit that makes it true. An event that leaves the log
-/// before it is delivered counts as dropped. Pure.
+/// Uses a table's release log as its webhook queue, so that an event is queued in the same commit as the step that it reports. An event
+/// that is trimmed from the log before delivery counts as dropped. No side effects.
 /// </summary>
 internal static class WebhookQueue
 {
-    /// <summary>Appends an event to the log. A new webhook begins with the event of its plan, and a changed one keeps its queue.</summary>
+    /// <summary>
+    /// Appends an event to the release log. Delivery to a newly added webhook starts with this event. A webhook that was only changed keeps
+    /// its undelivered events.
+    /// </summary>
     public static void Append(Decision decision, ReleaseEvent entry)
     {
         long last = decision.Log.LastOrDefault()?.Sequence ?? 0;

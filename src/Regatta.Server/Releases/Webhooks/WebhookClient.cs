@@ -10,7 +10,7 @@ using Regatta.Server.Releases.Steps;
 
 namespace Regatta.Server.Releases.Webhooks;
 
-/// <summary>Posts events to the webhooks of plans. Thread-safe.</summary>
+/// <summary>Posts release events to the webhook that a release plan configures. Thread-safe.</summary>
 internal sealed partial class WebhookClient(HttpClient http, ServerOptions options, TimeProvider time, ILogger<WebhookClient> logger)
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(15);
@@ -62,7 +62,8 @@ internal sealed partial class WebhookClient(HttpClient http, ServerOptions optio
         }
         catch (Exception e) when (!cancellationToken.IsCancellationRequested)
         {
-            // Any error that escaped would restart the controller, and so the bake. Its message can quote the URL or the response.
+            // Catch everything, because an exception would restart the controller and with it the bake time. Do not report the exception's
+            // message, which can quote the URL or the response.
             return $"the receiver cannot be reached: {CauseOf(e)}";
         }
     }

@@ -27,16 +27,16 @@ internal sealed record WebhookMessage(string Id, string Body)
                 ["message"] = entry.Message,
             },
         };
-        // A restore or a forced promotion can give a sequence number to a second event.
+        // Include the time in the id, because sequence numbers can be reused after a restore or a forced promotion.
         byte[] hash = SHA256.HashData(Encoding.UTF8.GetBytes(Invariant($"{table}/{entry.Sequence}/{entry.TimeMs}")));
         return new WebhookMessage("msg_" + Convert.ToHexStringLower(hash.AsSpan(0, 16)), body.ToJsonString());
 
-        // A string, because JavaScript rounds large numbers.
+        // Release ids are sent as strings, because JavaScript rounds large numbers.
         static string? ReleaseId(long id) => id == 0 ? null : Invariant($"{id}");
     }
 
     /// <summary>The header <c>webhook-signature</c>, with one signature for each secret.</summary>
-    /// <param name="timestamp">Of this attempt, in seconds since 1970.</param>
+    /// <param name="timestamp">The time of this delivery attempt, in Unix seconds.</param>
     public string Sign(IEnumerable<byte[]> secrets, long timestamp)
     {
         byte[] content = Encoding.UTF8.GetBytes(Invariant($"{Id}.{timestamp}.{Body}"));

@@ -46,7 +46,7 @@ internal static class FeedMessages
         };
     }
 
-    /// <exception cref="ServerException">It is invalid.</exception>
+    /// <exception cref="ServerException">The epoch's ids are not 16 bytes long.</exception>
     public static SiteEpoch Epoch(Protocol.Mvcc.SiteEpoch? epoch) => epoch is null or { Site.Length: 16, By.Length: 16 }
         ? CommandMessages.Read(epoch)
         : throw ServerError.Invalid("invalid epoch: its ids must be 16 bytes").ToException();

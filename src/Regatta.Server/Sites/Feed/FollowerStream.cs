@@ -14,10 +14,12 @@ internal sealed class FollowerStream(Call call, Authorizer access, AccessControl
 {
     private const int MostSubscriptions = 1 << 16;
 
-    /// <summary>Beyond one per table: for the catalogue, and for subscriptions that are about to end.</summary>
+    /// <summary>
+    /// Subscriptions allowed in addition to one per table, to cover the catalogue and subscriptions that are about to end.
+    /// </summary>
     private const int SpareSubscriptions = 64;
 
-    /// <summary>A message takes updates of further tables while it is smaller than this.</summary>
+    /// <summary>Updates of further tables are added to a message until it reaches this size.</summary>
     private const int FullBytes = 64 << 10;
 
     private readonly Action _reauthorize = access.AuthorizeStream(call);
@@ -25,7 +27,7 @@ internal sealed class FollowerStream(Call call, Authorizer access, AccessControl
     private readonly Channel<bool> _work = Channel.CreateBounded<bool>(1);
     private readonly SentWatermarks _sent = new();
 
-    /// <summary>Served round-robin. Guarded by itself.</summary>
+    /// <summary>The subscriptions that might have something to send, served round-robin. Lock the list to access it.</summary>
     private readonly LinkedList<Subscription> _due = [];
 
     private ReceivedProbe? _probe;
@@ -34,7 +36,7 @@ internal sealed class FollowerStream(Call call, Authorizer access, AccessControl
 
     public bool HasDueTables => _due.Count > 0;
 
-    /// <summary>Applies a request, except for its probe.</summary>
+    /// <summary>Applies a request's subscriptions, credits and cancellations. Its watermark probe is handled separately.</summary>
     public void Take(FollowRequest request)
     {
         if (request.MaxMessageBytes > 0)
@@ -44,7 +46,7 @@ internal sealed class FollowerStream(Call call, Authorizer access, AccessControl
             Subscription added = new(wanted.Id, wanted.Credit, MarkDue);
             if (_subscriptions.Count >= MostSubscriptions || !_subscriptions.TryAdd(wanted.Id, added))
                 throw ServerError.Invalid($"a stream may have {MostSubscriptions} subscriptions, each with its own id").ToException();
-            // The stream goes on, because an honest follower may know more tables than this node.
+            // Fail only this subscription and not the stream, because a follower can legitimately know more tables than this node.
             if (_subscriptions.Count > gate.TableCount + SpareSubscriptions)
                 added.Fail(ServerError.Unavailable("the stream has more subscriptions than this node has tables"));
             else
@@ -57,7 +59,7 @@ internal sealed class FollowerStream(Call call, Authorizer access, AccessControl
             Remove(id);
     }
 
-    /// <summary>Replaces a probe that has not been answered yet.</summary>
+    /// <summary>Schedules the answer to a probe (a request for watermarks), replacing any earlier probe that is still unanswered.</summary>
     public void Answer(ReceivedProbe probe)
     {
         Volatile.Write(ref _probe, probe);
@@ -67,8 +69,8 @@ internal sealed class FollowerStream(Call call, Authorizer access, AccessControl
     public ValueTask<bool> WaitForWorkAsync(CancellationToken ending) =>
         HasDueTables ? ValueTask.FromResult(true) : _work.Reader.ReadAsync(ending);
 
-    /// <returns>Null: no probe waits.</returns>
-    /// <exception cref="ServerException">The site may no longer follow.</exception>
+    /// <returns>Null if the follower has no unanswered request for watermarks.</returns>
+    /// <exception cref="ServerException">The follower site has lost the right to follow.</exception>
     public Watermarks? NextWatermarks()
     {
         _reauthorize();
@@ -78,7 +80,7 @@ internal sealed class FollowerStream(Call call, Authorizer access, AccessControl
         if (ReferenceEquals(policy, _checked.Policy) && probe.Round.Generation == _checked.Generation)
             return _sent.Changes(probe);
 
-        // Idle subscriptions, too, must end if their tables may no longer be sent.
+        // The rules or tables have changed. Recheck all subscriptions, so that idle ones also end if they are no longer allowed.
         _checked = (policy, probe.Round.Generation);
         foreach ((_, Subscription subscription) in _subscriptions)
             MarkDue(subscription);

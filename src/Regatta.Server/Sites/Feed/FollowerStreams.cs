@@ -10,12 +10,14 @@ internal sealed class FollowerStreams(
     Authorizer access, AccessControl rules, TableFeeds gate, SharedFeeds feeds, WatermarkRounds rounds, Freshness freshness,
     TimeProvider time) : IDisposable
 {
-    /// <summary>A follower takes 2.5 seconds of silence for a stalled stream.</summary>
+    /// <summary>Must stay well below 2.5 seconds, after which a follower considers a silent stream stalled.</summary>
     private static readonly TimeSpan HeartbeatInterval = TimeSpan.FromSeconds(1);
 
     private readonly StreamAdmission _admission = new(time);
 
-    /// <summary>Streams take turns to read changelogs, so that hundreds that catch up leave threads for writes.</summary>
+    /// <summary>
+    /// Limits concurrent changelog reads, so that hundreds of followers catching up cannot take all threads away from writes.
+    /// </summary>
     private readonly SemaphoreSlim _turns = new(Math.Max(2, Environment.ProcessorCount / 2));
 
     /// <summary>Serves a stream until its requests end.</summary>
@@ -53,7 +55,7 @@ internal sealed class FollowerStreams(
             stream.Take(request);
             if (request.Probe == 0)
                 continue;
-            // A new node takes the revisions of its first watermarks as the point at which its tables have arrived.
+            // The first probe needs fresh watermarks: a new node starts serving its tables once they reach these revisions.
             stream.Answer(new ReceivedProbe(request.Probe, rounds.Microseconds(received) + 1, await rounds.CurrentAsync(isFirstProbe)));
             isFirstProbe = false;
         }

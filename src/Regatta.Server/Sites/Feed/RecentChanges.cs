@@ -5,8 +5,8 @@ using Regatta.Replication.Feed;
 namespace Regatta.Server.Sites.Feed;
 
 /// <summary>One read of a changelog, ready to be sent to any follower at the same position.</summary>
-/// <param name="Item">Without its commands.</param>
-/// <param name="Next">With <paramref name="Chain"/>, the position after it.</param>
+/// <param name="Item">The feed item, with its commands removed because they are stored in encoded form.</param>
+/// <param name="Next">The next revision to read. Together with <paramref name="Chain"/>, it is the position after these changes.</param>
 internal sealed record EncodedChanges(FeedItem Item, ByteString Commands, long Next, ChainHash? Chain);
 
 /// <summary>
@@ -17,7 +17,7 @@ internal sealed class RecentChanges
 {
     private const int MostBytes = 8 << 20;
 
-    /// <summary>Counted for each entry besides its changes. It also bounds their number.</summary>
+    /// <summary>The overhead charged for each cache entry in addition to its changes. It also limits the number of entries.</summary>
     private const int EntryBytes = 2 << 10;
 
     private readonly Dictionary<FeedPosition, EncodedChanges> _byPosition = [];

@@ -3,19 +3,20 @@ using Regatta.Replication;
 
 namespace Regatta.Server.Sites.Feed;
 
-/// <summary>A probe, and the round that answers it.</summary>
-/// <param name="ReceivedUs">When it arrived, rounded up.</param>
+/// <summary>A follower's request for freshness watermarks (a probe), and the collected watermarks that answer it.</summary>
+/// <param name="ReceivedUs">When the probe arrived, in microseconds, rounded up.</param>
 internal sealed record ReceivedProbe(ulong Number, long ReceivedUs, WatermarkRound Round);
 
 /// <summary>
-/// Makes the deltas of one stream. Invariant: the follower has exactly the rows of round <c>_round</c> for <c>_tables</c>. Not thread-safe.
+/// Tracks the watermarks sent on one stream, so that only changes need to be sent. Invariant: for the tables in <c>_tables</c>, the
+/// follower has exactly the watermarks of round <c>_round</c>. Not thread-safe.
 /// </summary>
 internal sealed class SentWatermarks
 {
     private HashSet<ulong> _tables = [];
     private long _round;
 
-    /// <summary>The delta while the set of tables stays the same. Visits only the rows that have changed.</summary>
+    /// <summary>Returns the watermarks that have changed since the last answer, assuming that the set of tables is the same.</summary>
     public Watermarks Changes(ReceivedProbe probe)
     {
         WatermarkRound round = probe.Round;
@@ -32,7 +33,10 @@ internal sealed class SentWatermarks
         return delta;
     }
 
-    /// <summary>The delta after the node's tables or the follower's rights may have changed.</summary>
+    /// <summary>
+    /// Selects the follower's tables again, and returns the changed, added and withdrawn watermarks. Use this when the node's tables or the
+    /// follower's rights might have changed.
+    /// </summary>
     public Watermarks Reselect(ReceivedProbe probe, Func<string, bool> mayHave)
     {
         TableWatermark[] selected = [.. probe.Round.Rows.Where(row => mayHave(row.Table)).Select(static row => row.Watermark)];

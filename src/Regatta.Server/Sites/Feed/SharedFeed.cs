@@ -9,8 +9,8 @@ using Regatta.Tables;
 namespace Regatta.Server.Sites.Feed;
 
 /// <summary>
-/// What all subscriptions of one table share: read barriers, the wait for the next revision, and encoded changes. Its two tasks end when
-/// they have nobody to serve, or with the table's group. Thread-safe.
+/// Shares read barriers, the wait for the next revision, and encoded changes among all subscriptions of one table. Its two background tasks
+/// end when no subscription needs them, or when the table's Raft group stops. Thread-safe.
 /// </summary>
 internal sealed partial class SharedFeed(ServedTable table, RecentChanges recent, int batchBytes, TimeProvider time, ILogger logger)
 {
@@ -68,7 +68,7 @@ internal sealed partial class SharedFeed(ServedTable table, RecentChanges recent
     }
 
     /// <param name="isFirst">The position has not been compared with this table yet.</param>
-    /// <param name="wantedBytes">The follower wants no larger batch. It gets at least one revision.</param>
+    /// <param name="wantedBytes">The follower's limit on the batch size. At least one revision is returned, even if it is larger.</param>
     public EncodedChanges Read(FeedPosition position, bool isFirst, long wantedBytes)
     {
         int bytes = (int)Math.Clamp(wantedBytes, 1, batchBytes);
@@ -90,7 +90,9 @@ internal sealed partial class SharedFeed(ServedTable table, RecentChanges recent
         }
     }
 
-    /// <summary>The error that ends one subscription; null: the exception is a bug.</summary>
+    /// <summary>
+    /// Converts an exception to the error that ends a subscription. Null if the exception is unexpected, which indicates a bug.
+    /// </summary>
     public ServerError? ErrorOf(Exception e)
     {
         if (ServerError.OfStorage(e) is not { } unreadable)
@@ -99,11 +101,14 @@ internal sealed partial class SharedFeed(ServedTable table, RecentChanges recent
         return unreadable;
     }
 
-    // A snapshot of another history may have replaced the table since the changes were read.
+    // Checks that cached changes are still valid: a snapshot with a different history might have replaced the table since.
     private bool IsInHistory(EncodedChanges known) => known.Next - 1 <= table.Group.Reader.Revision
         && table.Group.Reader.ReadChain(known.Next - 1) is { Found: true } here && here.Chain == known.Chain;
 
-    /// <summary>A follower may have a later state than this node. All that join during one barrier share the next one.</summary>
+    /// <summary>
+    /// Starts new subscriptions after a read barrier, because a follower might be ahead of this node. All subscriptions that join during
+    /// one barrier share the next one.
+    /// </summary>
     private async Task PassBarriersAsync()
     {
         while (TakeJoining() is { Length: > 0 } joined)

@@ -8,7 +8,7 @@ namespace Regatta.Server.Sites.Feed;
 /// <summary>Gives each table its <see cref="SharedFeed"/>, which lives as long as the table. Thread-safe.</summary>
 internal sealed class SharedFeeds(ServerOptions options, TimeProvider time, ILogger<SharedFeeds> logger)
 {
-    /// <summary>Other tables and watermarks wait for a batch, so it is small.</summary>
+    /// <summary>Batches are kept small, because other tables and watermarks on the same stream wait while a batch is sent.</summary>
     private const int MostBatchBytes = 256 << 10;
 
     private readonly ConditionalWeakTable<ServedTable, SharedFeed> _feeds = [];

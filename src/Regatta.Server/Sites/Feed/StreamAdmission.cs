@@ -3,15 +3,15 @@ using System.Collections.Concurrent;
 namespace Regatta.Server.Sites.Feed;
 
 /// <summary>
-/// Admits the new streams of follower nodes in the order of their arrival, at a rate that this node can carry. A stream has one of a few
-/// places for a second, and longer while it waits for this node to send its backlog. Thread-safe.
+/// Limits the rate at which new follower streams start, admitting them in order of arrival. Each new stream holds one of a fixed number of
+/// slots for a second, or longer while this node is still sending its backlog. Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0053.</remarks>
 internal sealed class StreamAdmission(TimeProvider time) : IDisposable
 {
     private const int Places = 50;
 
-    // A slow link must not keep other sites out.
+    // Limits how long a stream holds its admission slot, so that a slow link cannot keep other sites out.
     private const int MostIntervals = 5;
 
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
@@ -21,9 +21,9 @@ internal sealed class StreamAdmission(TimeProvider time) : IDisposable
     /// <summary>Limits the slots of each identity, so that a stolen key can neither take all of them nor fill the queue.</summary>
     private readonly ConcurrentDictionary<string, SemaphoreSlim> _shares = new();
 
-    /// <summary>Waits for a place, and completes when it is free again.</summary>
-    /// <param name="identity">Of a site that may follow; null: sites have none.</param>
-    /// <param name="admit">Called when the stream has its place.</param>
+    /// <summary>Waits for an admission slot, admits the stream, and completes when the slot has been released.</summary>
+    /// <param name="identity">The identity of the calling follower site. Null if sites have no identities.</param>
+    /// <param name="admit">Called when the stream has acquired a slot.</param>
     public async Task RunAsync(string? identity, Action admit, Func<bool> hasBacklog, CancellationToken ending)
     {
         await (identity is null ? QueueAsync() : WithAsync(_shares.GetOrAdd(identity, static _ => new(Places / 2)), QueueAsync, ending));

@@ -5,7 +5,10 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Sites.Feed;
 
-/// <summary>One table on one stream: a position and a credit. It has neither a task nor a timer.</summary>
+/// <summary>
+/// A follower's subscription to one table on a stream: its changelog position and its flow-control credit. It runs no task or timer of its
+/// own.
+/// </summary>
 /// <param name="markDue">Makes the stream's sender call <see cref="Next"/>.</param>
 internal sealed class Subscription(ulong id, long credit, Action<Subscription> markDue)
 {
@@ -13,7 +16,10 @@ internal sealed class Subscription(ulong id, long credit, Action<Subscription> m
 
     private long _credit = credit;
 
-    /// <summary>The credit after the latest grant. It limits batches, so that a follower with little memory gets small ones.</summary>
+    /// <summary>
+    /// The flow-control credit, in bytes, after the latest grant. It caps the batch size, so that a follower with little memory gets small
+    /// batches.
+    /// </summary>
     private long _granted = credit;
     private long _toldCompacted = NotTold;
     private FeedPosition _position;
@@ -24,7 +30,7 @@ internal sealed class Subscription(ulong id, long credit, Action<Subscription> m
     private volatile bool _hasPassedBarrier;
     private volatile bool _hasCaughtUp;
 
-    /// <summary>Its place in the stream's queue; null: it is not due.</summary>
+    /// <summary>This subscription's entry in the stream's send queue, or null if it is not queued.</summary>
     public LinkedListNode<Subscription>? Place { get; set; }
 
     public bool IsClosed { get; private set; }
@@ -51,7 +57,7 @@ internal sealed class Subscription(ulong id, long credit, Action<Subscription> m
         }
     }
 
-    /// <summary>A read barrier that began after <see cref="Open"/> has succeeded.</summary>
+    /// <summary>Allows sending to start. Call this when a read barrier that began after <see cref="Open"/> has succeeded.</summary>
     public void Start()
     {
         _hasPassedBarrier = true;
@@ -79,7 +85,7 @@ internal sealed class Subscription(ulong id, long credit, Action<Subscription> m
     }
 
     /// <summary>The next update; null: there is none, or no credit. Only the stream's sender calls it.</summary>
-    /// <param name="mostBytes">A larger revision ends the subscription.</param>
+    /// <param name="mostBytes">The size limit of an update. A revision that exceeds it ends the subscription with an error.</param>
     public TableUpdate? Next(long mostBytes)
     {
         try

@@ -23,7 +23,7 @@ internal sealed class TableFeeds(
     Authorizer access, ServedTables tables, RelayGate gate, SiteLeadership leadership, IGroupHost groups, CallDeadlines deadlines,
     TableReconciler reconciler, ServerOptions options, TimeProvider time)
 {
-    /// <summary>The value that Go Regatta uses.</summary>
+    /// <summary>The size of a snapshot chunk, the same as in Go Regatta.</summary>
     private const int ChunkBytes = 1 << 20;
 
     // The catalogue is replicated like a table, under a name that no table can have.
@@ -33,12 +33,14 @@ internal sealed class TableFeeds(
 
     public int TableCount => tables.Snapshot.Tables.Count;
 
-    /// <summary>The views of snapshots and backups. A slow follower costs one chunk and its view.</summary>
+    /// <summary>
+    /// Limits the number of read views open for snapshots and backups. A slow receiver ties up only one view and one chunk.
+    /// </summary>
     public ViewLimit Snapshots { get; } = new((int)options.ReplicationMaxSnapshots, "Snapshot.Stream");
 
     /// <summary>A table's changes from a position on.</summary>
     /// <param name="follows">The stream waits for further changes instead of ending.</param>
-    /// <param name="isForPromotion">The caller catches up before its forced promotion.</param>
+    /// <param name="isForPromotion">Whether the calling site is catching up in preparation for its forced promotion.</param>
     public async IAsyncEnumerable<PulledItem> ChangesAsync(
         Call call, ByteString name, FeedPosition position, bool follows, bool isForPromotion,
         [EnumeratorCancellation] CancellationToken cancellationToken)
@@ -54,7 +56,10 @@ internal sealed class TableFeeds(
         }
     }
 
-    /// <summary>Call it after reading the item, so that no release is sent without a retraction that this node had by then.</summary>
+    /// <summary>
+    /// Adds the table's current state to a feed item. Call this after reading the item, so that the changes of a staged release are always
+    /// sent together with any abort that this node knew of at that time.
+    /// </summary>
     public static PulledItem WithState(FeedItem item, ServedTable table) => new(item, table.Group.Reader.Revision, table.Incarnation)
     {
         Compacted = table.Group.Reader.Compacted,
@@ -62,7 +67,9 @@ internal sealed class TableFeeds(
     };
 
     /// <summary>Finds a table that this node may send to the caller.</summary>
-    /// <returns>With a check to call before each message, which throws if that is no longer so.</returns>
+    /// <returns>
+    /// The table, and a check to run before each message. The check throws if the table can no longer be sent to the caller.
+    /// </returns>
     public (ServedTable Table, Action<FeedItem> Check) Admit(Call call, ByteString name, FeedPosition position)
     {
         Action reauthorize = access.AuthorizeStream(call, Needed(name));
@@ -82,8 +89,8 @@ internal sealed class TableFeeds(
     }
 
     /// <summary>
-    /// If the caller has a later incarnation of an admitted table, waits until this node has opened all tables of the leader site. A node
-    /// that merely lags then fails the check of <see cref="Admit"/>, instead of fencing the caller.
+    /// If the caller has a newer incarnation of the table (it was recreated), waits until this node has opened all of its site's tables. A
+    /// node that merely lags then fails the check from <see cref="Admit"/>, instead of reporting a divergence.
     /// </summary>
     public async Task CatchUpAsync(Call call, ServedTable table, FeedPosition position)
     {
@@ -94,7 +101,7 @@ internal sealed class TableFeeds(
         }
     }
 
-    /// <summary>Why this node may send neither changes nor watermarks of a table; null: it may.</summary>
+    /// <summary>Returns why this node must not send a table's changes or watermarks, or null if sending is allowed.</summary>
     /// <param name="followed">The latest epoch that the caller knows.</param>
     public ServerError? Refusal(ServedTable table, SiteEpoch followed) =>
         table != Catalogue && table.Group.Withheld is not null ? ServerError.TableClosed
@@ -123,7 +130,9 @@ internal sealed class TableFeeds(
         await SendAsync(table, isBackup: true, reauthorize, send, cancellationToken);
     }
 
-    /// <summary>Every site gets the catalogue. A table needs a placement that covers it.</summary>
+    /// <summary>
+    /// The access needed to replicate a table. Every site gets the catalogue, but other tables must be allowed for the site.
+    /// </summary>
     private static RequiredAccess[] Needed(ByteString name) => name == CatalogueName ? [] : [RequiredAccess.Replicate(name.ToStringUtf8())];
 
     private async Task SendAsync(
@@ -185,11 +194,13 @@ internal sealed class TableFeeds(
     }
 
     /// <summary>
-    /// Releases the changelog that was kept for a follower that started after this revision, once it has been sent all changes.
+    /// Stops retaining the changelog for a follower that subscribed after the given revision. Call this once it has caught up.
     /// </summary>
     public void Unpin(ServedTable table, long revision) => groups.Pins.Release(table.Group.GroupId, revision);
 
-    /// <summary>The follower may have a later state than a node that lags, and must not get an older one.</summary>
+    /// <summary>
+    /// Waits for a read barrier, so that a lagging node does not send a follower an older state than the follower already has.
+    /// </summary>
     private async Task BarrierAsync(Call call, ServedTable table)
     {
         using CallDeadline deadline = deadlines.Start(call);
@@ -202,13 +213,13 @@ internal sealed class TableFeeds(
         return (FindForPromotion(name), _ => reauthorize());
     }
 
-    // Any site answers, also without a majority: what a node has applied was committed at the leader site.
+    // Any site can serve a promotion, even without a quorum, because everything a node has applied was committed at the leader site.
     private ServedTable FindForPromotion(ByteString name) =>
         name == CatalogueName && tables.Closed is null ? Catalogue : tables.GetOpen(name);
 
     private ServedTable Find(ByteString name, SiteEpoch followed)
     {
-        // Only the leader site knows that a table does not exist.
+        // A relay reports an unknown table as not yet replicated, because only the leader site can know that it does not exist.
         if (!leadership.Leads && name != CatalogueName && name.Length <= TableName.MaxLength && tables.Find(name) is null)
             throw gate.Explain(RelayRefusal.NotArrived, name.ToStringUtf8()).ToException();
         ServedTable table = name == CatalogueName && tables.Closed is null ? Catalogue : tables.Get(name);

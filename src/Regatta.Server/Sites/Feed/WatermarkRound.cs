@@ -8,37 +8,40 @@ namespace Regatta.Server.Sites.Feed;
 /// <summary>A table's latest watermark, with its time in microseconds.</summary>
 internal readonly record struct KnownWatermark(string Table, long Incarnation, long Revision, ChainHash Chain, long TimeUs);
 
-/// <param name="ChangedIn">The number of the round since which the message has been the same.</param>
+/// <param name="ChangedIn">The number of the round in which this table's watermark message last changed.</param>
 internal sealed record WatermarkRow(string Table, TableWatermark Watermark, long ChangedIn);
 
-/// <summary>The watermarks of all tables that a node may send, as all its streams share them. Immutable.</summary>
+/// <summary>The freshness watermarks of all tables that this node can send, collected once for all follower streams. Immutable.</summary>
 internal sealed record WatermarkRound(ByteString History)
 {
-    /// <summary>The common time covers the tables whose times are this close to the median. So one that is stuck ages no other.</summary>
-    /// <remarks>The times of healthy tables differ by up to a Raft heartbeat and a collection.</remarks>
+    /// <summary>
+    /// Tables whose watermark times are this close to the median share one timestamp. The rest carry their own, so that a stuck table does
+    /// not make the others look stale.
+    /// </summary>
+    /// <remarks>The times of healthy tables differ by up to one Raft heartbeat plus one watermark collection.</remarks>
     private const long SpreadUs = 500_000;
 
     public long Number { get; private init; }
 
-    /// <summary>Changes whenever the set of rows, or of tables that may be sent, does.</summary>
+    /// <summary>Increases whenever a row is added or removed, or the set of tables that this node can send changes.</summary>
     public long Generation { get; private init; }
 
-    /// <summary>Not later than the time of any row that has none of its own.</summary>
+    /// <summary>The shared timestamp of all rows that do not carry their own. It is never later than their actual times.</summary>
     public long TimeUs { get; private init; }
 
-    /// <summary>The most recently changed first.</summary>
+    /// <summary>One row per table, with the most recently changed first.</summary>
     public ImmutableArray<WatermarkRow> Rows { get; private init; } = [];
 
     /// <summary>The latest epoch that the node knows. <see cref="Generation"/> changes with it.</summary>
     public SiteEpoch Epoch { get; init; }
 
-    /// <summary>Why the node serves no followers; null: it does.</summary>
+    /// <summary>The reason why this node does not serve followers, or null if it serves them.</summary>
     public ServerError? Refusal { get; init; }
 
-    /// <summary>What the rows say, in the order of the tables. One array, so that a round without changes touches little memory.</summary>
+    /// <summary>The rows' values, in table order. They are kept in one array, so that checking for changes touches little memory.</summary>
     private (Content Content, WatermarkRow Row)[] Contents { get; init; } = [];
 
-    /// <param name="haveTablesChanged">Other tables may be sent than in this round.</param>
+    /// <param name="haveTablesChanged">Whether the set of tables that this node can send has changed since this round.</param>
     public WatermarkRound Next(List<KnownWatermark> known, bool haveTablesChanged)
     {
         long[] times = [.. known.Select(static one => one.TimeUs)];
@@ -75,7 +78,7 @@ internal sealed record WatermarkRound(ByteString History)
         };
     }
 
-    /// <summary>A <see cref="TableWatermark"/> as a value.</summary>
+    /// <summary>The fields of a <see cref="TableWatermark"/> message, as an immutable struct for comparisons.</summary>
     private readonly record struct Content(long Incarnation, long Revision, ChainHash Chain, long? OwnTimeUs)
     {
         public static Content Of(KnownWatermark known, long median) =>

@@ -6,17 +6,20 @@ using Regatta.Server.Sites.Staleness;
 namespace Regatta.Server.Sites.Feed;
 
 /// <summary>
-/// Visits all tables once for the probes of all streams. It only passes watermarks on: at a relay they are those of the leader site, with
-/// the times that they had when they arrived. Thread-safe.
+/// Gathers the freshness watermarks of all tables in one pass (a round) that all follower streams share. It creates no watermarks: a relay
+/// passes on those of the leader site, with their times unchanged. Thread-safe.
 /// </summary>
 internal sealed class WatermarkRounds(
     ServedTables tables, TableCatalogue catalogue, TableFeeds gate, SharedFeeds feeds, SiteLeadership leadership,
     WatermarkCollector collector, FreshnessProbes probes, TimeProvider time)
 {
-    /// <summary>Above the default <c>replication.probe-interval</c>, so that a probe seldom has to make a round.</summary>
+    /// <summary>
+    /// How long a round of watermarks is reused. Longer than the default <c>replication.probe-interval</c>, so that a follower's request
+    /// rarely has to build a new round.
+    /// </summary>
     private static readonly TimeSpan Lifetime = TimeSpan.FromMilliseconds(300);
 
-    /// <summary>Rounds are made ahead for this long after a probe.</summary>
+    /// <summary>How long after a follower's last request for watermarks this node keeps preparing them in advance.</summary>
     private static readonly TimeSpan WantedFor = TimeSpan.FromSeconds(2);
 
     private readonly long _origin = time.GetTimestamp();
@@ -34,11 +37,13 @@ internal sealed class WatermarkRounds(
     /// </summary>
     public Task RunAsync(CancellationToken cancellationToken) => probes.RunAsync(MakeIfWanted, cancellationToken);
 
-    /// <summary>A timestamp as the time of a message, rounded down.</summary>
+    /// <summary>
+    /// Converts a local timestamp to the unit used in messages: microseconds since this object was created, rounded down.
+    /// </summary>
     public long Microseconds(long timestamp) =>
         (long)Math.Floor((timestamp - _origin) * ((double)TimeSpan.MicrosecondsPerSecond / time.TimestampFrequency));
 
-    /// <param name="mustBeNew">Collects the watermarks now.</param>
+    /// <param name="mustBeNew">Whether to gather the watermarks now instead of reusing a recent round.</param>
     /// <exception cref="ServerException">The node does not serve.</exception>
     public async ValueTask<WatermarkRound> CurrentAsync(bool mustBeNew)
     {
@@ -92,6 +97,6 @@ internal sealed class WatermarkRounds(
         return _round.Next(_known, haveChanged) with { Refusal = gate.Refusal(gate.Catalogue, now.Epoch), Epoch = now.Epoch };
     }
 
-    /// <summary>What a round saw of a table.</summary>
+    /// <summary>A table's state when watermarks were last gathered, used to detect changes.</summary>
     private readonly record struct Visit(ServedTable Table, bool IsServed, long Revision, long Compacted);
 }

@@ -8,11 +8,11 @@ using Regatta.Server.Sites.Members;
 namespace Regatta.Server.Sites.FollowerSite;
 
 /// <summary>
-/// Holds back the changes of all tables while this site does not follow the catalogue. The catalogue has the access rules, and new data
-/// must not meet old rules. An upstream may return with another history at any time, so each new stream waits for a new verdict.
-/// Thread-safe.
+/// Pauses the replication of all tables while the catalogue is not being replicated. The catalogue holds the access rules, and new data
+/// must not be served under outdated rules. An upstream can come back with a different history at any time, so each new stream waits for a
+/// fresh check of the catalogue. Thread-safe.
 /// </summary>
-/// <param name="status">Of this node's puller of the catalogue; null: another node pulls it.</param>
+/// <param name="status">Returns the catalogue's replication status on this node, or null if another node pulls the catalogue.</param>
 internal sealed class CatalogueGate(
     Func<PullStatus?> status, TableCatalogue catalogue, SiteLeadership leadership, SiteRpc rpc, ServerOptions options, TimeProvider time,
     ILogger<CatalogueGate> logger)
@@ -27,19 +27,21 @@ internal sealed class CatalogueGate(
 
     private volatile Look _last = new(Reason: "", time.GetTimestamp());
 
-    // Timestamps: of the last change of the reason, and of the last call that needed a newer verdict.
+    // The timestamps of the last change in the reason for pausing, and of the last call to Hold that needed a fresh check.
     private long _closed = time.GetTimestamp();
     private long _asked = long.MinValue;
 
-    /// <summary>The error for a command that needs new data, if only an operator can open the gate.</summary>
+    /// <summary>
+    /// The error for commands that need new data while replication is paused until an operator intervenes. Otherwise null.
+    /// </summary>
     public ServerError? Refusal => _last.Reason is { Length: > 0 } reason && !IsNeedless
         ? ServerError.Precondition($"{reason}; `regatta status` shows what to do")
         : null;
 
     private bool IsNeedless => leadership.Leads || catalogue.FollowsGoRegatta;
 
-    /// <summary>Null: a table may take new data.</summary>
-    /// <param name="answered">Timestamp of the first answer of the stream that has the data.</param>
+    /// <summary>Returns the reason why a table must wait before applying new data, or null if it can proceed.</summary>
+    /// <param name="answered">The timestamp of the first response on the stream that delivered the data.</param>
     public PullHold? Hold(long answered)
     {
         if (_last.Admits(answered))
@@ -59,13 +61,13 @@ internal sealed class CatalogueGate(
     /// <summary>Runs until it is cancelled.</summary>
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(LookAsync, [leadership.Changed, _wanted], time, logger, stopping);
 
-    /// <summary>What this node's puller says about the catalogue.</summary>
-    /// <returns>Null: nothing yet.</returns>
+    /// <summary>Decides whether tables must pause, based on the catalogue's replication status on this node.</summary>
+    /// <returns>Null if this node cannot tell yet.</returns>
     public CatalogueVerdict? Verdict() => status() switch
     {
         { State: PullState.Following } or { State: PullState.CatchingUp, Reason: "", LeaderSiteRevision: > 0 } => new CatalogueVerdict(),
         { State: PullState.Fenced or PullState.LeaderBehind } => new CatalogueVerdict { Hold = Stopped },
-        // The upstream may return with another history, and with all data that was written since.
+        // Pause in these states too: the upstream might come back with a different history, and send data written under other rules.
         { State: PullState.Snapshot or PullState.Refused or PullState.LeaderUnreachable } => new CatalogueVerdict { Hold = "" },
         _ => null,
     };
@@ -86,7 +88,7 @@ internal sealed class CatalogueGate(
         if (verdict is not null)
             Become(new Look(verdict.HasHold ? verdict.Hold : null, began));
 
-        // Most holds end within a round trip.
+        // While tables are paused, recheck quickly at first and then back off, because most pauses end within a round trip.
         long asked = Volatile.Read(ref _asked);
         TimeSpan waited = time.GetElapsedTime(Math.Max(_closed, asked));
         return _last.Admits(asked)
@@ -102,8 +104,8 @@ internal sealed class CatalogueGate(
             _changed.Raise();
     }
 
-    /// <param name="Reason">Null: the site followed the catalogue.</param>
-    /// <param name="Began">A timestamp from before the verdict.</param>
+    /// <param name="Reason">The reason to pause, or null if the check found that the catalogue is being replicated.</param>
+    /// <param name="Began">The timestamp at which the check started.</param>
     private sealed record Look(string? Reason, long Began)
     {
         public bool Admits(long answered) => Reason is null && Began >= answered;

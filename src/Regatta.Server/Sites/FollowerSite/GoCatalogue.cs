@@ -26,15 +26,15 @@ internal sealed partial class GoCatalogue(
     private volatile PullStatus? _status;
     private ImmutableHashSet<string> _leftOut = [];
 
-    /// <summary>The tables of this site that the last list lacked.</summary>
+    /// <summary>The local tables that were missing from the leader site's latest list of tables.</summary>
     private CatalogueTable[] _unlisted = [];
 
-    /// <summary>Null: another node does it, or there was no answer yet.</summary>
+    /// <summary>The status of polling the leader site's list of tables. Null if another node polls, or if there is no result yet.</summary>
     public PullStatus? Status => Leads ? _status : null;
 
     private bool Leads => catalogue.Group.LeaderNodeId == options.RaftNodeId;
 
-    /// <summary>Runs until cancelled. Two nodes may run it at the same time: each change has a condition.</summary>
+    /// <summary>Runs until cancelled. It is safe for two nodes to run this at once, because each catalogue change is conditional.</summary>
     public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(
         async token =>
         {
@@ -84,11 +84,11 @@ internal sealed partial class GoCatalogue(
         }
         catch (OperationCanceledException) when (cancellationToken.IsCancellationRequested)
         {
-            // The node stops.
+            // The node is shutting down.
         }
         catch (Exception e)
         {
-            // Expected errors are handled before.
+            // Only unexpected errors get here.
             LogFailed(e);
             Become(PullState.Refused, "the leader site's list of tables could not be read: " + e.Message);
         }
@@ -96,7 +96,7 @@ internal sealed partial class GoCatalogue(
         return AskAgain;
     }
 
-    /// <returns>Why this site does not have the listed tables yet; null: it has.</returns>
+    /// <returns>Null if this site now has the listed tables, otherwise the reason why not.</returns>
     private async Task<string?> MatchAsync(IReadOnlyList<string> names, CancellationToken cancellationToken)
     {
         LeaveOut(names);
@@ -104,7 +104,7 @@ internal sealed partial class GoCatalogue(
         if (!barrier.Succeeded)
             return barrier.Reason ?? "the catalogue has no leader";
         string? trouble = null;
-        // A table that fails does not keep the others from being followed.
+        // Continue after a failure, so that one table does not block the replication of the others.
         foreach (string name in names.Where(name => !_leftOut.Contains(name)))
             trouble = await FollowAsync(name, cancellationToken) ?? trouble;
         CatalogueTable[] before = _unlisted;
@@ -119,13 +119,13 @@ internal sealed partial class GoCatalogue(
         return trouble;
     }
 
-    /// <returns>Why this site does not have the leader site's present table of that name; null: it has.</returns>
+    /// <returns>Null if the local table now matches the leader site's table of that name, otherwise the reason why not.</returns>
     private async Task<string?> FollowAsync(string name, CancellationToken cancellationToken)
     {
         try
         {
             long shard = await leader.GoNode.ShardAsync(name, cancellationToken);
-            // A lower shard is that of a node that lags. The table's puller reports it.
+            // Ignore a shard id lower than ours, which comes from a lagging Go Regatta node. The table's puller reports the mismatch.
             if (catalogue.Find(name) is var present && present?.GoShard >= shard)
                 return null;
             if (await ChangeAsync(seen => catalogue.FollowShardAsync(seen, name, shard, cancellationToken)) is { } reason)
@@ -140,9 +140,9 @@ internal sealed partial class GoCatalogue(
         }
     }
 
-    /// <summary>Makes a change, unless this site is promoted before it.</summary>
-    /// <param name="propose">Gets the catalogue's revision, at which alone the change is applied.</param>
-    /// <returns>Why it was not made; null: it was.</returns>
+    /// <summary>Changes the catalogue, unless this site is promoted first.</summary>
+    /// <param name="propose">Proposes the change, on the condition that the catalogue is still at the given revision.</param>
+    /// <returns>Null on success, otherwise the reason for the failure.</returns>
     private async Task<string?> ChangeAsync(Func<long, ValueTask<ProposalOutcome>> propose)
     {
         long seen = catalogue.Group.Reader.Revision;
@@ -160,7 +160,7 @@ internal sealed partial class GoCatalogue(
             LogLeftOut(Shown(name), TableName.Problem(name)!);
     }
 
-    // The name comes from outside: it may be long and contain any characters.
+    // Truncates and escapes a name for the log. It comes from another site, so it can be long and contain any characters.
     private static string Shown(string name) =>
         JsonEncodedText.Encode(name.AsSpan(0, Math.Min(name.Length, TableName.MaxLength))).ToString();
 

@@ -13,8 +13,9 @@ namespace Regatta.Server.Sites.FollowerSite;
 
 /// <summary>Gets the changes and snapshots of tables from a leader site that runs Go Regatta. Thread-safe.</summary>
 /// <remarks>
-/// Its streams do not say which table of a name they come from. So the same node is asked for the table's shard before a stream, and again
-/// before anything of the stream is used. Shard ids only grow: if both answers are the expected id, the stream is of that shard.
+/// Go Regatta's streams identify a table only by name, so they do not reveal that it was recreated. This class therefore asks the same node
+/// for the table's shard id before opening a stream, and again before using its data. Shard ids only grow, so if both answers are the
+/// expected id, the data belongs to that shard.
 /// </remarks>
 internal sealed class GoLeaderSite(
     IRemoteSites sites, ServedTables served, IGroupHost groups, NodeDirectory directory, ServerOptions options)
@@ -28,7 +29,8 @@ internal sealed class GoLeaderSite(
         string table, FeedPosition position, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
         (ServedTable here, IGoNode node) = (Find(table, position.Incarnation), sites.GoNode);
-        // If a Regatta node answers at the address, its stream shows that, and the puller fences the table.
+        // Fail on a shard mismatch only if the peer really runs Go Regatta. Otherwise the puller detects the wrong kind of leader site from
+        // the stream, and stops replicating the table.
         if (await FindOtherShardAsync(node, here, cancellationToken) is { } other && (await TablesAsync(cancellationToken)).History is null)
             throw other;
         await foreach (PulledItem item in node.ChangesAsync(table, position, cancellationToken))
@@ -65,7 +67,7 @@ internal sealed class GoLeaderSite(
     /// <summary>The leader site's content of a table, with every write that it had acknowledged before the call.</summary>
     /// <exception cref="LeaderSiteException">There is no answer, or the leader site has another table of that name.</exception>
     /// <exception cref="InvalidDataException">The snapshot is damaged or incomplete.</exception>
-    /// <exception cref="IOException">It cannot be stored.</exception>
+    /// <exception cref="IOException">The snapshot cannot be written to disk.</exception>
     public async Task<ReceivedSnapshot> SnapshotAsync(ServedTable table, CancellationToken cancellationToken)
     {
         ReceivedSnapshot snapshot =

@@ -39,8 +39,8 @@ internal sealed partial class PullHandover(
         long[] reaching = await WhoReachesAsync(due[0].Name, cancellationToken);
         for (int i = 0; i < due.Count && reaching.Length > 0; i++)
         {
-            // Time has passed since the check. A puller that has its connection back must keep its group: a pending "adopt" command would
-            // be lost.
+            // Check again, because the puller might have reconnected in the meantime. Moving the leadership then could lose a pending
+            // `regatta table adopt` command.
             if (IsCutOff(due[i]))
                 await MoveAsync(due[i], reaching[i % reaching.Length], cancellationToken);
         }
@@ -48,7 +48,9 @@ internal sealed partial class PullHandover(
 
     private bool IsCutOff(PullTarget target) => status(target.Group.GroupId)?.State == PullState.LeaderUnreachable;
 
-    /// <summary>Groups whose pullers have had no connection for long enough. After a try they wait as long again.</summary>
+    /// <summary>
+    /// Returns the tables whose pullers have been cut off for long enough to move their Raft leadership, and resets their timers.
+    /// </summary>
     private List<PullTarget> Due()
     {
         List<PullTarget> due = [];

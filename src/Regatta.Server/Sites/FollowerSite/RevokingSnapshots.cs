@@ -10,9 +10,10 @@ using Regatta.Tables;
 namespace Regatta.Server.Sites.FollowerSite;
 
 /// <summary>
-/// Fetches snapshots from the leader site, but the catalogue of a new leader site only after that site has repeated this site's
-/// <see cref="Revocations"/>. So a trusted site never accepts a token again that it knew as revoked. After a crash it still has its own
-/// catalogue, and sends them again. Before that it also gets history breaks above this site's revisions. Thread-safe.
+/// Fetches snapshots from the leader site. Before fetching the catalogue of a new leader site, it has that site apply this site's
+/// <see cref="Revocations"/>, so that a trusted site never again accepts a token that it knew was revoked. After a crash, the old catalogue
+/// is still in place and the revocations are sent again. It also asks the leader site to jump past this site's revisions (history breaks).
+/// Thread-safe.
 /// </summary>
 internal sealed partial class RevokingSnapshots(
     LeaderSiteSnapshots snapshots, IRemoteSites sites, SiteLeadership leadership, ServedTables served, AccessControl access,
@@ -21,19 +22,21 @@ internal sealed partial class RevokingSnapshots(
     public async Task<InstallCommand> StageAsync(
         ITableGroup group, string table, Incarnation incarnation, long leastRevision, CancellationToken cancellationToken)
     {
-        // The successor in a planned handover gives up nothing, and the site that it pulls from changes no rules any more.
+        // Only the catalogue of a new leader site needs the extra steps. The successor in a planned handover skips them too: it discards
+        // nothing, and the former leader site no longer changes rules.
         if (group.GroupId != CatalogueKeys.CatalogueGroup || group.Reader.Epoch >= leadership.Latest
             || leadership.Latest.Site == leadership.Site)
             return await snapshots.StageAsync(group, table, incarnation, leastRevision, cancellationToken);
 
         long read = group.Reader.Revision;
         long repeated = await SendAsync(group.Reader, incarnation.History, cancellationToken);
-        // Only a catalogue that is given up may be replaced by an older one.
+        // History breaks are needed only if local changes might be discarded: the snapshot need not be newer than our catalogue, or the
+        // promotion was forced.
         if (leastRevision <= read || leadership.Latest.IsForced)
             await AskForBreaksAsync(cancellationToken);
         InstallCommand install =
             await snapshots.StageAsync(group, table, incarnation, Math.Max(leastRevision, repeated), cancellationToken);
-        // A node of this site that has not heard of the new leader site yet may still accept a revocation.
+        // Fail if the catalogue has changed: a node that has not heard of the new leader site might have accepted another revocation.
         return group.Reader.Revision == read ? install : throw new IOException("this site's catalogue has changed meanwhile");
     }
 
@@ -46,7 +49,7 @@ internal sealed partial class RevokingSnapshots(
         foreach (ServedTable table in served.Snapshot.Tables.Where(static table => table.HasArrived))
         {
             long revision = table.Group.Reader.Revision;
-            // A current table follows the new leader site already.
+            // Skip tables that already follow the new leader site, and tables whose revisions have never jumped.
             if (leadership.IsCurrent(table) || table is { First: 0, Group.Reader.Break.Revision: 0 })
                 continue;
             try

@@ -41,7 +41,7 @@ internal sealed class SiteFollower
     private readonly TimeProvider _time;
     private readonly ILogger _logger;
 
-    /// <summary>The epoch for which this node has an upstream; null: it has none.</summary>
+    /// <summary>The epoch (the period of one leader site) in which this node can pull changes. Null if the node has no upstream.</summary>
     private volatile StrongBox<SiteEpoch?> _followed = new();
 
     private ImmutableArray<Uri> _upstream;
@@ -71,7 +71,7 @@ internal sealed class SiteFollower
 
     public CatalogueGate Gate { get; }
 
-    /// <summary>The node knows where to pull from.</summary>
+    /// <summary>Whether this node knows where to pull changes from.</summary>
     public bool HasUpstream => _followed.Value is not null;
 
     /// <summary>What the node waits for before it serves its tables; null: nothing.</summary>
@@ -111,7 +111,7 @@ internal sealed class SiteFollower
         : groupId == CatalogueKeys.CatalogueGroup ? _goCatalogue.Status
         : _goPuller.Status(groupId);
 
-    /// <summary>As <see cref="TablePuller.Adopt"/>.</summary>
+    /// <summary>Lets the leader site's copy replace a diverged table. See <see cref="TablePuller.Adopt"/>.</summary>
     public ServerError? Adopt(long groupId)
     {
         if (_catalogue.FollowsGoRegatta)
@@ -142,7 +142,7 @@ internal sealed class SiteFollower
             }
             catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Unreachable)
             {
-                // The next node of the leader site is asked.
+                // Try the upstream's next node.
             }
             catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException)
             {
@@ -154,7 +154,8 @@ internal sealed class SiteFollower
     }
 
     /// <summary>
-    /// What this site pulls: everything, or while it becomes the leader site the tables that lack writes of the former one.
+    /// Returns the tables to pull. Normally these are all tables. While this site is becoming the leader site, they are only those that
+    /// still lack writes of the former leader site.
     /// </summary>
     private IEnumerable<PullTarget> Targets()
     {
@@ -171,7 +172,7 @@ internal sealed class SiteFollower
 
     private Task<TimeSpan> RefreshAsync(NextChange next, CancellationToken cancellationToken)
     {
-        // While this site takes over, a table leaves the targets when it reaches the new epoch.
+        // While this site is becoming the leader site, it keeps pulling each table until that table has entered the new epoch.
         bool pulls = !_leadership.Leads;
         foreach (ServedTable table in pulls ? [] : _served.Snapshot.Tables)
             pulls |= !_leadership.HasBegun(table, next);

@@ -22,11 +22,11 @@ internal sealed class SiteFollowing(
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(20);
 
-    /// <summary>As this node sees a table; null: this is the leader site.</summary>
+    /// <summary>Returns a table's replication status as this node sees it. Null at the leader site.</summary>
     public Following? Describe(ServedTable table) =>
         leadership.Leads ? null : Describe(table.Group, follower.Status(table.Group.GroupId), freshness.Staleness(table));
 
-    /// <summary>As this node sees all tables.</summary>
+    /// <summary>Returns the replication status of all tables as this node sees it.</summary>
     public FollowingResponse Local()
     {
         FollowingResponse reply = new() { IsFollower = !leadership.Leads };
@@ -41,7 +41,7 @@ internal sealed class SiteFollowing(
         return reply;
     }
 
-    /// <summary>As the site's nodes see them.</summary>
+    /// <summary>Returns the replication status of all tables, each as reported by the node that pulls it.</summary>
     public async Task<FollowingResponse> AllAsync(CancellationToken deadline)
     {
         long began = time.GetTimestamp();
@@ -51,7 +51,7 @@ internal sealed class SiteFollowing(
         var others = await rpc.AskOthersAsync(new NodeRequest { Following = new FollowingRequest() }, AskTimeout, deadline);
         ILookup<string, FollowedTable> pulled = others.SelectMany(static other => other.Answer.Following?.Tables ?? [])
             .Where(static table => table.Following.State != Following.Types.State.Elsewhere).ToLookup(static table => table.Name);
-        // The values have aged while this node waited for the slowest answer.
+        // Add the time spent waiting for the other nodes to each reported staleness.
         ulong waited = (ulong)Freshness.Milliseconds(time.GetElapsedTime(began));
         foreach (FollowedTable table in reply.Tables)
         {
@@ -66,7 +66,7 @@ internal sealed class SiteFollowing(
 
     /// <summary>Makes the node that pulls a table adopt the leader site's state, see <see cref="TablePuller.Adopt"/>.</summary>
     /// <remarks>Waits while the table's leader changes.</remarks>
-    /// <returns>Null: it was started. Otherwise the reason.</returns>
+    /// <returns>Null if the adoption was started, otherwise the reason why not.</returns>
     public async Task<ServerError?> AdoptAsync(ServedTable table, CancellationToken deadline)
     {
         while (true)
@@ -83,13 +83,15 @@ internal sealed class SiteFollowing(
         }
     }
 
-    /// <summary>Repeats an accepted order, which is lost when another node becomes the puller.</summary>
-    /// <exception cref="ServerException">It cannot complete any more.</exception>
+    /// <summary>
+    /// Repeats an accepted <c>regatta table adopt</c> request, because the request is lost if another node starts to pull the table.
+    /// </summary>
+    /// <exception cref="ServerException">The adoption can no longer complete.</exception>
     public async Task AdoptAgainAsync(ServedTable table, CancellationToken deadline)
     {
         if ((leadership.Leads ? AdoptHere(table) : follower.Gate.Refusal) is { } refusal)
             throw refusal.ToException();
-        // A new puller refuses until it has compared the histories.
+        // Ignore a refusal here: a new puller refuses to adopt until it has detected the divergence itself.
         _ = await AdoptAsync(table, deadline);
     }
 
@@ -98,7 +100,9 @@ internal sealed class SiteFollowing(
         ? new ServerError(ErrorKind.FailedPrecondition, "this is the leader site: there is nothing to adopt; ask a node of a follower site")
         : follower.Adopt(table.Group.GroupId);
 
-    /// <returns>As <see cref="AdoptAsync"/>; <see cref="ErrorKind.Unavailable"/>: nobody can do it now.</returns>
+    /// <returns>
+    /// The same as <see cref="AdoptAsync"/>. <see cref="ErrorKind.Unavailable"/> means that no node can start the adoption now.
+    /// </returns>
     private async Task<ServerError?> TryAdoptAsync(ServedTable table, CancellationToken deadline)
     {
         long puller = table.Group.LeaderNodeId;

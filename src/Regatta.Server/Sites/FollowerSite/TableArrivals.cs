@@ -7,8 +7,9 @@ using Regatta.Server.Sites.Members;
 namespace Regatta.Server.Sites.FollowerSite;
 
 /// <summary>
-/// Finds out from which revision the catalogue and each missing table are complete (see <see cref="Arrival"/>). Any revision counts that
-/// the leader site has reported, or at which another node is complete. Thread-safe.
+/// Determines the revision that the catalogue and each newly fetched table must reach before they can be served (see
+/// <see cref="Arrival"/>). This can be any revision that the leader site has reported, or one at which another node can serve the table.
+/// Thread-safe.
 /// </summary>
 internal sealed class TableArrivals(
     ArrivalStore store, ServedTables served, TableCatalogue catalogue, SiteFollower follower, SiteLeadership leadership, SiteRpc rpc,
@@ -16,7 +17,7 @@ internal sealed class TableArrivals(
 {
     private const int MostNames = 10;
 
-    // A small table arrives within this time after it was opened, so reads wait for it.
+    // For this long after a table is opened, reads wait for its initial fetch instead of failing. That is enough for a small table.
     private static readonly TimeSpan Grace = TimeSpan.FromSeconds(5);
 
     private static readonly TimeSpan AskTimeout = TimeSpan.FromMilliseconds(500);
@@ -26,12 +27,12 @@ internal sealed class TableArrivals(
     private readonly long _started = time.GetTimestamp();
     private volatile bool _hadAll = !store.IsNew;
 
-    /// <summary>The tables that have not arrived.</summary>
+    /// <summary>The tables whose initial fetch has not finished.</summary>
     public IEnumerable<ServedTable> Missing => served.Snapshot.Tables.Where(static table => !table.HasArrived);
 
     /// <summary>
-    /// Why a new node is not ready. Empty for good once it has had all tables: one new large table must not take every site out of its load
-    /// balancer.
+    /// Returns the reasons why a new node is not ready. Once the node has had all tables, later tables are ignored, so that creating one
+    /// large table does not take every site out of its load balancer.
     /// </summary>
     public IReadOnlyList<string> Waiting()
     {
@@ -47,14 +48,14 @@ internal sealed class TableArrivals(
         return missing;
     }
 
-    /// <summary>How long a read should still wait for a table that has not arrived; zero or less: not at all.</summary>
+    /// <summary>How much longer a read should wait for a table's initial fetch. Zero or negative if it should not wait.</summary>
     public TimeSpan GraceLeft(ServedTable table) => Grace - time.GetElapsedTime(table.Opened);
 
     /// <summary>Runs until it is cancelled.</summary>
     public Task RunAsync(CancellationToken cancellationToken) =>
         WorkLoop.RunAsync(AskAsync, [served.Published, leadership.Changed], time, logger, cancellationToken);
 
-    /// <summary>Answers another node of this site.</summary>
+    /// <summary>Tells another node of this site, for each requested table, a revision from which the table is safe to serve.</summary>
     public ArrivalsResponse Answer(ArrivalsRequest request)
     {
         Dictionary<long, long> known = served.Snapshot.Tables.ToDictionary(
@@ -86,23 +87,26 @@ internal sealed class TableArrivals(
             || (!served.HasCatalogue && time.GetElapsedTime(_started) < Grace);
         if (heard.Count > 0)
             return isAwaited ? GraceInterval : Interval;
-        // An older snapshot may take a fetched table below its arrival without any change of the catalogue.
+        // Keep polling if any table was fetched: an older snapshot can make it unservable again, and no signal announces that.
         bool hasCreatedAll = leadership.Leads && served.Snapshot.Tables.All(static table => table.Arrival.Revision == 0);
         return hasCreatedAll ? Timeout.InfiniteTimeSpan : NextChange.Unsignalled;
     }
 
-    // A table in which this site's epoch has begun has everything before it. Watermarks also come if another node pulls the table.
+    // Returns a revision from which the table is safe to serve. A table that accepts writes here already has all earlier writes. Otherwise
+    // use the leader site's revision, from the puller or from a watermark, which arrives even if another node pulls.
     private long Heard(ServedTable table) => leadership.Accepts(table)
         ? table.Group.Reader.Revision
         : Math.Min(Pulled(table.Group.GroupId), table.Freshness.Latest?.Revision ?? Arrival.Unknown);
 
-    // Go Regatta's list of tables has no revisions: it is complete when all listed tables were created here.
+    // Go Regatta's list of tables has no revisions, so the catalogue counts as fetched once all listed tables have been created here.
     private long HeardOfCatalogue() =>
         leadership.Leads || (catalogue.FollowsGoRegatta && Pulled(CatalogueKeys.CatalogueGroup) < Arrival.Unknown)
             ? catalogue.Group.Reader.Revision
             : Pulled(CatalogueKeys.CatalogueGroup);
 
-    /// <summary>The leader site's revision, if this node pulls the group. The last one counts, also if that site is lost now.</summary>
+    /// <summary>
+    /// The last revision that the leader site reported to this node's puller of the table, even if that site is now unreachable.
+    /// </summary>
     private long Pulled(long groupId) =>
         follower.Status(groupId) is { } status && (status.State == PullState.Following || status.LeaderSiteRevision > 0)
             ? status.LeaderSiteRevision

@@ -7,7 +7,7 @@ using Regatta.Server.Sites.Lifecycle;
 namespace Regatta.Server.Sites.FollowerSite;
 
 /// <summary>
-/// Deletes the data of the tables that were taken from this site. Each node handles the tables of which it is the Raft leader. Idempotent.
+/// Deletes the data of tables that this site is no longer allowed to have. Each table is erased by its Raft leader. Idempotent.
 /// </summary>
 internal sealed partial class TableEraser(
     ServedTables served,
@@ -38,7 +38,7 @@ internal sealed partial class TableEraser(
                 LogKept(table.Name);
         }
 
-        // A change may have been on its way when the table was taken.
+        // Keep watching erased tables, because a change that was already in flight can still add data.
         foreach (ServedTable table in led)
             next.Of(table.Group);
         return led.Any(HasData) ? RetryDelay : Timeout.InfiniteTimeSpan;
@@ -48,7 +48,7 @@ internal sealed partial class TableEraser(
 
     private async Task EraseAsync(ServedTable table, CancellationToken stopping)
     {
-        // The other nodes may already know that the site has got the table back, or that another site leads.
+        // Recheck after a read barrier: other nodes might already know that the table is allowed again, or that another site leads.
         if (!(await catalogue.Group.ReadBarrierAsync(stopping)).Succeeded
             || !reconciler.IsCurrent || !served.Snapshot.Excluded.Contains(table) || !leadership.IsCurrent(table))
             return;

@@ -6,7 +6,7 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Sites.FollowerSite;
 
 /// <summary>An upstream that this node could use: one node of a relay, or the leader site.</summary>
-/// <param name="Relay">Null: the leader site.</param>
+/// <param name="Relay">The relay site, or null for a direct route to the leader site.</param>
 /// <param name="Rank">The position of the site's first address in <c>replication.leader-address</c>.</param>
 internal sealed record UpstreamRoute(NamedSite? Relay, ImmutableArray<Uri> Addresses, int Rank);
 
@@ -22,17 +22,19 @@ internal sealed class UpstreamRoutes(
     private readonly Lock _gate = new();
     private readonly ImmutableArray<Uri> _configured = [.. options.ReplicationLeaderAddress.Distinct()];
 
-    /// <summary>A null value stands for whichever site leads.</summary>
+    /// <summary>The site that has answered at each configured address. A null value stands for the leader site.</summary>
     private volatile ImmutableDictionary<Uri, NamedSite?> _known = ImmutableDictionary<Uri, NamedSite?>.Empty;
     private Guid? _founder;
 
-    /// <summary>False: this site was started as the leader site, and only ever pulls from its successors.</summary>
+    /// <summary>
+    /// Whether upstream addresses are configured. If not, this site started as the leader site, and pulls only from later leader sites.
+    /// </summary>
     public bool IsConfigured => !_configured.IsEmpty;
 
     /// <summary>False while this site leads, takes over, or follows Go Regatta.</summary>
     public bool MayUseRelays => IsConfigured && !catalogue.FollowsGoRegatta && leadership.Latest.Site != leadership.Site;
 
-    /// <summary>The node has no upstream yet, and pulls nothing.</summary>
+    /// <summary>Whether this node still has to choose an upstream. It pulls nothing until then.</summary>
     public bool MustChoose => !leadership.Upstream.IsChosen && MayUseRelays;
 
     /// <summary>Configured addresses that have not answered yet.</summary>
@@ -48,10 +50,12 @@ internal sealed class UpstreamRoutes(
         }
     }
 
-    /// <summary>The rank of the leader site, which is the last one if the site is not configured.</summary>
+    /// <summary>The leader site's position among the configured upstream addresses. It ranks last if none of them belongs to it.</summary>
     public int LeaderSiteRank => _configured.TakeWhile(address => !_known.ContainsKey(address) || RelayAt(address) is not null).Count();
 
-    /// <summary>The configured nodes of relays. Different nodes get those of one site in different orders, to share the load.</summary>
+    /// <summary>
+    /// Returns a route for each configured relay node. To spread the load, each follower node orders a relay's nodes differently.
+    /// </summary>
     public UpstreamRoute[] Relays()
     {
         long turn = options.RaftNodeId + (uint)leadership.Site.GetHashCode();
@@ -61,18 +65,21 @@ internal sealed class UpstreamRoutes(
     }
 
     /// <summary>
-    /// A few nodes of trusted sites to ask for the <see cref="Founder"/>. A restart forgets it, and the relays may be down or have
-    /// forgotten it, too. Empty: it is not needed, or no configured address belongs to a known site.
+    /// Returns a few nodes of trusted sites to ask which site was the first leader site (<see cref="Founder"/>). Nodes forget this when
+    /// they restart, and the relays might be down or have restarted too. Empty if there is no need to ask, or if no configured address
+    /// belongs to a known site.
     /// </summary>
     public IEnumerable<Uri> Informants() => Founder is null && leadership.Latest.Number == 0 && MayUseRelays
         && (Relays().Length > 0 || gossip.Known().Any(node => _configured.Contains(new Uri(node.Address))))
         ? gossip.TrustedAddresses().Except(_configured).Shuffle().Take(MostInformants)
         : [];
 
-    /// <summary>The nodes of the site that leads, or of which this site is the successor; empty: not known.</summary>
+    /// <summary>
+    /// The addresses of the leader site's nodes, or those of the former leader site if it handed over to this site. Empty if unknown.
+    /// </summary>
     public ImmutableArray<Uri> LeaderAddresses()
     {
-        // If the site has moved, the catalogue learns its new addresses only from there.
+        // Include the addresses heard through gossip: if the leader site has moved, the catalogue is outdated until we reach that site.
         if (leadership.Current is { Source: { } source } state)
             return [.. gossip.AddressesOf(source).Union(source == state.Latest.Site ? state.ToldAddresses : [])];
         if (_configured.IsEmpty)
@@ -84,7 +91,9 @@ internal sealed class UpstreamRoutes(
     }
 
     /// <summary>Notes what the node at an address has said about itself.</summary>
-    /// <param name="site">Null: it was started as the leader site, or its version knows no relays.</param>
+    /// <param name="site">
+    /// The node's site. Null if that site was started as the leader site, or runs a version without relay support.
+    /// </param>
     public void Learn(Uri address, NamedSite? site, Guid? founder)
     {
         lock (_gate)
@@ -106,7 +115,7 @@ internal sealed class UpstreamRoutes(
             leadership.Report(new SiteEvent.Abandon());
     }
 
-    /// <param name="route">Null: the leader site.</param>
+    /// <param name="route">The route to pull from, or null to pull directly from the leader site.</param>
     public void Use(UpstreamRoute? route)
     {
         lock (_gate)
@@ -124,7 +133,8 @@ internal sealed class UpstreamRoutes(
         {
             SiteState state = leadership.Current;
             SiteEpoch latest = state.Latest;
-            // A configured site that has handed over becomes a relay. It follows its successor, so that closes no cycle.
+            // Keep using a configured upstream as a relay after it has handed over the leadership. This cannot create a cycle, because it
+            // now follows the new leader site.
             if (state.HasUpstreamHandedOver && MayUseRelays && Relays().FirstOrDefault(route => route.Relay!.Id == latest.By) is { } former)
                 Point(former);
             ImmutableArray<Uri> leader = state.Source == state.Site ? [] : LeaderAddresses();
@@ -133,9 +143,10 @@ internal sealed class UpstreamRoutes(
                 sites.RedirectLeaderSite(leader);
             if (isNew)
                 leadership.ReachDoubted.Raise();
-            // After the redirect: until then calls may need the relay.
+            // Report this only after the redirect above, because until then calls to the leader site might need the relay.
             leadership.Report(new SiteEvent.Follow(latest, KnowsLeaderSite: !leader.IsEmpty, MayUseRelays));
-            // A successor is connected to the former leader site already.
+            // Without the leader site's addresses, pulling still works through a relay. It also works if this site is the successor in a
+            // planned handover, because it is already connected to the former leader site.
             if (leader.IsEmpty)
                 return leadership.Upstream.Relay is not null || (latest.Site == leadership.Site && !latest.IsForced) ? latest : null;
             if (MustChoose)
@@ -148,7 +159,7 @@ internal sealed class UpstreamRoutes(
 
     private void Point(UpstreamRoute? route)
     {
-        // The site's other nodes take over if this one fails.
+        // Also list the relay's other nodes, as fallbacks in case the chosen node fails.
         if (route is { Relay: { } relay })
             sites.RedirectUpstream([.. route.Addresses.Union(_configured.Where(address => RelayAt(address) == relay))], first: 0);
         leadership.Report(new SiteEvent.Choose(route?.Relay));

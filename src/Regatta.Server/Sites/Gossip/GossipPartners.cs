@@ -1,9 +1,15 @@
 namespace Regatta.Server.Sites.Gossip;
 
-/// <summary>The nodes that this one could gossip with, and a choice of them whose size does not grow with the fleet.</summary>
-/// <param name="Peers">The other nodes of this site: this one may be cut off from all other sites, or they may be.</param>
+/// <summary>
+/// The nodes that this node could gossip with. The methods pick a subset whose size does not grow with the number of sites.
+/// </summary>
+/// <param name="Peers">
+/// The other nodes of this site. They are included because some nodes of a site might be cut off from all other sites.
+/// </param>
 /// <param name="Near">The configured upstreams, and the nodes of the former leader site.</param>
-/// <param name="Promotable">The nodes of the sites that may lead. A new epoch begins at one of them.</param>
+/// <param name="Promotable">
+/// The nodes of the sites that have the right to be promoted. News of a promotion always starts at one of them.
+/// </param>
 /// <param name="Others">The nodes of all other sites.</param>
 internal sealed record GossipPartners(
     IEnumerable<Uri> Upstream, IEnumerable<Uri> Peers, IEnumerable<Uri> Near, IEnumerable<Uri> Promotable, IEnumerable<Uri> Others)

@@ -21,7 +21,7 @@ internal sealed class GossipRounds(
     private const int QuietInterval = 10;
     private const int NewEpochRounds = 10;
 
-    // Checks of the registration in the first second.
+    // How many times this node checks its registration in the catalogue during the first second after startup.
     private const int EarlyChecks = 20;
 
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
@@ -29,7 +29,7 @@ internal sealed class GossipRounds(
     private bool _isHurried;
     private volatile Addresses _known = new([], []);
 
-    // Only the loops change these.
+    // These fields need no lock, because each is changed by only one of the background loops.
     private long _checks;
     private long _round = Random.Shared.Next(QuietInterval);
     private long _newUntil;
@@ -52,7 +52,9 @@ internal sealed class GossipRounds(
         await gossip.ExchangeAsync(leadership.Leads ? all.Most() : all.Many(), cancellationToken);
     }
 
-    /// <summary>After a forced promotion: tells the epoch to the sites that may lead, unless they have reported that they follow.</summary>
+    /// <summary>
+    /// Announces a forced promotion again to the sites that have the right to lead, except those that report being followers.
+    /// </summary>
     /// <inheritdoc cref="EpochGossip.AnnounceAsync"/>
     public async Task<IEnumerable<string>> AnnounceAgainAsync(CancellationToken cancellationToken)
     {
@@ -60,10 +62,13 @@ internal sealed class GossipRounds(
         return catalogue.Epoch.IsForced ? await gossip.AnnounceAsync([.. doubted.Promotable], cancellationToken) : [];
     }
 
-    /// <summary>Makes the next round a large one: there are signs that another site leads.</summary>
+    /// <summary>Makes the next gossip round contact more nodes. Call this when there are signs that the leader site has changed.</summary>
     public void Hurry() => Volatile.Write(ref _isHurried, true);
 
-    /// <summary>Early attempts may precede the node's port or upstream. No other site can find it until one succeeds.</summary>
+    /// <summary>
+    /// Registers this node, so that other sites can find it. Retries quickly at startup, because the first attempts can come before the
+    /// port is bound or the upstream is known.
+    /// </summary>
     private async Task<TimeSpan> RegisterAsync(CancellationToken stopping)
     {
         await gossip.EnsureRegisteredAsync(_checks++ % QuietInterval == 0, stopping);

@@ -8,18 +8,23 @@ using Regatta.Server.Options;
 
 namespace Regatta.Server.Sites.Joining;
 
-/// <summary>Issues joined nodes' certificates. Reads the join CA's files for each one, so they can be replaced. Thread-safe.</summary>
+/// <summary>
+/// Issues certificates to nodes that join with a token. Reloads the join CA's files each time, so that they can be replaced without a
+/// restart. Thread-safe.
+/// </summary>
 /// <param name="sites">The certificates of the replication port.</param>
-/// <param name="clients">Those of the port for clients; null: it has no TLS.</param>
+/// <param name="clients">The certificates of the client port, or null if that port has no TLS.</param>
 internal sealed class JoinAuthority(CertificateStore sites, CertificateStore? clients, JoinOptions options, TimeProvider time)
 {
     public bool UsesTls => sites.Current.Certificate is not null;
 
-    /// <summary>The value for <see cref="JoinToken.Authority"/>.</summary>
-    /// <exception cref="ServerException">This node could not redeem the token.</exception>
+    /// <summary>
+    /// Returns the root certificate that a joining node should trust, for <see cref="JoinToken.Authority"/>. Empty without TLS.
+    /// </summary>
+    /// <exception cref="ServerException">This node cannot issue certificates, so it would be unable to redeem the token.</exception>
     public ByteString Pin() => UsesTls ? WithAuthority(_ => ByteString.CopyFrom(sites.Current.Root())) : ByteString.Empty;
 
-    /// <exception cref="ServerException">It is not a key that this class certifies.</exception>
+    /// <exception cref="ServerException">The bytes are not an ECDSA public key on the curve P-256.</exception>
     public static PublicKey ReadKey(ByteString encoded)
     {
         try
@@ -31,7 +36,7 @@ internal sealed class JoinAuthority(CertificateStore sites, CertificateStore? cl
         }
         catch (Exception e) when (e is CryptographicException or PlatformNotSupportedException)
         {
-            // The same error as for another curve.
+            // Fall through: a malformed key gets the same error as a key on the wrong curve.
         }
 
         throw ServerError.Invalid("public_key must be an ECDSA key on the curve P-256").ToException();

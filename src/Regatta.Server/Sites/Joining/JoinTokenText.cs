@@ -18,7 +18,7 @@ internal static class JoinTokenText
         return Prefix + Base64Url.EncodeToString([.. content, .. Checksum(content)]);
     }
 
-    /// <exception cref="JoinException">It is not a join token. The message does not quote it.</exception>
+    /// <exception cref="JoinException">The text is not a join token. The error message never includes the text.</exception>
     public static JoinToken Parse(string text)
     {
         if (text.StartsWith(Prefix, StringComparison.Ordinal) && Decode(text[Prefix.Length..]) is { HistoryId.Length: 16 } token

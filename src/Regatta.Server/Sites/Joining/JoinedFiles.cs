@@ -28,7 +28,7 @@ internal sealed class JoinedFiles(string dataDirectory, JoinToken token)
 
     public bool UsesTls => !token.Authority.IsEmpty;
 
-    /// <summary>For connections between nodes and between sites.</summary>
+    /// <summary>The certificate files for connections between nodes and between sites.</summary>
     public CertificateFiles ForSites => new()
     {
         Certificate = PathOf("node.crt"),
@@ -61,7 +61,7 @@ internal sealed class JoinedFiles(string dataDirectory, JoinToken token)
     public static JoinedFiles? Find(string dataDirectory) =>
         Exist(dataDirectory) ? new JoinedFiles(dataDirectory, JoinTokenText.Parse(File.ReadAllText(TokenPath(dataDirectory)))) : null;
 
-    /// <summary>Creates the key, unless an earlier attempt has. Durable when it returns.</summary>
+    /// <summary>Creates this node's private key, unless an earlier attempt already did. The key is durable on return.</summary>
     public void Prepare()
     {
         DurableFile.CreateDirectory(_directory);
@@ -82,11 +82,13 @@ internal sealed class JoinedFiles(string dataDirectory, JoinToken token)
         return new RedeemRequest { Secret = token.Secret, PublicKey = ByteString.CopyFrom(key.ExportSubjectPublicKeyInfo()) };
     });
 
-    /// <summary>When the certificate is valid.</summary>
-    /// <exception cref="JoinException">It is damaged.</exception>
+    /// <summary>Returns the validity period of the node's certificate.</summary>
+    /// <exception cref="JoinException">The certificate file is damaged.</exception>
     public Validity Validity() => Read(ForSites.Certificate, Joining.Validity.Of);
 
-    /// <summary>Durable when it returns. The key never changes, so the files fit together after a crash at any point.</summary>
+    /// <summary>
+    /// Durably stores the certificates, upstream and token. The private key never changes, so the files match it even after a crash.
+    /// </summary>
     public void Store(RedeemResponse reply)
     {
         Write(ForSites.Authorities, reply.SiteAuthorities);
@@ -123,7 +125,7 @@ internal sealed class JoinedFiles(string dataDirectory, JoinToken token)
 /// <summary>The period in which a certificate is valid.</summary>
 internal readonly record struct Validity(DateTimeOffset NotBefore, DateTimeOffset NotAfter)
 {
-    /// <exception cref="CryptographicException">The text is no certificate in PEM format.</exception>
+    /// <exception cref="CryptographicException">The text is not a certificate in PEM format.</exception>
     public static Validity Of(string pem)
     {
         using X509Certificate2 certificate = X509Certificate2.CreateFromPem(pem);

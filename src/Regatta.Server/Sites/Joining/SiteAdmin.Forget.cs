@@ -11,11 +11,12 @@ using AccessRule = Regatta.Server.Access.AccessRule;
 
 namespace Regatta.Server.Sites.Joining;
 
-// Removes a site that is gone for good. A placement without tables remains: a rule for a wider group would let its certificate back in.
+// Removes a site that is gone for good. An empty placement (the list of tables that the site is allowed) is kept, because an access rule
+// for a wider group would otherwise let the site's certificate back in.
 internal sealed partial class SiteAdmin
 {
     /// <param name="name">The site's name, or its id.</param>
-    /// <param name="isForced">Also if the site still reports.</param>
+    /// <param name="isForced">Whether to forget the site even if it still sends health reports.</param>
     public Task<SiteChange> ForgetAsync(Call call, string name, bool isForced, bool isDryRun) =>
         ChangeAsync(call, $"forget '{name}'", isDryRun, (policy, sites, change) =>
         {
@@ -24,7 +25,7 @@ internal sealed partial class SiteAdmin
                 catalogue.AllSiteNodes().ToLookup(node => node.SiteName == name || node.Site.ToString("N") == name);
             Caller[] gone = [Caller.OfSiteName(name), .. isGone[true].Select(SitePlacements.IdentityOf)];
             Caller[] others = [placements.Own, .. isGone[false].Select(SitePlacements.IdentityOf)];
-            // A certificate's other groups may include sites that are not known here.
+            // Revoke only rules that name this site or its nodes. Other groups in its certificates might also cover unknown sites.
             ImmutableArray<AccessRule> revoked = [.. policy.Rules.Where(rule => (rule.Rights & AccessRights.OfSites) != 0
                 && (rule.Who == AccessRule.GroupPrefix + name || gone.Any(node => node.Name == rule.Who)) && !others.Any(rule.Concerns))];
             TxnOp[] uninvited = [.. policy.Invitations.Revoke(name)];

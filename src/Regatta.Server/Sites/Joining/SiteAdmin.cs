@@ -9,8 +9,8 @@ using Regatta.Server.Sites.Reports;
 namespace Regatta.Server.Sites.Joining;
 
 /// <summary>
-/// Serves the limit site-tables and <c>regatta site forget</c>. Each change is one transaction of the catalogue, and
-/// its reply says what it does. Thread-safe.
+/// Implements the <c>site-tables</c> limit (which tables a site is allowed to have) and <c>regatta site forget</c>. Each change is one
+/// catalogue transaction, and the reply describes its effects. Thread-safe.
 /// </summary>
 internal sealed partial class SiteAdmin(
     Authorizer access,

@@ -120,7 +120,7 @@ internal sealed class SiteInviter(
             yield return AccessRecords.Put(new Placement(request.Site, [.. request.Tables]));
         else if (policy.IsForgotten(request.Site))
             yield return TableCatalogue.Delete(AccessRecords.KeyOfPlacement(request.Site));
-        // A first rule would lock everybody else out. Without TLS, sites have no identity.
+        // Add no rule if there are none yet, because the first rule locks everybody else out, or without TLS, where sites have no identity.
         if (policy.IsOpen || !authority.UsesTls)
             yield break;
         AccessRule rule = new(

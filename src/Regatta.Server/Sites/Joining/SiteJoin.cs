@@ -19,7 +19,7 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
 
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
-    // Far more often than the certificate needs it: a renewal also brings changes of the CAs.
+    // Renews far more often than the certificate's lifetime requires, because a renewal also delivers updated CA certificates.
     private static readonly TimeSpan RenewalInterval = TimeSpan.FromHours(1);
 
     private JoinedFiles? _joined;
@@ -29,7 +29,7 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
     /// site to start, unless its certificate is not valid.
     /// </summary>
     /// <returns>Null: the node was set up without a token.</returns>
-    /// <exception cref="JoinException">The token is refused. What the node had before is unchanged.</exception>
+    /// <exception cref="JoinException">The token is refused. The node's earlier token and certificate, if any, are unchanged.</exception>
     public async Task<JoinedFiles?> StartAsync(NodeDirectory directory, CancellationToken cancellationToken)
     {
         JoinedFiles? stored = JoinedFiles.Find(directory.Root);
@@ -47,7 +47,7 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
 
     /// <summary>After <see cref="StartAsync"/>: renews the certificate until it is cancelled.</summary>
     /// <param name="issuers">Replication URLs of the site that leads now, then of the other sites that may lead.</param>
-    /// <param name="changed">Raised when those may have changed.</param>
+    /// <param name="changed">Raised when the list of issuers might have changed.</param>
     public Task RenewAsync(Func<IEnumerable<Uri>> issuers, Signal changed, CancellationToken stopping)
     {
         if (_joined is not { UsesTls: true } files)
@@ -60,7 +60,7 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
             ],
             stopping);
 
-        // A node whose certificate has expired cannot open its catalogue to find them.
+        // Saves the issuers' URLs to a file, because a node with an expired certificate cannot open its catalogue to look them up.
         Task<TimeSpan> RememberAsync(CancellationToken cancellationToken)
         {
             if (issuers().Take(MostIssuers).ToArray() is var known && !known.SequenceEqual(files.Issuers))
@@ -81,7 +81,7 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
             }
 
             isFirst = false;
-            // Attempts are most frequent around the expiry.
+            // Retry more often the closer the current time is to the certificate's expiry.
             TimeSpan distance = (files.Validity().NotAfter - time.GetUtcNow()).Duration();
             return TimeSpan.FromTicks(Math.Clamp(distance.Ticks / 4, RetryDelay.Ticks, RenewalInterval.Ticks));
         }
@@ -92,7 +92,7 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
         { Token: { Length: > 0 } text } => JoinTokenText.Parse(text.Trim()),
         // The operator may have deleted the file after the first start.
         { TokenFile: { Length: > 0 } file } when File.Exists(file) => JoinTokenText.Parse(File.ReadAllText(file).Trim()),
-        // Without the path: it may be the token, given to the wrong option.
+        // Keep the path out of the message: it might be the secret token itself, passed to the wrong option.
         { TokenFile.Length: > 0 } when !hasJoined => throw new JoinException("the file that join-file names does not exist"),
         _ => null,
     };
@@ -133,7 +133,7 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
     /// <param name="preferred">Nodes to ask before those that the token names.</param>
     private async Task RedeemAsync(JoinedFiles files, IEnumerable<Uri> preferred, CancellationToken cancellationToken)
     {
-        // Without the join CA: a joined site must never get the secret, or choose the CAs that this node trusts.
+        // Do not trust the join CA here: another joined site must never receive the secret, or choose the CAs that this node trusts.
         CertificateStore trusted =
             new(new CertificateFiles { Authorities = files.UsesTls ? files.ForSites.Authorities : "" }, time, logger);
         List<ServerError> failures = [];

@@ -5,7 +5,8 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Sites.LeaderSite;
 
-// The first rule would cut the follower sites off. They would never get it, and stay open to everybody. So they keep the right to follow.
+// Grants the known follower sites the right to follow when the first access rule is added. Otherwise that rule would cut them off, so they
+// would never receive it and would stay open to everybody.
 internal sealed partial class AccessAdmin
 {
     private static IEnumerable<string> NotesOn(AccessRule[] kept)

@@ -15,7 +15,7 @@ internal sealed partial class AccessAdmin
             + "administrator of the site that was backed up, or restore with --without-access-rules");
 
     /// <summary>Installs rules and tokens in one revision, if the site has no rules.</summary>
-    /// <param name="isDryRun">Only check.</param>
+    /// <param name="isDryRun">Whether to run only the checks, without changing anything.</param>
     /// <returns>False: the site has rules, and nothing was changed.</returns>
     public async Task<bool> RestoreAsync(Call call, AccessCopy? copy, bool isDryRun)
     {
@@ -45,7 +45,7 @@ internal sealed partial class AccessAdmin
                 AccessRecords.KeyOfToken(token.Key), AccessRecords.EncodeToken(token.Value, time.GetUtcNow()), WantPrevious: false)),
         ];
         bool isOpen = false;
-        // As with the first rule: anybody could have created tokens for any name.
+        // Delete the existing tokens, because while there were no rules, anybody could create a token for any name.
         await ChangeAsync(policy => (isOpen = policy.IsOpen) ? [.. Deletions(policy, static _ => true, call), .. puts] : [], call);
         return isOpen;
     }

@@ -44,7 +44,7 @@ internal sealed partial class AccessAdmin(
             {
                 ThrowIfLockedOut([.. policy.Rules.Where(other => !IsSame(other, rule)), rule], call);
                 notes = [.. NotesOn(RulesForFollowers(policy, [AccessRecords.Put(rule)]))];
-                // Anybody could have created tokens for any name before the first rule.
+                // The first rule also deletes the existing tokens, because until now anybody could create a token for any name.
                 return [AccessRecords.Put(rule), .. policy.IsOpen ? Deletions(policy, static _ => true, call) : []];
             },
             call);
@@ -98,7 +98,9 @@ internal sealed partial class AccessAdmin(
             call);
     }
 
-    /// <summary>Repeats the revocations of a trusted site that gives up changes of its catalogue; see <see cref="Revocations"/>.</summary>
+    /// <summary>
+    /// Reapplies the revocations of a trusted site that is about to discard its own catalogue changes. See <see cref="Revocations"/>.
+    /// </summary>
     public async Task<RevokeResponse> RevokeAgainAsync(Call call, IReadOnlyCollection<Revocation> revocations)
     {
         access.AuthorizeSiteChange(call, AccessRights.Follow, $"{revocations.Count} revocations");
@@ -122,7 +124,10 @@ internal sealed partial class AccessAdmin(
             throw lockOut.ToException();
     }
 
-    /// <summary>A limited site erases tables. Until a handover ends, the former leader site has the only copy of some writes.</summary>
+    /// <summary>
+    /// Refuses a change that would make the former leader site erase tables during a handover. Until the handover ends, that site has the
+    /// only copy of some writes.
+    /// </summary>
     private void ThrowIfHandoverIsAtRisk(AccessPolicy before, TxnOp[] changes)
     {
         if (catalogue.Epoch is not { Number: > 0, IsForced: false } epoch
@@ -164,9 +169,7 @@ internal sealed partial class AccessAdmin(
         return AccessRecords.Read(view);
     }
 
-    /// <param name="changes">
-    /// What to change, by the present rules and tokens. Called again if somebody else has changed them meanwhile.
-    /// </param>
+    /// <param name="changes">Computes the operations from the current rules and tokens. Called again after a concurrent change.</param>
     public async Task<long> ChangeAsync(Func<AccessPolicy, TxnOp[]> changes, Call call)
     {
         leadership.ThrowIfHeld();
@@ -200,7 +203,9 @@ internal sealed partial class AccessAdmin(
         }
     }
 
-    /// <summary>The change was applied: no error may say that nothing has happened.</summary>
+    /// <summary>
+    /// Reloads the rules after a change. If that fails, the error tells the caller that the change was applied nevertheless.
+    /// </summary>
     private void Renew()
     {
         try

@@ -29,7 +29,7 @@ internal sealed class FollowerRequests(
     /// <summary>The <see cref="Call.Method"/> of <see cref="GossipAsync"/>, which checks the right to follow itself.</summary>
     public const string GossipMethod = "Metadata.Meet";
 
-    /// <summary>Checks that a forwarded call comes from this history, whatever the call is.</summary>
+    /// <summary>Authorizes any forwarded call, and checks that the forwarding site has the same history of the table.</summary>
     public async Task AdmitAsync(Call call, ByteString table)
     {
         // Authorize first: the check of the session token reveals the table's history.
@@ -80,7 +80,7 @@ internal sealed class FollowerRequests(
 
             access.AdmitSite(call);
 
-            // It still learns which site leads, but its address is not recorded.
+            // A caller that is not entitled to the node identity it claims still learns which site leads, but is not registered.
             if (request.Node is { } node && !placements.MayClaim(call, node))
                 request.Node = null;
             return gossip.AnswerAsync(request, call.Sites, call.Cancellation);
@@ -129,7 +129,7 @@ internal sealed class FollowerRequests(
         return await ReadableAsync(async () =>
         {
             ThrowUnlessOwnHistory(request.HistoryId);
-            // A site that has handed over still confirms the breaks that it has made. Its successor can ask nobody else.
+            // A site that has handed over still confirms its existing history breaks, because its successor has no other site to ask.
             ServedTable table = served.Get(request.Table);
             if (leadership.Role != SiteRole.HandedOver)
                 _ = leadership.Writable(table);
@@ -160,7 +160,7 @@ internal sealed class FollowerRequests(
                 $"the calling site follows different data: this site's history id is {catalogue.History:N}").ToException();
     }
 
-    /// <summary>Answers a request whose ids may be malformed.</summary>
+    /// <summary>Runs a request handler, and converts malformed ids in the request to an invalid-argument error.</summary>
     private static async Task<TReply> ReadableAsync<TReply>(Func<Task<TReply>> answer)
     {
         try

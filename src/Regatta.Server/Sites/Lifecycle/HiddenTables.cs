@@ -34,18 +34,20 @@ internal sealed partial class HiddenTables(
     private SemaphoreSlim Turn { get; } = new(1);
 
     /// <summary>
-    /// Creates the table of an import, a draft or a ring, for a caller that is authorized. It takes over from an unfinished attempt for
-    /// that name, whose node may be down.
+    /// Creates a table for an import or for staged releases (a draft or a ring). The caller must already be authorized. Cancels any
+    /// unfinished attempt to create the same table, because the node that started it might be down.
     /// </summary>
     public Task<long> CreateAsync(NewTable table, CancellationToken cancellationToken) => CreateAsync(
         async () => await table.ObjectAsync(catalogue.Find(table.Name)) is { } objection ? throw objection.ToException() : table,
         takesOver: table.Name, cancellationToken);
 
     /// <summary>Completes when the table can be used on this node.</summary>
-    /// <param name="plan">Describes the table, after a read barrier; null: there is nothing to do.</param>
+    /// <param name="plan">Called after a read barrier. Returns the table to create, or null if there is nothing to do.</param>
     /// <returns>The number of the table's incarnation; 0: none was created.</returns>
-    /// <exception cref="ServerException">It was refused, and nothing was changed; with UNKNOWN it may have been done.</exception>
-    /// <exception cref="IOException">The site cannot store it now; nothing was changed.</exception>
+    /// <exception cref="ServerException">
+    /// The creation was refused and nothing was changed, unless the code is UNKNOWN, in which case the table might exist.
+    /// </exception>
+    /// <exception cref="IOException">The site cannot store the table now. Nothing was changed.</exception>
     public async Task<long> CreateAsync(Func<Task<NewTable?>> plan, string? takesOver, CancellationToken cancellationToken)
     {
         await Turn.WaitAsync(cancellationToken);
@@ -77,7 +79,9 @@ internal sealed partial class HiddenTables(
         await ReachAsync(group, install.Revision, () => group.ProposeAsync(install, cancellationToken).AsTask(), cancellationToken);
     }
 
-    /// <summary>Repeats a proposal until the table has a revision. That is safe: a table skips what it has already.</summary>
+    /// <summary>
+    /// Repeats a proposal until the table reaches the given revision. This is safe, because a table skips changes that it already has.
+    /// </summary>
     public static async Task ReachAsync(
         ITableGroup group, long revision, Func<Task<ProposalOutcome>> propose, CancellationToken cancellationToken)
     {
@@ -90,7 +94,9 @@ internal sealed partial class HiddenTables(
         }
     }
 
-    /// <summary>Gives up the restores that ended with this node's last run, or with a node that has left the site.</summary>
+    /// <summary>
+    /// Cleans up the restores that were left unfinished by this node's previous run, or by a node that has left the site.
+    /// </summary>
     public async Task GiveUpAtStartAsync(CancellationToken cancellationToken)
     {
         // If a restore is running, it has done this cleanup already.
@@ -106,8 +112,10 @@ internal sealed partial class HiddenTables(
         }
     }
 
-    /// <summary>Must not run beside a restore.</summary>
-    /// <param name="takesOver">Also gives up another node's attempt to create this imported table, draft or ring.</param>
+    /// <summary>Cleans up abandoned restores. Must not be called while this node is running a restore.</summary>
+    /// <param name="takesOver">
+    /// The name of a table (an import, a draft or a ring) whose unfinished creation is cancelled even if another node started it.
+    /// </param>
     private async Task GiveUpFormerAsync(string? takesOver = null)
     {
         foreach (CatalogueRestore restore in catalogue.Read().Restores.Where(
@@ -192,14 +200,14 @@ internal sealed partial class HiddenTables(
                     throw objection.ToException(WriteOutcome.NotApplied);
                 if (table.IsDryRun)
                     return;
-                // Incarnations of a name only grow, or sessions and watches would take the old table for the new one.
+                // Never replace a table with one that has a lower incarnation number, or sessions and watches would confuse the two.
                 if (present?.Number > restore.Number)
                     throw IsNewer.ToException(WriteOutcome.NotApplied);
                 if (present is not null && present.Number != announced)
                 {
                     await retirement.AnnounceAsync(present, cancellationToken);
                     announced = present.Number;
-                    // That took time, so an objection may have come up.
+                    // The announcement took time, so repeat the checks above.
                     continue;
                 }
 
@@ -240,7 +248,9 @@ internal sealed partial class HiddenTables(
         }
     }
 
-    /// <summary>If that fails, the next restore or start of this node does it.</summary>
+    /// <summary>
+    /// Cancels a restore and discards its hidden table. If this fails, the node tries again at its next restore or startup.
+    /// </summary>
     [SuppressMessage("Design", "CA1031", Justification = "The error that ended the restore matters, not this one.")]
     private async Task GiveUpAsync(CatalogueRestore restore)
     {

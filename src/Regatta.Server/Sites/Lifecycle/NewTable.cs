@@ -8,7 +8,8 @@ namespace Regatta.Server.Sites.Lifecycle;
 /// <param name="Import">Null: the table comes from a backup.</param>
 /// <param name="FillAsync">Brings the hidden table to revision <paramref name="First"/>.</param>
 /// <param name="ObjectAsync">
-/// Gets the table that has the name now, if any, after a read barrier. Returns why it must not be replaced; null: it may.
+/// Called after a read barrier with the existing table of that name, if any. Returns an error to prevent the replacement, or null to allow
+/// it.
 /// </param>
 /// <param name="IsDryRun">The table is filled and checked, and then deleted.</param>
 internal sealed record NewTable(

@@ -2,16 +2,18 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Sites.Lifecycle;
 
-// Keeps the tables that this site may not have from being served. Their Raft groups go on: see docs/design/decisions/0056.
+// Stops serving the tables that this site is not allowed to have. Their Raft groups keep running: see docs/design/decisions/0056.
 internal sealed partial class TableReconciler
 {
     private Placement? _placement;
 
-    /// <summary>Reads the tables and this site's placement at one revision.</summary>
+    /// <summary>
+    /// Reads the list of tables and this site's placement (the tables it is allowed to have) at the same catalogue revision.
+    /// </summary>
     private CatalogueState Read()
     {
         (CatalogueState state, _placement) = catalogue.Read(view => (CatalogueState.Read(view), placements.OwnIn(view)));
-        // A table that the site gains is opened like a new one, without its former arrival and watermarks.
+        // Reopen a table that is allowed here again as if it were new, so that its old fetch status and watermarks are forgotten.
         foreach (ServedTable gained in served.Snapshot.Excluded.Where(table => !IsExcluded(table)))
             _running.Remove(gained.Group.GroupId);
         return state;
@@ -19,7 +21,9 @@ internal sealed partial class TableReconciler
 
     private bool IsExcluded(ServedTable table) => _placement?.Covers(table.Name) == false;
 
-    /// <summary>Whatever is left of these tables no longer counts as complete, also for <c>regatta site recover</c>.</summary>
+    /// <summary>
+    /// Marks excluded tables as not fetched, so that nothing, not even <c>regatta site recover</c>, takes their remains for a full copy.
+    /// </summary>
     private void Exclude(ServedTable[] tables)
     {
         foreach (ServedTable table in tables)

@@ -3,13 +3,16 @@ using Regatta.Storage;
 
 namespace Regatta.Server.Sites.Lifecycle;
 
-// Keeps a table that a restore has replaced until its replacement has arrived, so that the node has a complete state to serve.
+// When a restore replaces a table, the node keeps serving the old table until it has fully fetched the new one.
 internal sealed partial class TableReconciler
 {
-    /// <summary>The tables that wait for their arrival and have a replaced table to serve meanwhile.</summary>
+    /// <summary>The tables that are still being fetched, and whose predecessors are served in the meantime.</summary>
     private IEnumerable<ServedTable> Replacing => _running.Values.Where(static table => table.Replaced is not null);
 
-    /// <summary>Gives each table that has not arrived the newest complete table that it replaces, also through several restores.</summary>
+    /// <summary>
+    /// For each table that is still being fetched, finds the newest fully fetched predecessor to serve instead, even across several
+    /// restores.
+    /// </summary>
     /// <param name="before">The tables that were open before this pass, by group.</param>
     private async Task KeepReplacedAsync(CatalogueState state, Dictionary<long, ServedTable> before, CancellationToken cancellationToken)
     {
@@ -30,7 +33,7 @@ internal sealed partial class TableReconciler
             return null;
         try
         {
-            // The other nodes may have deleted it, so nobody can compare it.
+            // Serve the table without first comparing it with the other nodes' copies, because they might have deleted theirs.
             return host.HasUsableState(tombstone.GroupId, withWholeLog: false)
                 ? await StartAsync(tombstone.Table, isServedUncompared: true, cancellationToken)
                 : null;
@@ -54,7 +57,9 @@ internal sealed partial class TableReconciler
         return null;
     }
 
-    /// <summary>Waits for a change of the catalogue. Meanwhile deletes replaced tables whose replacements arrive.</summary>
+    /// <summary>
+    /// Waits for a change of the catalogue. In the meantime, deletes each replaced table once its replacement is fully fetched.
+    /// </summary>
     /// <returns>As <see cref="TableCatalogue.WaitForChangeAsync"/>.</returns>
     private async Task<bool> WaitForChangeAsync(CancellationToken cancellationToken)
     {

@@ -23,7 +23,7 @@ internal sealed partial class TableReconciler(
     IGroupHost host, TableCatalogue catalogue, ServerOptions options, ServedTables served, ArrivalStore arrivals,
     SiteLeadership leadership, SitePlacements placements, TimeProvider time, ILogger<TableReconciler> logger)
 {
-    // Opening a table is mostly waiting for its files.
+    // Tables are opened in parallel, because opening one mostly waits for disk I/O.
     private const int StartedAtOnce = 8;
 
     // Table names per log message.
@@ -55,7 +55,7 @@ internal sealed partial class TableReconciler(
     public Signal Passed => _reconciled.Changed;
 
     /// <summary>Completes after a pass that saw this catalogue revision.</summary>
-    /// <exception cref="TableClosedException">There will be none: the node stops.</exception>
+    /// <exception cref="TableClosedException">The node is stopping, so no such pass will happen.</exception>
     public Task WaitAsync(long revision, CancellationToken cancellationToken) => _reconciled.WaitAsync(revision, cancellationToken);
 
     /// <summary>Waits until this node has opened every table that its site had before the call.</summary>
@@ -74,11 +74,13 @@ internal sealed partial class TableReconciler(
     }
 
     /// <summary>Waits until a table of the leader site is open here, unless it was deleted or cannot be served.</summary>
-    /// <param name="number">The number of its incarnation. A later incarnation ends the wait, too.</param>
+    /// <param name="number">
+    /// The table's incarnation number, which grows when it is recreated. A later incarnation also ends the wait.
+    /// </param>
     /// <exception cref="TableClosedException">The node stops.</exception>
     public async Task WaitForTableAsync(ByteString name, long number, CancellationToken cancellationToken)
     {
-        // A table that was restored from a backup got its name some time after its group.
+        // One wait is not always enough: a restored table gets its name at a later catalogue revision than its Raft group.
         for (long reached = Reached; IsComing(); reached = Reached)
             await WaitAsync(Math.Max(CatalogueKeys.RevisionOf(number), reached + 1), cancellationToken);
 
@@ -118,7 +120,7 @@ internal sealed partial class TableReconciler(
     public async Task PassAsync(CancellationToken cancellationToken)
     {
         CatalogueState state = await OpenListedAsync(cancellationToken);
-        // If a recovery has undone a restore, the replaced table is running again.
+        // Remove duplicates: if a recovery has undone a restore, a table can be both running and listed as replaced.
         Dictionary<long, ServedTable> before = _running.Values.Concat(Replacing.Select(static table => table.Replaced!))
             .DistinctBy(static table => table.Group.GroupId).ToDictionary(static table => table.Group.GroupId);
         ImmutableArray<long> gone = [.. _running.Keys.Except(state.Groups.Select(table => table.GroupId))];
@@ -142,7 +144,9 @@ internal sealed partial class TableReconciler(
     /// Instead of the first pass, while the site has no majority: serves the tables that this node's disk has. Deletes and creates nothing,
     /// because the catalogue may lag.
     /// </summary>
-    /// <returns>False: nothing is served. The catalogue may lack changes that this node has applied, such as access rules.</returns>
+    /// <returns>
+    /// False if nothing is served, because the catalogue on disk might lack changes that this node had applied, such as access rules.
+    /// </returns>
     public async Task<bool> TryServeLocalAsync(CancellationToken cancellationToken)
     {
         if (!host.HasUsableState(CatalogueKeys.CatalogueGroup, withWholeLog: true))
@@ -170,13 +174,16 @@ internal sealed partial class TableReconciler(
             await QuarantineUnknownAsync(state, cancellationToken);
             if (await StartMissingAsync(state, isServedUncompared: false, cancellationToken))
                 return state;
-            // Another table may have that name now, so the name must not be published as missing.
+            // A table was deleted or replaced while being opened. Reread the catalogue, so that a replacement is not reported as missing.
             while (!(await catalogue.Group.ReadBarrierAsync(cancellationToken)).Succeeded)
                 cancellationToken.ThrowIfCancellationRequested();
         }
     }
 
-    /// <summary>A group's number may belong to another table, if the catalogue's state was replaced by that of another history.</summary>
+    /// <summary>
+    /// Forgets open tables whose group id now has a different name. This can happen if a snapshot with another history has replaced the
+    /// catalogue.
+    /// </summary>
     private void ForgetRenamed(CatalogueState state)
     {
         foreach (CatalogueTable table in state.Groups)
@@ -251,7 +258,8 @@ internal sealed partial class TableReconciler(
     private async Task<ServedTable> StartAsync(CatalogueTable table, bool isServedUncompared, CancellationToken cancellationToken)
     {
         Incarnation incarnation = new(catalogue.History, table.Number);
-        // The group keeps running when a restore completes, and records its name with surplus writes.
+        // Use the final name even while a restore hides the table: the group keeps running afterwards, and labels any discarded writes with
+        // this name.
         GroupSpec spec = new(table.GroupId, table.FinalName, incarnation)
         {
             KeepsHistory = options.HasEtcdPort(table.FinalName),

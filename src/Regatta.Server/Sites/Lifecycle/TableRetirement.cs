@@ -9,20 +9,25 @@ using Regatta.Tables.Hosting;
 
 namespace Regatta.Server.Sites.Lifecycle;
 
-/// <summary>The step before a table is deleted or replaced, on which <see cref="ListedGroup"/> relies. Thread-safe.</summary>
+/// <summary>
+/// Writes a retirement marker to a table's Raft log before the table is deleted or replaced. <see cref="ListedGroup"/> relies on that
+/// marker. Thread-safe.
+/// </summary>
 internal sealed class TableRetirement(
     IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, SiteRpc site, ServerOptions options, TimeProvider time)
 {
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(30);
 
-    // Limits the wait for a table to open. One that a majority has lost never opens, but must still be deletable.
+    // Limits the wait for a table to open. A table whose data a majority of nodes has lost never opens, but must still be deletable.
     private static readonly TimeSpan OpenTimeout = TimeSpan.FromSeconds(2);
 
     /// <summary>
     /// Completes when the table's log has a <see cref="RetireCommand"/>, or when too few nodes can run its group to commit anything.
     /// All nodes are asked, because the table may be damaged here.
     /// </summary>
-    /// <exception cref="ServerException">Neither is known. The table stays usable.</exception>
+    /// <exception cref="ServerException">
+    /// The retirement was not confirmed, and the table might still have a quorum. The table stays usable.
+    /// </exception>
     public async Task AnnounceAsync(CatalogueTable table, CancellationToken cancellationToken)
     {
         RetireRequest request = new() { GroupId = table.GroupId, ListedAt = table.Written };
@@ -48,7 +53,7 @@ internal sealed class TableRetirement(
                 + "wait until they are ready, and try again")).ToException();
     }
 
-    /// <summary>This node's part. An empty answer means that the outcome is unknown.</summary>
+    /// <summary>Tries to commit the table's retirement marker from this node. An empty answer means that the outcome is unknown.</summary>
     public async Task<NodeResponse> AnswerAsync(RetireRequest request, CancellationToken cancellationToken)
     {
         if (!groups.TryGet(request.GroupId, out _))
@@ -57,7 +62,7 @@ internal sealed class TableRetirement(
             using TimeLimit opening = new(OpenTimeout, time, cancellationToken);
             await reconciler.WaitAsync(request.ListedAt, opening.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             cancellationToken.ThrowIfCancellationRequested();
-            // A table that is only slow to open will commit writes.
+            // Answer "unknown" if the table is merely slow to open, because it can still commit writes later.
             if (reconciler.Reached < request.ListedAt && !groups.MustFetch(request.GroupId) && !groups.TryGet(request.GroupId, out _))
                 return new();
         }

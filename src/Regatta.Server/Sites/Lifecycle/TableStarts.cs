@@ -16,7 +16,7 @@ internal sealed class TableStarts : IAsyncDisposable
 
     /// <param name="catalogue">Watched until disposal.</param>
     /// <param name="state">The state that the pass works on.</param>
-    /// <param name="missing">Tables of <paramref name="state"/>.</param>
+    /// <param name="missing">The tables of <paramref name="state"/> that are about to be opened.</param>
     /// <param name="cancellationToken">Cancels all starts.</param>
     public TableStarts(
         TableCatalogue catalogue, CatalogueState state, ImmutableArray<CatalogueTable> missing, CancellationToken cancellationToken)
@@ -27,13 +27,17 @@ internal sealed class TableStarts : IAsyncDisposable
         _watching = WatchAsync(state.Revision);
     }
 
-    /// <summary>Cancels all starts, also if the catalogue cannot be read any more.</summary>
+    /// <summary>
+    /// The token for opening all tables. It is cancelled by the caller's token, or if the catalogue can no longer be read.
+    /// </summary>
     public CancellationToken Token => _over.Token;
 
     /// <summary>Cancelled when the table is deleted.</summary>
     public CancellationToken Deleted(CatalogueTable table) => _deleted[table.GroupId].Token;
 
-    /// <summary>Call this after all starts have ended. Throws the error that stopped the catalogue's watching, if any.</summary>
+    /// <summary>
+    /// Stops watching the catalogue, and rethrows any error from watching it. Call this when no table is being opened any more.
+    /// </summary>
     public async ValueTask DisposeAsync()
     {
         await _over.CancelAsync();

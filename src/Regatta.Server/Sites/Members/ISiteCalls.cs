@@ -21,7 +21,9 @@ internal interface ISiteCalls
     /// <param name="revision">The revision, at least 1; 0 for an empty table.</param>
     Task<NodeHashes> HashAsync(long nodeId, ServedTable table, long revision, CancellationToken deadline);
 
-    /// <summary>As <see cref="HashAsync"/>, but see <see cref="TableHashing.ChainAsync"/>.</summary>
+    /// <summary>
+    /// Like <see cref="HashAsync"/>, but returns only the hash of the table's history. See <see cref="TableHashing.ChainAsync"/>.
+    /// </summary>
     Task<NodeHashes> ChainAsync(long nodeId, ServedTable table, long revision, CancellationToken deadline);
 
     /// <summary>Addresses of a node as it reports them; if it does not answer quickly, only those from the configuration.</summary>
@@ -33,8 +35,8 @@ internal interface ISiteCalls
     Task<int> MostTablesAsync(long nodeId, CancellationToken deadline);
 
     /// <summary>
-    /// The last revision of a table that a node certainly had at a time; 0 if it does not know or does not answer quickly. A node that was
-    /// down then has that revision from later on, so the highest answer is the best.
+    /// Returns the last revision of a table that a node certainly had at the given time, or 0 if the node does not know or does not answer
+    /// quickly. A node that was down at that time reports too low a revision, so use the highest answer of all nodes.
     /// </summary>
     /// <param name="nodeId">One of <see cref="Members"/>.</param>
     Task<long> RevisionAtAsync(long nodeId, ServedTable table, DateTimeOffset time, CancellationToken deadline);

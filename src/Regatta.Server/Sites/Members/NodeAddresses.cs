@@ -21,7 +21,7 @@ internal sealed class NodeAddresses(ServerOptions options, ISiteLink site)
     /// <summary>This node's URL for other sites; null: they cannot connect to it, or not yet.</summary>
     public Uri? ForSites { get; set; }
 
-    /// <summary>Whether <see cref="ForSites"/> is final.</summary>
+    /// <summary>Whether the ports have been bound, so that <see cref="ForSites"/> has its final value.</summary>
     public bool AreBound { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     /// <summary>The ports for etcd's clients, by table.</summary>
@@ -29,8 +29,8 @@ internal sealed class NodeAddresses(ServerOptions options, ISiteLink site)
         ImmutableSortedDictionary<string, ListenAddress>.Empty;
 
     /// <summary>
-    /// The URL of one of the node's ports. A port on all interfaces has the host by which the site's other nodes know
-    /// this one; null if there is none.
+    /// Returns the URL of one of this node's ports. For a port bound to all interfaces, uses the host name by which the site's other nodes
+    /// know this node, or returns null if there is no such name.
     /// </summary>
     public Uri? UrlOf(ListenAddress port)
     {

@@ -9,9 +9,10 @@ internal static class RevisionTimes
     public static long RevisionAt(ITableReader table, DateTimeOffset time) => table.Times.LastOrDefault(one => one.Time <= time).Revision;
 
     /// <summary>
-    /// The time by which a revision was written, about a minute after it at most; null: no longer known, or not yet.
+    /// Returns an upper bound on the time at which a revision was written, accurate to about a minute. Null if the revision was compacted,
+    /// or its time has not been recorded yet.
     /// </summary>
-    /// <param name="times">Of the table.</param>
+    /// <param name="times">The table's recorded pairs of revision and time, in ascending order.</param>
     /// <param name="oldest">Oldest revision in the changelog.</param>
     public static DateTimeOffset? TimeOf(long revision, IReadOnlyList<RevisionTime> times, long oldest)
     {

@@ -54,7 +54,9 @@ internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions optio
     public Task<Member[]> DescribeAllAsync(CancellationToken deadline) =>
         Task.WhenAll(Members.Select(node => DescribeAsync(node, deadline)));
 
-    /// <summary>The URLs for other sites of the nodes that answer; this node's first.</summary>
+    /// <summary>
+    /// Returns the replication URLs of this site's nodes, starting with this node. Nodes that do not answer are left out.
+    /// </summary>
     public async Task<string[]> ReplicationUrlsAsync(CancellationToken deadline)
     {
         var others = await rpc.AskOthersAsync(new NodeRequest { ReplicationUrl = new() }, DescribeTimeout, deadline);
@@ -72,8 +74,8 @@ internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions optio
     }
 
     /// <summary>
-    /// A node with the URL at which it serves a table to etcd's clients. One that does not answer is described as it last was, or has its
-    /// id for a name: those clients take a member without a name for one that was never started.
+    /// Describes a node for etcd clients, with the URL at which it serves the table. If the node does not answer, uses its last known
+    /// description, or else its id as the name, because etcd clients take a nameless member for one that never started.
     /// </summary>
     /// <param name="nodeId">One of <see cref="Members"/>.</param>
     public async Task<Member> LastKnownAsync(long nodeId, string table, CancellationToken deadline)
@@ -102,7 +104,7 @@ internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions optio
     public async Task<ServerError?> MoveLeaderAsync(ServedTable table, long nodeId, CancellationToken deadline) =>
         await table.Group.MoveLeaderAsync(nodeId, deadline) is { } obstacle ? new ServerError(ErrorKind.Unavailable, obstacle) : null;
 
-    /// <returns>Empty: the node has no such port, or does not answer quickly.</returns>
+    /// <returns>An empty string if the node has no etcd port for the table, or does not answer quickly.</returns>
     private async Task<string> EtcdUrlAsync(long nodeId, string table, CancellationToken deadline)
     {
         if (nodeId == options.RaftNodeId)

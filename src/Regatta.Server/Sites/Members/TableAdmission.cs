@@ -8,7 +8,7 @@ namespace Regatta.Server.Sites.Members;
 /// </summary>
 internal sealed class TableAdmission(ISiteCalls site, ServedTables served)
 {
-    /// <summary>Tables that calls to this node are creating.</summary>
+    /// <summary>The number of tables that this node is currently creating.</summary>
     private int _creating;
 
     /// <summary>Creates a table if there is room for it.</summary>

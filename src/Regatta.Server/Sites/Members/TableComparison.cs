@@ -12,7 +12,7 @@ internal sealed class TableComparison(ISiteCalls site, TimeProvider time)
 {
     private const int MostTries = 8;
 
-    // If the chosen revision is in the future and writes stop, the caller waits this long in vain.
+    // How long to wait for a future revision chosen for the comparison, which is never reached if writes stop.
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(2);
 
     /// <summary>
@@ -27,7 +27,7 @@ internal sealed class TableComparison(ISiteCalls site, TimeProvider time)
         {
             await table.Group.BarrierAsync(deadline);
             long newest = table.Group.Reader.Revision;
-            // Choose a revision in the future: as many revisions ahead as were written during the last try, then twice, four times as many.
+            // If a node was already past the last target, aim ahead by the number of revisions written since, times 2^tries.
             long margin = isPast ? Math.Max(1, newest - before) << tries : 0;
             before = newest;
             (NodeHashes[] nodes, bool isLate) = await AskAsync(table, newest + margin, Patience, deadline.Token);

@@ -10,14 +10,14 @@ namespace Regatta.Server.Sites.Promotions;
 
 /// <summary>Compares all keys and values of a table with those at a leader site that runs Go Regatta, while both are written to.</summary>
 /// <remarks>
-/// The leader site chooses the revision S of its snapshot. This site's content at S is that of a view from before the request, with the
-/// changes between the view's revision and S.
+/// The leader site chooses the revision S of its snapshot. To get the local content at S, this class opens a read view before requesting
+/// the snapshot, and overlays the changes from the view's revision up to S.
 /// </remarks>
 internal sealed class GoComparison(GoLeaderSite leader, TimeProvider time)
 {
     private const int BatchBytes = 1 << 20;
 
-    /// <exception cref="ServerException">They differ, or cannot be compared now.</exception>
+    /// <exception cref="ServerException">The two sites' copies of the table differ, or cannot be compared now.</exception>
     public async Task<PlannedTable> CompareAsync(ServedTable table, CancellationToken cancellationToken)
     {
         using ITableView view = table.Group.Reader.OpenView();
@@ -65,7 +65,7 @@ internal sealed class GoComparison(GoLeaderSite leader, TimeProvider time)
     /// <summary>The number of keys, and a hash of them and their values that does not depend on the order.</summary>
     private readonly record struct Digest(ulong Keys, UInt128 Sum)
     {
-        // An empty key can be put by a transaction of Go Regatta, but no read or snapshot shows it there.
+        // Skip the empty key: a Go Regatta transaction can write it, but Go Regatta's reads and snapshots never return it.
         public Digest With(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>
             key.IsEmpty ? this : new(Keys + 1, Sum + XxHash128.HashToUInt128(value, (long)XxHash3.HashToUInt64(key)));
     }
@@ -91,7 +91,7 @@ internal sealed class GoComparison(GoLeaderSite leader, TimeProvider time)
             }
         }
 
-        /// <summary>The content of a view after these changes.</summary>
+        /// <summary>Returns the digest of a view's content with these changes applied.</summary>
         public Digest After(ITableView view, CancellationToken cancellationToken)
         {
             Digest digest = _written.Aggregate(

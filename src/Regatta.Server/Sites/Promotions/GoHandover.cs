@@ -29,8 +29,10 @@ internal sealed class GoHandover(
 
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(3);
 
-    /// <summary>Compares all tables. Those that this site cannot have are <see cref="PlannedTable.Missing"/>.</summary>
-    /// <param name="compared">Tables of an earlier plan, which are left out.</param>
+    /// <summary>
+    /// Compares all tables with the leader site's. Tables whose names are invalid here are marked <see cref="PlannedTable.Missing"/>.
+    /// </summary>
+    /// <param name="compared">The tables to skip, because an earlier plan has already compared them.</param>
     /// <exception cref="ServerException">A table differs, or cannot be compared now.</exception>
     public Task<PromotionPlan> PlanAsync(IEnumerable<PlannedTable> compared, CancellationToken deadline) => AskAsync(async () =>
     {
@@ -56,7 +58,8 @@ internal sealed class GoHandover(
         }
         catch
         {
-            // Only after a failure: otherwise a node that has not applied the epoch yet would forward its waiting writes.
+            // Release the held writes only on failure. After success, a node that has not applied the promotion yet would forward them to
+            // Go Regatta.
             await HoldAsync(holds: false, CancellationToken.None);
             throw;
         }
@@ -114,7 +117,10 @@ internal sealed class GoHandover(
         return tables.Zip(revisions).ToDictionary();
     }
 
-    /// <summary>The tables of this site, if they are those of the leader site; and those whose names are not allowed here.</summary>
+    /// <summary>
+    /// Checks that this site has the same tables as the leader site. Returns them, and the leader site's tables whose names are invalid
+    /// here.
+    /// </summary>
     private async Task<(ServedTable[] Tables, PlannedTable[] Missing)> TablesAsync(CancellationToken deadline)
     {
         LeaderSiteTables listed = await leader.TablesAsync(deadline);
@@ -140,7 +146,9 @@ internal sealed class GoHandover(
         await rpc.AskOthersAsync(new NodeRequest { HoldWrites = new HoldWritesRequest { Holds = holds } }, Quiet, deadline);
     }
 
-    /// <summary>Asks once more, so that the operator learns of a write that came just too late.</summary>
+    /// <summary>
+    /// Reads the former leader site's revision once more, so that the operator learns of any write that just missed the handover.
+    /// </summary>
     private async Task<FollowedTable> RowAsync(ServedTable table, long last, CancellationToken deadline)
     {
         FollowedTable row = new() { Name = table.Name, Revision = (ulong)last, Following = new Following() };
@@ -151,7 +159,7 @@ internal sealed class GoHandover(
         }
         catch (Exception e) when (e is LeaderSiteException or InvalidDataException or TableClosedException or OperationCanceledException)
         {
-            // This site leads already, and the former leader site may be stopped.
+            // Ignore the failure: this site already leads, and the former leader site might have been stopped.
         }
 
         return row;

@@ -6,10 +6,13 @@ using SiteEpoch = Regatta.Core.SiteEpoch;
 namespace Regatta.Server.Sites.Promotions;
 
 /// <summary>One node's state of a table, or of the catalogue.</summary>
-/// <param name="Node">Null: this node.</param>
+/// <param name="Node">The node that has the copy, or null for this node.</param>
 internal sealed record KnownCopy(AskedNode? Node, InventoryTable State)
 {
-    /// <summary>Orders the copies of a table. Revisions of an earlier epoch may have been given up, so the epoch comes first.</summary>
+    /// <summary>
+    /// The sort key for finding the newest copy. The epoch comes first, because higher revisions from an earlier leader site might have
+    /// been discarded.
+    /// </summary>
     public (SiteEpoch Epoch, long Revision) Position { get; } = (CommandMessages.Read(State.Epoch), (long)State.Revision);
 }
 
@@ -26,7 +29,7 @@ internal sealed class KnownCopies(InventoryResponse own, IReadOnlyList<AskedNode
     /// <summary>The newest copy; this node's, unless another one is newer.</summary>
     public KnownCopy Best(InventoryTable table) => _byIncarnation[table.Incarnation].MaxBy(static copy => copy.Position)!;
 
-    /// <summary>The lowest revision at which a node has a complete state; null: none has one.</summary>
+    /// <summary>The lowest revision among the fully fetched copies of a table, or null if no node has such a copy.</summary>
     public long? CompleteAt(InventoryTable table) =>
         _byIncarnation[table.Incarnation].Where(static copy => copy.State.HasArrived).Min(static copy => (long?)copy.State.Revision);
 
@@ -46,7 +49,9 @@ internal sealed class KnownCopies(InventoryResponse own, IReadOnlyList<AskedNode
         return plan;
     }
 
-    /// <summary>What the operator must know about an untrusted node; null: it claims nothing that trusted ones lack.</summary>
+    /// <summary>
+    /// Returns a warning for the operator if an untrusted node claims to have data that the trusted nodes lack, otherwise null.
+    /// </summary>
     private string? Distrust(AskedNode node)
     {
         if (node.Claim is not { } claim)

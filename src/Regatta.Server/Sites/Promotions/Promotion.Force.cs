@@ -7,11 +7,11 @@ using Regatta.Server.Sites.Witnesses;
 
 namespace Regatta.Server.Sites.Promotions;
 
-// The forced promotion: catch up, win the witnesses if there are any, begin the epoch, and announce it.
+// Implements forced promotion: catch up from other sites, win the vote of the witnesses (if any), then start and announce a new epoch.
 internal sealed partial class Promotion
 {
     /// <summary>Checks that this site can be promoted by force.</summary>
-    /// <returns>False: it accepts writes to all tables already.</returns>
+    /// <returns>False if no promotion is needed, because this site already accepts writes to all tables.</returns>
     private async Task<bool> NeedsForceAsync(CallDeadline deadline)
     {
         await catchUp.BarrierAsync(deadline);
@@ -21,7 +21,7 @@ internal sealed partial class Promotion
         return true;
     }
 
-    /// <returns>The revisions that this site had before its epoch, and those of the former leader site.</returns>
+    /// <returns>Each table's revision just before the promotion, both at this site and at the former leader site.</returns>
     private async Task<FollowingResponse> ForceAsync(PromoteRequest request, bool isOrdered, PromoteResponse reply, CallDeadline deadline)
     {
         if (!await NeedsForceAsync(deadline))
@@ -39,9 +39,9 @@ internal sealed partial class Promotion
         await BeginForcedAsync(
             request, isOrdered, async () => (plan, leading) = await CatchUpAsync(request, isRecovered, deadline), deadline);
 
-        // A former leader site that still answers must stop before the operator hears of success.
+        // Announce before replying, so that a reachable former leader site stops writing before the operator sees success.
         reply.UnconfirmedAddresses.AddRange(await gossip.AnnounceAsync(leading, deadline.Token));
-        // The epoch does not begin in these tables. So after a crash they are still missing, and the command can be repeated.
+        // Give up the missing tables. They never enter the new epoch, so after a crash the repeated command still finds them missing.
         foreach (PlannedTable missing in plan.Tables.Where(static table => table.Missing.Length > 0))
         {
             if (catalogue.Find(missing.Name) is { } table
@@ -75,12 +75,13 @@ internal sealed partial class Promotion
     }
 
     /// <summary>
-    /// Whether a site that leads is to begin a new epoch. Its follower sites then give up whatever it lacks, also in the catalogue.
+    /// Whether a site that already leads should start a new epoch for the given revision bump. Its follower sites then discard any writes
+    /// that it lacks, including those to the catalogue.
     /// </summary>
-    /// <exception cref="ServerException">It cannot.</exception>
+    /// <exception cref="ServerException">The bump is too high, or this site lacks the right to lead.</exception>
     private bool Renews(ulong bump)
     {
-        // The same bump again is a repeated command.
+        // Treat the same bump as last time as a retry of the previous command.
         if (bump == 0 || (catalogue.Epoch.IsForced && (ulong)catalogue.Bump == bump))
             return false;
         _ = breaks.Above(served.Snapshot.Tables.Select(static table => table.Group.Reader.Revision).DefaultIfEmpty().Max(), bump);
@@ -88,7 +89,9 @@ internal sealed partial class Promotion
         return true;
     }
 
-    /// <param name="catchUpAgain">Called when witnesses have stopped the leader site.</param>
+    /// <param name="catchUpAgain">
+    /// Catches up once more. Called after the witnesses have stopped the former leader site from writing.
+    /// </param>
     private async Task BeginForcedAsync(PromoteRequest request, bool isOrdered, Func<Task> catchUpAgain, CallDeadline deadline)
     {
         (SiteEpoch epoch, PutCommand[] witnesses) = request.WithoutWitnesses

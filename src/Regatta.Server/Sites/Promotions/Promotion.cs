@@ -77,7 +77,8 @@ internal sealed partial class Promotion(
 
     /// <summary>Makes this site the leader site. Completes when it accepts writes to all tables.</summary>
     /// <exception cref="ServerException">
-    /// This site may still become the leader site, if the leader site was asked. The call can be repeated.
+    /// The promotion did not complete, and the call can be repeated. If the handover was already requested, this site might still become
+    /// the leader site.
     /// </exception>
     public async Task<PromoteResponse> PromoteAsync(Call call, PromoteRequest request)
     {
@@ -89,7 +90,7 @@ internal sealed partial class Promotion(
     }
 
     /// <summary>The forced promotion with which a site completes <c>regatta site recover</c>.</summary>
-    /// <exception cref="ServerException">It was refused or has failed, and can be repeated.</exception>
+    /// <exception cref="ServerException">The promotion was refused or has failed. It can be repeated.</exception>
     public async Task TakeOverAsync(CancellationToken stopping)
     {
         using CallDeadline deadline = deadlines.StartUnlimited(stopping);
@@ -122,22 +123,24 @@ internal sealed partial class Promotion(
         }
     }
 
-    /// <summary>At the leader site: hands over to another one.</summary>
-    /// <param name="node">A node of that site.</param>
+    /// <summary>At the leader site: hands the leadership over to another site.</summary>
+    /// <param name="node">A node of the successor site.</param>
     /// <param name="identity">See <see cref="Call.Site"/>.</param>
-    /// <exception cref="ServerException">This site does not lead, or others could not follow that one.</exception>
+    /// <exception cref="ServerException">
+    /// This site is not the leader site, or other sites would be unable to follow the successor.
+    /// </exception>
     /// <exception cref="InvalidDataException">The id of the site is malformed.</exception>
     public async Task AppointAsync(SiteNode node, Caller? identity, CallDeadline deadline)
     {
         Guid successor = CommandMessages.Id(node.Site);
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
-        // This site may still lack writes of its predecessor. The successor must get them, too.
+        // Wait until this site has all writes of its own predecessor, because the successor must get those too.
         await NextChange.UntilAsync(next => LeadsAll(next) || !leadership.Leads, time, deadline.Token);
         if (!leadership.Leads)
             throw ServerError.NotLeaderSite.ToException();
         if (served.Snapshot.Faults.Values.FirstOrDefault() is { } fault)
             throw ServerError.Precondition($"the leader site cannot serve all tables: {fault.Message}").ToException();
-        // This site would erase tables whose last writes the successor still needs.
+        // Refuse if this site, as a follower, would have to erase tables whose last writes the successor still needs.
         if (placements.OwnAsFollower is { } limit)
             throw ServerError.Precondition($"the leader site would lose tables, because {limit}; see `regatta limit set`").ToException();
         // Register the address before the epoch begins, so that every site that learns of the successor can reach it.
@@ -147,7 +150,9 @@ internal sealed partial class Promotion(
         await BeginAsync(leadership.Current.EpochToAppoint(successor), deadline);
     }
 
-    /// <exception cref="ServerException">The site was replaced, or has lost its witnesses before its first lease.</exception>
+    /// <exception cref="ServerException">
+    /// Another site was promoted in the meantime, or the witnesses did not grant this site its first lease in time.
+    /// </exception>
     private Task UntilLeadingAsync(bool isForced, CancellationToken deadline)
     {
         long began = time.GetTimestamp();
@@ -166,7 +171,7 @@ internal sealed partial class Promotion(
     }
 
     /// <summary>Whether this site leads all tables, not only the catalogue.</summary>
-    /// <param name="next">Ends when that may have changed.</param>
+    /// <param name="next">Is set up to complete when the result might have changed.</param>
     private bool LeadsAll(NextChange next)
     {
         next.Of(leadership.Changed, reconciler.Passed);
@@ -181,7 +186,7 @@ internal sealed partial class Promotion(
         served.ThrowIfClosed();
     }
 
-    /// <returns>How this site has followed the leader site.</returns>
+    /// <returns>This site's replication status before the handover.</returns>
     private async Task<FollowingResponse> AskForHandoverAsync(CallDeadline deadline)
     {
         await PromotionCatchUp.ThrowWithoutMajorityAsync(catalogue.Group, deadline);
@@ -198,7 +203,7 @@ internal sealed partial class Promotion(
     }
 
     /// <summary>Checks that this site can take over from Go Regatta.</summary>
-    /// <returns>False: it leads already.</returns>
+    /// <returns>False if this site is already the leader site.</returns>
     private async Task<bool> FollowsGoAsync(CallDeadline deadline)
     {
         if (!await NeedsForceAsync(deadline) || leadership.Leads)
@@ -208,7 +213,10 @@ internal sealed partial class Promotion(
             : throw ServerError.Precondition("the leader site does not run Go Regatta: leave out --from-go-regatta").ToException();
     }
 
-    /// <summary>The epoch is a forced one: Go Regatta may accept further writes, and other sites may get them.</summary>
+    /// <summary>
+    /// Takes over from Go Regatta. This counts as a forced promotion, because Go Regatta might accept more writes and replicate them to
+    /// other sites.
+    /// </summary>
     private async Task<FollowingResponse> TakeOverFromGoAsync(PromoteRequest request, CallDeadline deadline)
     {
         if (!await FollowsGoAsync(deadline))
@@ -242,8 +250,8 @@ internal sealed partial class Promotion(
     }
 
     /// <summary>
-    /// The table does not get the leader site's changes at present, or is in an earlier epoch. It may then have writes to give up, which
-    /// takes a history break, and no site can make one during a handover.
+    /// Whether a table is not ready for a handover, because its replication is interrupted or it is still in an earlier leader site's
+    /// epoch. Such a table might have writes to discard. That needs a history break, which no site can make during a handover.
     /// </summary>
     private bool Lags(FollowedTable table) =>
         table.Following.State is not (Following.Types.State.Following or Following.Types.State.CatchingUp)
@@ -256,7 +264,8 @@ internal sealed partial class Promotion(
         // A recovered site that never had followers needs no address for them.
         if (!gossip.HasAddress && !(leadership.Role == SiteRole.Recovered && catalogue.SiteNodes().IsEmpty))
             throw NoAddress.ToException();
-        // A leader site that was recovered, or holds its writes, must get back to work: until it does, nobody can grant it a right.
+        // Skip the rights check for a leader site that was recovered or has suspended writes: nobody can grant it rights until it writes
+        // again.
         if (leadership.Current is not ({ Role: SiteRole.Recovered } or { Leads: true, Doubt: not null }))
             gossip.ThrowUnlessMayLead();
     }
@@ -265,7 +274,7 @@ internal sealed partial class Promotion(
     {
         if (served.Snapshot.Faults.Values.FirstOrDefault() is { } fault)
             throw ServerError.Precondition($"this site cannot serve all tables: {fault.Message}").ToException();
-        // Writes wait until this site has everything.
+        // Refuse while a table lags, because after the handover all writes to it would wait until this site has caught up.
         if (before.Tables.FirstOrDefault(Lags) is { } lagging)
         {
             string subject = lagging.Name == LeaderSiteTables.Catalogue ? "this site" : $"table '{lagging.Name}'";
@@ -311,7 +320,7 @@ internal sealed partial class Promotion(
         {
             deadline.ThrowIfCancellationRequested();
             FollowedTable? row = before.Tables.FirstOrDefault(row => row.Name == table.Name);
-            // Without a row this site led before, and the beginning may be compacted.
+            // The row is null if this site was already leading. The start of its epoch might then be compacted, and the table is omitted.
             if (LastBefore(catalogue.Epoch, table, (long)(row?.Revision ?? 0)) is { } last)
                 reply.Tables.Add(new PromotedTable
                 {
@@ -322,8 +331,10 @@ internal sealed partial class Promotion(
         }
     }
 
-    /// <summary>The revision before the epoch's beginning; null: not in the changelog.</summary>
-    /// <param name="from">An earlier one.</param>
+    /// <summary>
+    /// Returns the table's last revision before the given epoch started, or null if the changelog does not have that start.
+    /// </summary>
+    /// <param name="from">The revision after which to search. It must precede the start of the epoch.</param>
     private static long? LastBefore(SiteEpoch epoch, ServedTable table, long from)
     {
         IChangeReader changes = table.Group.Reader.OpenChanges(from + 1, ChangeParts.Effects);

@@ -28,10 +28,12 @@ internal sealed partial class PromotionCatchUp(
 
     private const string NotPromoted = "this site was not promoted";
 
-    // How long a site that has just answered may be unreachable.
+    // How long the site being copied from can stay unreachable before the promotion fails.
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(10);
 
-    /// <summary>Runs a read barrier. A site without a majority may believe that it leads, but accepts no write.</summary>
+    /// <summary>
+    /// Checks with a read barrier that the group has a quorum. Without one, this site could believe that it leads, yet commit no writes.
+    /// </summary>
     public static async Task ThrowWithoutMajorityAsync(ITableGroup group, CallDeadline deadline)
     {
         if (await group.ReadBarrierAsync(deadline.Token) is { Succeeded: false } failed)
@@ -43,7 +45,7 @@ internal sealed partial class PromotionCatchUp(
         }
     }
 
-    /// <exception cref="ServerException">This site may not have all tables.</exception>
+    /// <exception cref="ServerException">This site is limited to a subset of the tables, so it cannot become the leader site.</exception>
     public void ThrowIfLimited()
     {
         if (served.Snapshot.Placement is { } limit)
@@ -51,7 +53,7 @@ internal sealed partial class PromotionCatchUp(
                 $"a leader site needs all tables, and {limit}; {NotPromoted}. Promote another site").ToException();
     }
 
-    /// <summary>Completes when this node has everything that its site has.</summary>
+    /// <summary>Waits until this node has applied everything that its site has committed, in the catalogue and in all tables.</summary>
     /// <exception cref="ServerException">The site has no majority.</exception>
     public async Task BarrierAsync(CallDeadline deadline)
     {
@@ -59,7 +61,7 @@ internal sealed partial class PromotionCatchUp(
         await reconciler.Passed.UntilAsync(() => reconciler.IsCurrent, time, deadline.Token);
         ThrowIfLimited();
         await Task.WhenAll(served.Snapshot.Tables.Select(table => ThrowWithoutMajorityAsync(table.Group, deadline)));
-        // Wait until no table is withheld: the promotion would count it as missing.
+        // Wait until this node can serve every table, because the promotion would count a temporarily withheld table as missing.
         await leaders.Changed.UntilAsync(() => served.Snapshot.Tables.All(static one => one.Group.Withheld is null), time, deadline.Token);
     }
 
@@ -72,13 +74,13 @@ internal sealed partial class PromotionCatchUp(
     }
 
     /// <summary>Catches up with all trusted sites that answer: the catalogue first, then its tables.</summary>
-    /// <returns>What this site has afterwards, and the nodes that have answered that their site leads.</returns>
-    /// <exception cref="ServerException">A newer copy could not be fetched, or the result is worse than the request allows.</exception>
+    /// <returns>The plan that was carried out, and the addresses of other nodes that claim that their site leads.</returns>
+    /// <exception cref="ServerException">A newer copy could not be fetched, or more data would be lost than the request allows.</exception>
     public async Task<(PromotionPlan Plan, Uri[] Leading)> RunAsync(PromoteRequest request, CallDeadline deadline)
     {
         List<AskedNode> others = [];
         KnownCopy newest;
-        // A newer catalogue may name further sites, and trust other ones.
+        // Repeat after pulling a newer catalogue, because it might list more sites or change which ones are trusted.
         do
         {
             others.AddRange(await inventory.AskAsync(others, request.SkipSites, deadline.Token));
@@ -120,7 +122,8 @@ internal sealed partial class PromotionCatchUp(
         Dictionary<string, PlannedTable> now = plan.Tables.ToDictionary(static table => table.Name);
         foreach (PlannedTable planned in request.Planned.Where(static table => table.Missing.Length == 0))
         {
-            // If a table is gone, either the catalogue is older than planned, or a newer one has deleted it.
+            // Skip tables that are no longer listed. Either a newer catalogue has deleted them, or the catalogue is older than planned,
+            // which the check of its own row detects.
             if (now.TryGetValue(planned.Name, out PlannedTable? table)
                 && (table.BestRevision < planned.BestRevision || table.Missing.Length > 0))
             {
@@ -139,7 +142,8 @@ internal sealed partial class PromotionCatchUp(
         LogCatchingUp(name, group.Reader.Revision, best.Position.Revision, node.Site);
         IRemoteSites source = sites.SourceAt(node.Address);
         using LeaderSiteSnapshots snapshots = new(groups, source, leadership, options);
-        // Such a snapshot could give up revocations, and there is no leader site that would repeat them.
+        // Never replace this site's catalogue with a snapshot from a later epoch. That could lose revocations of access, and there is no
+        // leader site to reapply them.
         bool keepsOwn = group.GroupId == CatalogueKeys.CatalogueGroup && group.Reader.Revision > 0
             && group.Reader.Epoch < best.Position.Epoch;
         Signal interrupted = new();

@@ -10,13 +10,13 @@ using Regatta.Tables;
 
 namespace Regatta.Server.Sites.Promotions;
 
-/// <summary>What a node of another site has answered to the question which revisions it has.</summary>
+/// <summary>The result of asking a node of another site which revisions it has.</summary>
 /// <param name="Site">The name of its site, for the operator.</param>
-/// <param name="Answer">Null: there is none, or the site is skipped or not trusted.</param>
+/// <param name="Answer">The node's answer. Null if it did not answer, or if its site is skipped or not trusted.</param>
 /// <param name="Problem">Why there is no answer.</param>
 internal sealed record AskedNode(Uri Address, string Site, InventoryResponse? Answer, string Problem = "")
 {
-    /// <summary>The answer of an untrusted site. It only appears in the plan.</summary>
+    /// <summary>The answer of an untrusted site. It is used only to inform the operator in the promotion plan.</summary>
     public InventoryResponse? Claim { get; init; }
 }
 
@@ -26,7 +26,7 @@ internal sealed class SiteInventory(
     PromotionRights rights, Freshness freshness, SiteFollowing following, IRemoteSites sites, ServerOptions options,
     RoundTrips trips, TimeProvider time)
 {
-    // Writes wait while a lost site does not answer.
+    // Kept short, because a promotion, and with it all writes, waits this long for a lost site to answer.
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(3);
 
     public InventoryResponse Local() => Local(static _ => true);
@@ -62,7 +62,8 @@ internal sealed class SiteInventory(
     public async Task<AskedNode[]> AskAsync(IEnumerable<AskedNode> before, IList<string> skipped, CancellationToken cancellationToken)
     {
         SiteTrust trust = Trust();
-        // An untrusted site can register any address under this site's id. That must not hide the site at that address.
+        // Skip an address as our own only if a trusted node registered it. Otherwise an untrusted site could hide another site by
+        // registering that site's address under our id.
         ILookup<bool, SiteNodeRecord> isOwn = catalogue.SiteNodes().ToLookup(node => node.Site == leadership.Site);
         IEnumerable<Uri> own = isOwn[true].Where(rights.MayLead).Select(static node => new Uri(node.Address));
         IEnumerable<(Uri Address, string Site)> nodes = isOwn[false].OrderByDescending(rights.MayLead)
@@ -72,9 +73,11 @@ internal sealed class SiteInventory(
         return await Task.WhenAll(nodes.Select(node => AskAsync(node.Address, node.Site, trust, skipped, cancellationToken)));
     }
 
-    /// <summary>Compares this node's inventory with the answers that its present rules let it believe.</summary>
-    /// <param name="trusted">Names of further sites whose answers count.</param>
-    /// <exception cref="ServerException">One of these names is unknown.</exception>
+    /// <summary>
+    /// Compares this node's table revisions with those of the other sites that are trusted under the current access rules.
+    /// </summary>
+    /// <param name="trusted">The names of additional sites that the operator has chosen to trust.</param>
+    /// <exception cref="ServerException">A name in <c>trusted</c> does not belong to any site that was asked.</exception>
     public KnownCopies Compare(InventoryResponse own, IEnumerable<AskedNode> others, IList<string> trusted)
     {
         SiteTrust trust = Trust();
@@ -101,7 +104,7 @@ internal sealed class SiteInventory(
                 address, new InventoryRequest { HistoryId = CommandMessages.Id(catalogue.History) }, limit.Token);
             if (answer.Node is null || answer.Catalogue is null)
                 throw new InvalidDataException("the answer is incomplete");
-            // A malformed epoch must fail this answer, not the promotion.
+            // Parse the epochs now, so that a malformed one invalidates only this answer instead of failing the whole promotion.
             foreach (InventoryTable table in answer.Tables.Prepend(answer.Catalogue))
                 _ = CommandMessages.Read(table.Epoch);
             site = trust.UntrustedName(address) ?? SiteNodeRecord.NameOf(CommandMessages.Id(answer.Node.Site), answer.Node.SiteName);

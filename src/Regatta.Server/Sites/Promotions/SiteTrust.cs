@@ -7,9 +7,9 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Sites.Promotions;
 
 /// <summary>
-/// Decides from which sites a forced promotion takes data, by one state of the catalogue. The holder of a site's disk can rewrite its
-/// tables and rules. So with TLS and rules only these count: sites with the right <c>promote</c>, this site's configured upstreams, and
-/// sites that the operator names. Immutable.
+/// Decides, from one state of the catalogue, which sites a forced promotion can take data from. Anyone with access to a site's disks can
+/// rewrite its tables and rules. So when TLS and access rules are in use, only these are trusted: sites with the right <c>promote</c>, this
+/// site's configured upstreams, and sites that the operator names. Immutable.
 /// </summary>
 /// <remarks>See docs/design/decisions/0037.</remarks>
 internal sealed class SiteTrust(ITableView catalogue, bool hasTls, IReadOnlyCollection<Uri> upstreams)
@@ -22,7 +22,9 @@ internal sealed class SiteTrust(ITableView catalogue, bool hasTls, IReadOnlyColl
     private readonly HashSet<(string Name, long Number)> _tables =
         [.. CatalogueState.Read(catalogue).Tables.Select(static table => (table.Name, table.Number))];
 
-    /// <summary>The name of an untrusted site. It is one from its certificate, so that it cannot pose as another site.</summary>
+    /// <summary>
+    /// Returns the name of the untrusted site at an address. The name is taken from its certificate, so it cannot pose as another site.
+    /// </summary>
     /// <returns>Null: the site at this address is trusted.</returns>
     public string? UntrustedName(Uri address)
     {
@@ -37,14 +39,15 @@ internal sealed class SiteTrust(ITableView catalogue, bool hasTls, IReadOnlyColl
         };
     }
 
-    /// <summary>Reduces a node's answer to what may be believed.</summary>
+    /// <summary>Removes the parts of a node's answer that cannot be trusted.</summary>
     /// <param name="named">The sites that the operator trusts.</param>
     public AskedNode Judge(AskedNode node, IList<string> named)
     {
         if (node.Answer is not { } answer)
             return node;
         SiteNodeRecord? record = At(node.Address);
-        // An unregistered address may belong to a limited site that was forgotten, or that has registered another address.
+        // If any site is limited to some tables, distrust unregistered addresses. One might belong to a limited site that was forgotten, or
+        // that has registered a different address.
         if (record is null && !_policy.Placements.IsEmpty)
             return node with { Answer = null, Problem = $"it is not trusted, because no site has registered {node.Address.Authority}" };
         if (record is not null && LimitOf(record) is { } limit)
@@ -54,7 +57,9 @@ internal sealed class SiteTrust(ITableView catalogue, bool hasTls, IReadOnlyColl
             : node with { Answer = answer };
     }
 
-    /// <summary>A site can register the address of another one, but cannot answer there. So the record with most rights counts.</summary>
+    /// <summary>
+    /// Returns the most privileged node registered at an address. A site can falsely register another's address, but cannot answer there.
+    /// </summary>
     private SiteNodeRecord? At(Uri address) => _certified[address].MaxBy(node => (MayLead(node), LimitOf(node) is null));
 
     private bool MayLead(SiteNodeRecord node) => _policy.Grants(SitePlacements.IdentityOf(node), AccessRights.Promote);

@@ -16,9 +16,9 @@ using HealthRequest = Regatta.Protocol.V1Ext.HealthRequest;
 namespace Regatta.Server.Sites.Promotions;
 
 /// <summary>
-/// Ends the <see cref="SiteState.Doubt"/> of a node that starts at the leader site: asks the sites that may be promoted whether one of them
-/// was. Silence holds writes for <c>replication.start-wait</c>, and a refusal holds them until it ends or the operator overrides it,
-/// also across restarts. Thread-safe.
+/// When a node of the leader site starts, asks the promotable sites whether one of them was promoted in the meantime, and then clears
+/// <see cref="SiteState.Doubt"/>. A site that does not answer blocks writes for <c>replication.start-wait</c>. A site that objects blocks
+/// them, even across restarts, until it stops objecting or the operator overrides it. Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0062.</remarks>
 internal sealed partial class StartCheck(
@@ -26,7 +26,8 @@ internal sealed partial class StartCheck(
     HistoryBreaks breaks, IRemoteSites sites, SiteRpc rpc, LatestReports reports, ServerOptions options, TimeProvider time,
     StoredRefusals refusals, ILogger<StartCheck> logger)
 {
-    // Without access rules every site may be promoted. In a large fleet, gossip has spread a promotion to any sample.
+    // Limits how many sites are asked, since without access rules every site is promotable. A sample is enough in a large fleet, because
+    // gossip spreads the news of a promotion.
     private const int MostSites = 16;
 
     private static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(250);
@@ -35,26 +36,28 @@ internal sealed partial class StartCheck(
     private readonly Signal _answered = new();
     private volatile SiteNodeRecord[] _silent = [];
 
-    /// <summary>This node leads, and has no doubt.</summary>
+    /// <summary>Whether this site leads, and this node has finished checking that no other site was promoted.</summary>
     public bool IsSure => leadership.Current is { Leads: true, Doubt: null };
 
     private bool MustAsk => leadership.Current is { Role: SiteRole.Leader or SiteRole.Recovered, Doubt: not null };
 
     private IEnumerable<SiteNodeRecord> Promotable => gossip.Known().Where(node => node.Site != leadership.Site && rights.MayLead(node));
 
-    /// <summary>For the operator: the sites that were not waited for, and are still silent.</summary>
+    /// <summary>Returns a warning for each site that did not answer the startup check and has still not reported.</summary>
     public IEnumerable<string> Warnings() => _silent
         .Where(node => IsSure && reports.IsSilent(node.Site) && Promotable.Any(known => known.Site == node.Site))
         .Select(static node => $"this site has started without an answer from site {node.Name}, which may have been promoted");
 
-    /// <summary>Ends the doubt if there is nobody to ask. Call it when the node has the site's catalogue and tables.</summary>
+    /// <summary>
+    /// Ends the startup check at once if there is no site to ask. Call this when the node has its site's catalogue and tables.
+    /// </summary>
     public void EndIfNeedless()
     {
         if (!MustAsk || !Promotable.Any())
             leadership.Report(new SiteEvent.Judge(Doubt: null));
     }
 
-    /// <summary>After <see cref="EndIfNeedless"/>: completes when the doubt has ended.</summary>
+    /// <summary>Runs the startup check to its end. Call this after <see cref="EndIfNeedless"/>.</summary>
     public async Task RunAsync(CancellationToken stopping)
     {
         SiteNodeRecord[][] asked = MustAsk ? ChooseSites() : [];
@@ -101,7 +104,7 @@ internal sealed partial class StartCheck(
         Dictionary<SiteNodeRecord, Answer> answers = new(_answers);
         refusals.Replace([.. answers.Where(static one => one.Value.Refusal is not null).Select(static one => one.Key.Address)]);
 
-        // A site cannot have been promoted without a majority of its nodes.
+        // Answers from a majority of a site's nodes are enough, because a promotion needs a majority too.
         SiteNodeRecord[] silent = [.. asked.Where(site => 2 * site.Count(answers.ContainsKey) <= site.Length).Select(Enumerable.First)];
         string? doubt = asked.SelectMany(static site => site).Select(node => answers.GetValueOrDefault(node)?.Refusal).Max();
         if (doubt is null && silent.Length > 0 && !hasWaited)
@@ -112,7 +115,7 @@ internal sealed partial class StartCheck(
 
         if (doubt is null)
         {
-            // A recovered site catches up instead.
+            // If another site is ahead, this one has lost writes and must skip their revisions. A recovered site fetches them instead.
             if (leadership.Leads && answers.Values.Any(static answer => answer.IsAhead))
             {
                 LogOldDisks();
@@ -140,7 +143,9 @@ internal sealed partial class StartCheck(
         }
     }
 
-    /// <summary>Asks a node until it has no objection. A refusal counts until then, even if the node falls silent.</summary>
+    /// <summary>
+    /// Keeps asking a node until it agrees that this site leads. An objection stays in effect even if the node stops answering.
+    /// </summary>
     private async Task AskAsync(SiteNodeRecord node, CancellationToken ending)
     {
         for (; _answers.GetValueOrDefault(node) is not { Refusal: null }; await Task.Delay(Interval, time, ending))
@@ -157,12 +162,14 @@ internal sealed partial class StartCheck(
             catch (Exception e)
                 when (e is LeaderSiteException or InvalidDataException or OperationCanceledException or TableClosedException)
             {
-                // No answer.
+                // The node did not answer. Ask again after the interval.
             }
         }
     }
 
-    /// <returns>Null: the node knows no later epoch than this one does now.</returns>
+    /// <returns>
+    /// The node's objection to this site leading, or null if it accepts the call and knows no later epoch than this node.
+    /// </returns>
     private async Task<string?> ObjectionAsync(Uri node, CancellationToken cancellationToken)
     {
         try
@@ -177,7 +184,10 @@ internal sealed partial class StartCheck(
         }
     }
 
-    /// <summary>Whether a node has revisions of this site's epoch that this site lacks. Then this site's disks are old.</summary>
+    /// <summary>
+    /// Whether another site's node has writes from this site's epoch that are missing here, which means that this site has started from
+    /// outdated disks.
+    /// </summary>
     private async Task<bool> IsAheadAsync(Uri node, CancellationToken cancellationToken)
     {
         InventoryResponse theirs;
@@ -187,11 +197,11 @@ internal sealed partial class StartCheck(
         }
         catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)
         {
-            // A leader site needs no right to follow. Without it, it cannot see what other sites have.
+            // A leader site need not have the 'follow' right, and without it cannot read other sites' revisions. Assume none is ahead.
             return false;
         }
 
-        // After any recovery, new tables begin with a history break already.
+        // Compare the catalogue only if it records no recovery. After one, new tables already start above any lost revisions.
         if (theirs.Catalogue is { } listed && catalogue.RecoveryRevision == 0 && await LacksAsync(catalogue.Group, listed))
             return true;
         foreach (InventoryTable row in theirs.Tables)
@@ -218,6 +228,6 @@ internal sealed partial class StartCheck(
     [LoggerMessage(LogLevel.Warning, "Leader site starts from old disks: another site has revisions that it lacks")]
     private partial void LogOldDisks();
 
-    /// <param name="Refusal">Why this answer keeps writes on hold; null: it does not.</param>
+    /// <param name="Refusal">The reason why this answer blocks writes, or null if it does not block them.</param>
     private sealed record Answer(string? Refusal, bool IsAhead);
 }

@@ -14,7 +14,7 @@ internal sealed partial class StoredRefusals(NodeDirectory directory, ILogger<St
     public IReadOnlySet<string> Addresses { get; private set; } =
         new HashSet<string>(File.Exists(directory.RefusalsPath) ? File.ReadAllLines(directory.RefusalsPath) : []);
 
-    /// <summary>Durable when it returns, unless the disk fails.</summary>
+    /// <summary>Replaces the stored addresses. The write is durable on return. Disk errors are only logged.</summary>
     public void Replace(HashSet<string> addresses)
     {
         if (addresses.SetEquals(Addresses))

@@ -10,11 +10,11 @@ internal sealed class CycleTrace(
 {
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(1);
 
-    // A trace crosses several links, so its duration says nothing about the first one.
+    // Traces are timed separately from other calls, because a trace crosses several links and would distort the first link's latency.
     private readonly RoundTrips _traces = new(time);
     private volatile Uri? _intent;
 
-    /// <summary>Moves to a relay's node unless that closes a cycle. One call at a time.</summary>
+    /// <summary>Switches the upstream to a relay's node, unless that would create a replication cycle. Calls must not overlap.</summary>
     /// <returns>As <see cref="FindAsync"/>.</returns>
     public async Task<string?> TryMoveAsync(Uri node, Action move, CancellationToken cancellationToken)
     {
@@ -32,7 +32,7 @@ internal sealed class CycleTrace(
         }
     }
 
-    /// <returns>The cycle through a relay's node, for the operator; null: there is none.</returns>
+    /// <returns>A description of the cycle that following the given relay node would create, or null if there is no cycle.</returns>
     public async Task<string?> FindAsync(Uri node, CancellationToken cancellationToken) =>
         await AskAsync(node, new TraceRequest { Path = { gossip.Self } }, cancellationToken) is { Cycle: { Count: > 0 } cycle }
             ? $"the upstream at {node.Authority} is not used, because it would close a cycle: "
@@ -40,11 +40,13 @@ internal sealed class CycleTrace(
                 + "change replication.leader-address at one of these sites"
             : null;
 
-    /// <summary>Answers for the whole site: any of its nodes may be the one that pulls a table.</summary>
+    /// <summary>
+    /// Passes a cycle trace on to the upstreams of all nodes of this site, because any of the nodes might be pulling a table.
+    /// </summary>
     public async Task<TraceResponse> AnswerAsync(TraceRequest request, CancellationToken cancellationToken)
     {
         SiteNode self = gossip.Self;
-        // A cycle of other sites is for them to break.
+        // The trace has been here before. Report the cycle only if the trace started here: other sites must break their own cycles.
         if (request.Path.Any(passed => passed.Site == self.Site))
             return request.Path[0].Site == self.Site ? new TraceResponse { Cycle = { request.Path } } : new TraceResponse();
         TraceRequest onward = new(request) { Path = { self } };
@@ -60,7 +62,9 @@ internal sealed class CycleTrace(
         return FirstCycleAsync(token => next.OfType<Uri>().Distinct().Select(node => AskAsync(node, request, token)), cancellationToken);
     }
 
-    /// <summary>A branch that does not answer must not delay a cycle that another one has found.</summary>
+    /// <summary>
+    /// Runs all branches of a trace in parallel. The first cycle found cancels the rest, so an unresponsive branch cannot delay it.
+    /// </summary>
     private static async Task<TraceResponse> FirstCycleAsync(
         Func<CancellationToken, IEnumerable<Task<TraceResponse>>> start, CancellationToken cancellationToken)
     {

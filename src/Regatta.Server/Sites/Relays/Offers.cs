@@ -29,7 +29,7 @@ internal sealed class Offers(
     /// <summary>The tables that this node needs, with their staleness here.</summary>
     public UpstreamOffer Own() => new(All.ToDictionary(static table => table.Group.GroupId, Staleness));
 
-    /// <summary>The upstream does not answer one of this node's pullers, or refuses it.</summary>
+    /// <summary>Whether any table's replication on this node is interrupted because the upstream is unreachable or refuses it.</summary>
     public bool IsInterrupted() =>
         All.Any(table => follower.Status(table.Group.GroupId)?.State is PullState.LeaderUnreachable or PullState.Refused);
 
@@ -62,11 +62,11 @@ internal sealed class Offers(
     }
 
     /// <summary>Finds out which site is at an address.</summary>
-    /// <returns>Whether a node of this history answers there.</returns>
+    /// <returns>Whether a node with the same history id as this site answers at the address.</returns>
     public async Task<bool> IdentifyAsync(Uri node, TimeSpan timeout, CancellationToken cancellationToken) =>
         await AskAsync(node, new OfferRequest(), timeout, cancellationToken) is not null;
 
-    /// <summary>The best offer of a route's nodes.</summary>
+    /// <summary>Asks all nodes of a possible upstream what they could send, and returns the freshest offer.</summary>
     public async Task<UpstreamOffer> AskAsync(UpstreamRoute route, CancellationToken cancellationToken)
     {
         UpstreamOffer?[] answers = await Task.WhenAll(route.Addresses.Select(node =>
@@ -91,7 +91,7 @@ internal sealed class Offers(
             if (await sites.OfferAsync(node, request, token) is not { Node: { } other } reply)
                 return null;
 
-            // Only a signed announcement counts.
+            // An offer's epoch is unsigned. If it differs from ours, gossip with the node to exchange signed announcements.
             if (CommandMessages.Read(reply.Epoch) != leadership.Latest)
                 await gossip.ExchangeAsync([node], cancellationToken);
             routes.Learn(
@@ -101,11 +101,15 @@ internal sealed class Offers(
         }
     }
 
-    /// <summary>A relay without a majority still gets watermarks, but no changes.</summary>
+    /// <summary>
+    /// Whether a table is healthy enough to offer. A relay needs a Raft leader: without one it gets watermarks, but applies no changes.
+    /// </summary>
     private bool Works(ServedTable table) =>
         table.Group is { Withheld: null, Fault: null } && (table.Group.LeaderNodeId != 0 || leadership.Leads);
 
-    /// <summary>The catalogue has no watermarks. It counts as fresh while those of any table arrive.</summary>
+    /// <summary>
+    /// Returns a table's staleness. The catalogue has no watermarks, so it uses the age of the newest watermark of any table.
+    /// </summary>
     private TimeSpan Staleness(ServedTable table)
     {
         if (table != gate.Catalogue)

@@ -23,16 +23,19 @@ internal sealed class RelayGate(
 {
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
 
-    /// <summary>By group id: the revision at which any node of this site has found a table fenced. A lost link does not end that.</summary>
+    /// <summary>
+    /// Maps a table's group id to the revision at which any node of this site found it fenced (diverged from the upstream). An entry
+    /// remains even if the connection to the upstream is lost.
+    /// </summary>
     private volatile ImmutableDictionary<long, long> _fencedAt = ImmutableDictionary<long, long>.Empty;
 
     /// <summary>The catalogue is replicated like a table, under a name that no table can have.</summary>
     public ServedTable Catalogue { get; } = new(LeaderSiteTables.Catalogue, catalogue.Incarnation, catalogue.Group, options.RaftNodeId);
 
-    /// <summary>Learns which tables the site's nodes have found fenced, until it is cancelled.</summary>
+    /// <summary>Polls this site's nodes for fenced tables (those that have diverged from the upstream) until cancelled.</summary>
     public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(LookAsync, Interval, time, logger, cancellationToken);
 
-    /// <summary>Why the table may not be sent now; null: it may.</summary>
+    /// <summary>Returns why the table must not be sent now, or null if sending is allowed.</summary>
     /// <param name="followed">The latest epoch that the caller knows.</param>
     public RelayRefusal? Refusal(ServedTable table, SiteEpoch followed)
     {
@@ -46,14 +49,15 @@ internal sealed class RelayGate(
     }
 
     /// <summary>
-    /// Whether a relay's answer would replace the caller's table, although the relay's own has matched no watermark since its start. It may
-    /// have been fenced before, and no chain hash verifies a snapshot.
+    /// Whether this relay would tell the caller to replace its table with a snapshot that is unverified, because the relay's copy has
+    /// matched no watermark of the leader site since startup. That copy might have diverged before the restart, and the caller cannot
+    /// detect this in a snapshot.
     /// </summary>
     public bool IsUnconfirmed(ServedTable table, FeedItem answer, FeedPosition caller) =>
         answer is FeedItem.UseSnapshot && caller.Next > 1 && table != Catalogue && leadership.Role != SiteRole.HandedOver
         && !table.Freshness.HasMatched;
 
-    /// <summary>The error for the caller.</summary>
+    /// <summary>Converts a refusal to the error that the calling site receives.</summary>
     public ServerError Explain(RelayRefusal refusal, string table) => refusal switch
     {
         RelayRefusal.NotArrived => ServerError.Unavailable($"the relay '{options.ClusterName}' does not have table '{table}'"),
@@ -69,7 +73,7 @@ internal sealed class RelayGate(
 
     private async Task LookAsync(CancellationToken cancellationToken)
     {
-        // A fenced table reaches no watermark. So the other nodes need not be asked while all tables are fresh.
+        // A fenced (diverged) table always becomes stale, so there is no need to ask the other nodes while all tables are fresh.
         TimeSpan fresh = Interval + (4 * options.ReplicationProbeInterval);
         if (_fencedAt.IsEmpty && (leadership.Leads || !freshness.IsKnown
             || served.Snapshot.Tables.All(table => freshness.Staleness(table) <= fresh)))

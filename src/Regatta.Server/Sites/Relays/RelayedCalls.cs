@@ -13,13 +13,13 @@ internal sealed class RelayedCalls(Authorizer access, SiteLeadership leadership,
 {
     private const int MostRelays = 8;
 
-    /// <param name="relays">How many relays have passed it on before.</param>
-    /// <param name="isOfClient">The site calls in the name of a client.</param>
-    /// <returns>False: this node answers it.</returns>
-    /// <exception cref="ServerException">It is refused.</exception>
+    /// <param name="relays">The number of relays that have already forwarded the call.</param>
+    /// <param name="isOfClient">Whether the calling site acts on behalf of a client.</param>
+    /// <returns>True if this node should forward the call, false if it should answer the call itself.</returns>
+    /// <exception cref="ServerException">The call is refused.</exception>
     public bool PassesOn(Call call, int relays, SiteEpoch followed, bool isOfClient)
     {
-        // It would reach a leader site that the caller knows to be replaced.
+        // The caller knows of a newer leader site than this node does, so forwarding would send the call to a replaced one.
         if (followed > leadership.Latest)
             throw ServerError.NotLeaderSite.ToException();
         if (leadership.Leads || catalogue.FollowsGoRegatta)

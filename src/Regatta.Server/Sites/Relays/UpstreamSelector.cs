@@ -6,8 +6,8 @@ using Regatta.Server.Sites.Staleness;
 namespace Regatta.Server.Sites.Relays;
 
 /// <summary>
-/// Chooses this node's upstream by the rules of <see cref="UpstreamChoice"/>. While the preferred one keeps the node's tables fresh, it
-/// asks no site that has answered once.
+/// Chooses this node's upstream by the rules of <see cref="UpstreamChoice"/>. As long as the preferred upstream keeps the node's tables
+/// fresh, it contacts only the addresses whose site it has not identified yet.
 /// </summary>
 internal sealed partial class UpstreamSelector(
     SiteLeadership leadership, UpstreamRoutes routes, Offers offers, CycleTrace cycles, IRemoteSites sites, FreshnessProbes probes,
@@ -20,7 +20,8 @@ internal sealed partial class UpstreamSelector(
     private readonly UpstreamChoice _choice = new(offers.Margin);
     private readonly long _started = time.GetTimestamp();
 
-    // Offers are requested from this staleness on. It is below the margin, so that they have arrived when it is time to switch.
+    // The staleness at which this node starts to ask other upstreams for offers. It is below the threshold for switching, so that the
+    // offers arrive in time.
     private readonly TimeSpan _fresh = offers.Margin * 0.75;
 
     private TimeSpan Now => time.GetElapsedTime(_started);
@@ -64,16 +65,16 @@ internal sealed partial class UpstreamSelector(
             : leadership.Upstream.Relay is null ? relays.Length
             : Array.FindIndex(relays, route => route.Addresses[0] == sites.UpstreamNode);
         UpstreamOffer own = offers.Own();
-        // With only the catalogue there are no watermarks that would show a failure.
+        // Require a table besides the catalogue, which has no watermarks and so cannot reveal a failed upstream.
         bool isWell = current >= 0 && own.Staleness.Count > 1 && Worst(own, own) <= _fresh + probes.Slack && !offers.IsInterrupted();
         if (isWell && all.All(route => route.Rank >= all[current].Rank))
             return Rest(LookInterval);
 
         all[^1] = all[^1] with { Addresses = leadership.Upstream is { Relay: not null, Detours: true } ? [] : routes.LeaderAddresses() };
         await ChooseAsync(all, current, own, isWell, cancellationToken);
-        // The decision to leave falls soon after the tables have become stale.
+        // Check more often while a switch is pending or the tables have just become stale, so that the node switches promptly.
         bool isUrgent = _choice.IsPending || (!isWell && own.Staleness.Count > 1 && Worst(own, own) < 2 * offers.Margin);
-        // At random, so that two sites that have chosen each other do not collide again.
+        // Add jitter, so that two sites that tried to choose each other as upstream do not retry at the same time.
         return (isUrgent ? AskInterval / 2 : AskInterval) * (1 - (Random.Shared.NextDouble() / 2));
     }
 
@@ -109,7 +110,7 @@ internal sealed partial class UpstreamSelector(
             : suffices && route.Rank >= all[current].Rank ? UpstreamOffer.None
             : await offers.AskAsync(route, cancellationToken))));
         cancellationToken.ThrowIfCancellationRequested();
-        // An answer has shown that another site is at the address in use.
+        // The current upstream was just abandoned, because an answer revealed a different site at its address. Start over.
         if (current >= 0 && routes.MustChoose)
             return;
 

@@ -7,7 +7,7 @@ using static Regatta.Protocol.V1Ext.HealthResponse.Types;
 
 namespace Regatta.Server.Sites.Reports;
 
-/// <summary>Draws one verdict from the reports of all sites. Pure functions.</summary>
+/// <summary>Derives an overall health verdict from the reports of all sites. Pure functions.</summary>
 internal static class Diagnosis
 {
     // A site counts as silent after five missed reports.
@@ -15,11 +15,11 @@ internal static class Diagnosis
 
     public static bool IsSilent(SiteReport site) => !site.HasAgeMs || site.AgeMs > SilentMilliseconds;
 
-    /// <summary>The verdict, and the sites with the findings that hold now.</summary>
+    /// <summary>Returns the overall health verdict, and each site with its current findings.</summary>
     /// <param name="own">This site, checked just now.</param>
-    /// <param name="patterns">Select the other sites that count; see <see cref="SitePatterns"/>.</param>
+    /// <param name="patterns">Name patterns that select which other sites to include. See <see cref="SitePatterns"/>.</param>
     /// <param name="isPartial">Whether the leader site's list could not be fetched.</param>
-    /// <param name="uptime">Of this node; reports take a few seconds to reach it.</param>
+    /// <param name="uptime">This node's uptime. Missing reports are tolerated in the first seconds after startup.</param>
     public static HealthResponse Of(
         SiteReport own, IReadOnlyList<SiteReport> others, IList<string> patterns, bool isPartial, TimeSpan uptime)
     {
@@ -29,14 +29,15 @@ internal static class Diagnosis
         bool isInterrupted = own.Findings.Any(static one => one.Kind == Kind.LeaderSiteUnreachable);
         // Reports of other follower sites come by way of the leader site.
         bool lacksLeaderSite = !own.Leads && (isPartial || !others.Any(static site => site.Leads && !IsSilent(site)) || isInterrupted);
-        // Sites can follow each other without any error after the leader site was rebuilt, or recovered from a disk without its epoch.
+        // Detect that no site leads. Sites can end up following each other, without any error, after the leader site was rebuilt or was
+        // recovered from a disk that predates its promotion.
         if (!own.Leads && !isInterrupted && !isRefused && !lacksMajority && own.StalenessMs > SilentMilliseconds
             && !others.Any(static site => site.Leads))
             health.Sites[0].Findings.Add(Findings.Of(Kind.LeaderSiteUnreachable, "no site reports that it leads, and no changes arrive"));
         else if (!own.Leads && !others.Any(static site => site.Leads || !site.HasAgeMs))
             health.Sites[0].Findings.Add(Findings.Of(Kind.Unchecked, "no report of the leader site has arrived"));
 
-        // A site reports by way of its upstream, and this site hears of the sites above it by way of its own.
+        // Reports travel through relays in both directions, so a silent relay also makes the sites beyond it look silent.
         ILookup<ByteString, SiteReport> silentRelays =
             others.Where(static site => IsSilent(site) && !site.Leads && !site.Id.IsEmpty).ToLookup(static site => site.Id);
         HashSet<ByteString> nearest =

@@ -9,32 +9,36 @@ using Regatta.Server.Calls;
 namespace Regatta.Server.Sites.Reports;
 
 /// <summary>
-/// Takes the reports of downstream sites, and answers their questions about other sites. Positions and feedback derive from a table's
-/// content, so a site neither gets nor gives them for a table that it may not have. Thread-safe.
+/// Receives the health reports of downstream sites, and answers their queries about other sites. Table positions and release feedback
+/// derive from a table's content, so they are exchanged with a site only for the tables that it is allowed to have. Thread-safe.
 /// </summary>
 internal sealed class DownstreamReports(
     LatestReports latest, SiteReports reports, PeerReports peers, UpstreamReports upstream, TablePositions positions,
     SiteLeadership leadership, Authorizer access, SitePlacements placements, RelayConsents consents)
 {
-    // A relay's batch must stay below the upstream's limit for requests, whatever one of its sites sends.
+    // Larger reports are dropped, so that one downstream site cannot push a relay's batch over the upstream's request size limit.
     private const int MostReportBytes = 256 << 10;
 
-    // Less than the caller's client waits, so that a relay that is cut off still shows its part of the tree.
+    // Shorter than the caller's own timeout, so that a relay that is cut off from its upstream still returns the reports that it has.
     private static readonly TimeSpan UpstreamPatience = TimeSpan.FromSeconds(1);
 
     private readonly ByteString _site = CommandMessages.Id(leadership.Site);
 
-    /// <summary>Asks no other node. The cost follows the size of the batch, not the number of sites.</summary>
+    /// <summary>
+    /// Stores a batch of reports without calling any other node. The cost depends on the size of the batch, not on the number of sites.
+    /// </summary>
     /// <exception cref="InvalidDataException">The batch is malformed.</exception>
     public ReportReceipt Take(Call call, ReportBatch batch)
     {
         ReportDelta delta = batch.Delta ?? throw new InvalidDataException("the batch has no reports");
-        // A forged report could hold up the release of another table, and a forged renewal could let it pass.
+        // Accept reports only for sites that the caller is entitled to speak for. A forged report could block the staged release of another
+        // table, and a forged renewal could let it advance.
         Func<Guid, string, bool> isBelow = placements.SitesBelow(call);
         Retain(delta.Reports, report => report.CalculateSize() <= MostReportBytes && MayReplace(report.Id) && IsBelow(report));
         Retain(delta.Renewals, renewal => MayReplace(renewal.Site));
         Retain(delta.Reports, report => consents.Allows(call, report));
-        // Ignore renewals whose stored report lacks the site's consent. The sender's full report may have it.
+        // Ignore a renewal if the stored report does not authorize the caller to relay it. The caller then resends the full report, which
+        // might carry that consent.
         HashSet<ByteString> unproven = [.. delta.Renewals.Select(static renewal => renewal.Site)
             .Where(site => latest.Find(site) is { } known && !consents.Allows(call, known.Report))];
         Retain(delta.Renewals, renewal => !unproven.Contains(renewal.Site));

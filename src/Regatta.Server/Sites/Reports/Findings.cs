@@ -13,7 +13,9 @@ internal static class Findings
 
     public static IEnumerable<HealthFinding> Of(Kind kind, IEnumerable<string> messages) => messages.Select(message => Of(kind, message));
 
-    /// <summary>The most urgent first. Limited per kind, so that a thousand damaged tables do not hide a certificate.</summary>
+    /// <summary>
+    /// Orders findings by urgency. Keeps only a few of each kind, so that a thousand damaged tables cannot hide a certificate problem.
+    /// </summary>
     public static IEnumerable<HealthFinding> Ranked(IEnumerable<HealthFinding> findings) =>
         findings.GroupBy(static one => one.Kind).OrderBy(static kind => kind.Key).SelectMany(static kind => kind.Take(MostOfAKind));
 }

@@ -7,8 +7,8 @@ using Regatta.Server.Sites.Staleness;
 namespace Regatta.Server.Sites.Reports;
 
 /// <summary>A report as it arrived. Do not change the message: it is shared.</summary>
-/// <param name="Made">No later than it was made, on the clock of <see cref="LatestReports.Now"/>.</param>
-/// <param name="GoesUp">This node made it, or got it from a downstream site. So this node passes it to its upstream.</param>
+/// <param name="Made">A lower bound on the time at which the report was made, on the clock of <see cref="LatestReports.Now"/>.</param>
+/// <param name="GoesUp">Whether to forward the report to the upstream. True if this node made it, or got it from a downstream site.</param>
 internal sealed record DatedReport(SiteReport Report, TimeSpan Made, bool GoesUp)
 {
     public int Bytes { get; } = Report.CalculateSize();
@@ -33,13 +33,15 @@ internal sealed class LatestReports(TimeProvider time)
 
     public IEnumerable<DatedReport> Stored => _known.BySite.Select(static one => one.Value);
 
-    /// <summary>Of the sites that are not silent.</summary>
+    /// <summary>The reports that are recent enough for their sites not to count as silent.</summary>
     public IEnumerable<DatedReport> Recent => Stored.Where(IsRecent);
 
-    /// <summary><see cref="Now"/>, for a site that dates its next reports by it.</summary>
+    /// <summary>
+    /// Returns <see cref="Now"/> as a message. A downstream site uses it to timestamp its next reports on this node's clock.
+    /// </summary>
     public ClockReading ReadClock() => new() { Clock = _clock, Ms = (long)Now.TotalMilliseconds };
 
-    /// <summary>Copies of all reports, as of now.</summary>
+    /// <summary>Returns copies of all reports, with their ages brought up to date.</summary>
     public Dictionary<Guid, SiteReport> All() =>
         _known.BySite.ToDictionary(static one => one.Key, one => WithAge(one.Value.Report, Now - one.Value.Made));
 
@@ -60,13 +62,19 @@ internal sealed class LatestReports(TimeProvider time)
     public void AddOwn(SiteReport report, TimeSpan made) => Add(report, made, goesUp: true, isOwn: true);
 
     /// <summary>Keeps the reports that this node asked for, unless it has newer ones.</summary>
-    /// <param name="asked">When it asked. Counting from the arrival would make a report younger each time it is passed on.</param>
+    /// <param name="asked">
+    /// When the request was sent. Counting ages from the reply's arrival would make a report look younger with every hop.
+    /// </param>
     /// <exception cref="InvalidDataException">A site's id is malformed.</exception>
     public void AddAnswers(ReportDelta? delta, TimeSpan asked) => Add(delta, asked, goesUp: false);
 
     /// <summary>Keeps the reports that a downstream site sent unasked, unless this node has newer ones.</summary>
-    /// <param name="timeout">Of the sender's call; taken as the time in transit if the batch is not dated by this node's clock.</param>
-    /// <returns>The ids of the sites whose renewals name an edition that this node does not have.</returns>
+    /// <param name="timeout">
+    /// The sender's call timeout. It is assumed as the time in transit if the batch has no timestamp on this node's clock.
+    /// </param>
+    /// <returns>
+    /// The ids of the sites whose reports must be resent in full, because this node lacks the version that their delta refers to.
+    /// </returns>
     /// <exception cref="InvalidDataException">A site's id is malformed.</exception>
     public List<ByteString> AddPushed(ReportBatch batch, TimeSpan timeout) => Add(
         batch.Delta,
@@ -75,7 +83,9 @@ internal sealed class LatestReports(TimeProvider time)
             : Now - timeout,
         goesUp: true);
 
-    /// <summary>A copy that is at least this old, with all figures that grow with time brought up to date.</summary>
+    /// <summary>
+    /// Returns a copy of a report with at least the given age. Its staleness and backup age grow by the same amount as its age.
+    /// </summary>
     public static SiteReport WithAge(SiteReport report, TimeSpan age)
     {
         SiteReport aged = new(report) { AgeMs = Math.Max(report.AgeMs, (ulong)Freshness.Milliseconds(age)) };
@@ -107,11 +117,12 @@ internal sealed class LatestReports(TimeProvider time)
         return unknown;
     }
 
-    /// <param name="asOf">No later than the report had its age.</param>
+    /// <param name="asOf">A lower bound on the time at which the report's age was measured.</param>
     private void Add(SiteReport report, TimeSpan asOf, bool goesUp, bool isOwn = false)
     {
         Guid site = CommandMessages.Id(report.Id);
-        // A report without an age only says that the site exists. An absurd age must not fail the other reports of a relay.
+        // Skip a report without an age, which only says that the site exists. Also skip an absurd age, which could overflow and fail the
+        // relay's whole batch.
         if (!report.HasAgeMs || report.AgeMs > OldestMs)
             return;
         DatedReport dated = new(report, asOf - TimeSpan.FromMilliseconds(report.AgeMs), goesUp);

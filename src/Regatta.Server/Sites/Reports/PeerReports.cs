@@ -11,12 +11,13 @@ namespace Regatta.Server.Sites.Reports;
 internal sealed class PeerReports(
     LatestReports latest, TablePositions positions, SiteLeadership leadership, SiteRpc rpc, TimeProvider time, ILogger<PeerReports> logger)
 {
-    // Often enough that the sites of a node that fails can turn to another one before they count as silent.
+    // Reports are copied from the other nodes every this many rounds. That is often enough for the sites that report to a failed node to
+    // switch to another one before they count as silent.
     private const int RoundsPerCopy = 4;
 
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
 
-    // A node that is paused must not make the answer to a client late.
+    // Kept short, so that an unresponsive node does not delay the answer to a client.
     private static readonly TimeSpan PeerTimeout = TimeSpan.FromMilliseconds(500);
 
     private long _rounds;
@@ -29,7 +30,7 @@ internal sealed class PeerReports(
     public Task RefreshAsync(IEnumerable<string> wanted, CancellationToken cancellationToken) =>
         AskAsync(new() { WantedTables = { wanted } }, cancellationToken);
 
-    /// <summary>Answers from this node's memory.</summary>
+    /// <summary>Answers a query with the reports that this node already has, without asking other nodes.</summary>
     public ReportDelta Answer(ReportQuery query)
     {
         positions.Want(query.WantedTables);
@@ -43,7 +44,10 @@ internal sealed class PeerReports(
         _ => latest.Stored,
     };
 
-    /// <summary>The path is needed more often: receipts carry it down, and it shows whether the leader site is alive.</summary>
+    /// <summary>
+    /// Fetches all recent reports every few rounds. The rounds in between fetch only those of the sites between here and the leader site,
+    /// which are passed on to downstream sites and show whether the leader site is alive.
+    /// </summary>
     private Task RoundAsync(CancellationToken stopping) =>
         _rounds++ % RoundsPerCopy == 0 ? AskAsync(new() { Scope = Scope.Recent }, stopping)
         : latest.Recent.Any(static one => !one.Report.Leads) ? AskAsync(new() { Scope = Scope.Path }, stopping)

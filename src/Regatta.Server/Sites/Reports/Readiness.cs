@@ -19,7 +19,9 @@ internal sealed class Readiness(
     public bool IsStopping => served.Closed is not null;
 
     /// <summary>Reasons why the node does not accept writes to every table; empty if it does.</summary>
-    /// <param name="withDisk">False: without low disk space, with which the node still serves reads and deletes.</param>
+    /// <param name="withDisk">
+    /// Whether low disk space counts as a reason. A node that is low on space still serves reads and deletes.
+    /// </param>
     public IReadOnlyList<string> Reasons(bool withDisk = true)
     {
         if (served.Closed is { } closed)
@@ -49,7 +51,9 @@ internal sealed class Readiness(
     /// <summary>Warnings for the operator; writes are still accepted.</summary>
     public IEnumerable<string> Warnings() => LowDisks().Concat(MissingTables()).Concat(follower.HasUpstream ? Cycles() : []);
 
-    /// <summary>Names a cycle of upstreams. It keeps the node from being ready only if there is no other upstream.</summary>
+    /// <summary>
+    /// Describes the replication cycle that was found, if any. A cycle makes the node unready only if it has no other upstream.
+    /// </summary>
     public IEnumerable<string> Cycles() => leadership.Upstream.Cycle is { } cycle ? [cycle] : [];
 
     /// <summary>A warning for each node of the site that is low on disk space.</summary>
@@ -57,12 +61,12 @@ internal sealed class Readiness(
         .Where(static disk => disk.Level != DiskLevel.Normal)
         .Select(static disk => $"node {disk.NodeId} is low on disk space: {disk.FreeBytes >> 20} MiB free, less than disk.low-water-bytes");
 
-    /// <summary>A warning for each table that has not arrived, and no longer keeps the node from being ready.</summary>
+    /// <summary>Returns a warning for each table whose initial fetch is still unfinished after the grace period.</summary>
     public IEnumerable<string> MissingTables() => arrivals.Missing
         .Where(table => arrivals.GraceLeft(table) <= TimeSpan.Zero).Take(MostNames)
         .Select(static table => table.NotArrived + (table.Replaced is null ? "" : "; stale reads get the table from before the restore"));
 
-    /// <summary>Null: no such table.</summary>
+    /// <summary>Whether this node is ready to serve a table. Null if there is no such table.</summary>
     public bool? IsReady(string table)
     {
         TableSnapshot tables = served.Snapshot;
@@ -75,7 +79,7 @@ internal sealed class Readiness(
     private static string? Fault(ServedTable table) =>
         (table.Group.Fault ?? table.Group.Withheld) is { } fault ? $"table '{table.Name}': {fault}" : null;
 
-    /// <summary>The cause is an election or missing nodes, which are then named.</summary>
+    /// <summary>Describes the tables that have no Raft leader, and lists any unreachable nodes as the likely cause.</summary>
     private static IEnumerable<string> Leaderless(TableSnapshot tables, ISiteLink site)
     {
         string[] names = [.. tables.Tables.Where(table => table.Group is { Fault: null, Withheld: null, LeaderNodeId: 0 })

@@ -10,22 +10,24 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Sites.Reports;
 
 /// <summary>
-/// A site signs the names of the relays above it. So a relay can report only for sites that have followed it, and that trust it with their
-/// data anyway. Thread-safe.
+/// Signs and verifies relay consents. In a consent, a site names the relays that are allowed to pass on its health reports. A relay can
+/// therefore report only for sites that have followed it, and that trust it with their data anyway. Thread-safe.
 /// </summary>
-/// <param name="certificates">Of this node, for other sites.</param>
+/// <param name="certificates">The certificates that this node uses for connections between sites.</param>
 internal sealed class RelayConsents(
     CertificateStore certificates, LatestReports latest, SiteLeadership leadership, SitePlacements placements, ServerOptions options)
 {
     private volatile Signed? _own;
 
-    /// <summary>The consent for this site's report; null: it follows no relay, or has no certificate.</summary>
+    /// <summary>
+    /// Returns the signed list of relays that can pass on this site's report. Null if the site uses no relay, or has no certificate.
+    /// </summary>
     public RelayConsent? Sign()
     {
         if (leadership.Upstream.Relay is not { } relay || certificates.Current is not { Certificate: not null } current)
             return null;
         string[] above = [relay.Name, .. latest.PathFrom(CommandMessages.Id(relay.Id)).Skip(1).Select(static one => one.Report.Name)];
-        // A new signature would make a new edition of the report.
+        // Reuse the last signature if possible. A new one would change the report, which would then have to be sent in full.
         if (_own is { } last && last.By == current && last.Consent.Relays.SequenceEqual(above))
             return last.Consent;
         (string signer, byte[] signature) = current.Sign(Statement(CommandMessages.Id(leadership.Site), options.ClusterName, above));
@@ -34,7 +36,9 @@ internal sealed class RelayConsents(
         return consent;
     }
 
-    /// <summary>Whether the caller is trusted, is the report's site, or has its consent.</summary>
+    /// <summary>
+    /// Whether the caller is allowed to submit a report: it is trusted, is the reporting site itself, or has that site's signed consent.
+    /// </summary>
     /// <exception cref="InvalidDataException">The site's id is malformed.</exception>
     public bool Allows(Call call, SiteReport report)
     {
@@ -59,7 +63,9 @@ internal sealed class RelayConsents(
         bool IsAuthor(Caller site) => placements.SpeaksFor(site, CommandMessages.Id(report.Id), [report.Name, known?.Name ?? report.Name]);
     }
 
-    /// <summary>The signed bytes. The first line keeps them apart from all else that the key signs.</summary>
+    /// <summary>
+    /// Returns the bytes to sign. The fixed first line ensures that they cannot be confused with anything else that the key signs.
+    /// </summary>
     private static byte[] Statement(ByteString site, string name, IEnumerable<string> relays) => Encoding.UTF8.GetBytes(
         string.Join('\n', ["regatta relay consent 1", site.ToBase64(), .. relays.Prepend(name).Select(Uri.EscapeDataString)]));
 

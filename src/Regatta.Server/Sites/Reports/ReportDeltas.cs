@@ -5,15 +5,17 @@ using Regatta.Server.Sites.Staleness;
 namespace Regatta.Server.Sites.Reports;
 
 /// <summary>
-/// Encodes reports as deltas. Two reports of one edition differ only in the figures of a <see cref="ReportRenewal"/>, so a receiver that
-/// has the edition needs only those. Pure.
+/// Encodes health reports as deltas. Reports with the same edition (content version) differ only in the fields of a
+/// <see cref="ReportRenewal"/>, so a receiver that already has the edition is sent only those fields. Pure.
 /// </summary>
 internal static class ReportDeltas
 {
-    // When a whole fleet lags, its reports must not add to the load.
+    // Limits the lagging tables listed in a report, so that reports do not add to the load when all sites lag.
     private const int MostLateTables = 10;
 
-    /// <summary>The reports as of <paramref name="now"/>, for a receiver that has these editions.</summary>
+    /// <summary>
+    /// Encodes the reports as of <paramref name="now"/>. Those whose edition (content version) the receiver has become short renewals.
+    /// </summary>
     public static ReportDelta Of(IEnumerable<DatedReport> reports, IEnumerable<ulong> editions, TimeSpan now)
     {
         HashSet<ulong> known = [.. editions];
@@ -25,7 +27,7 @@ internal static class ReportDeltas
 
     public static IEnumerable<ulong> Editions(this IEnumerable<DatedReport> reports) => reports.Select(static one => one.Report.Edition);
 
-    /// <param name="isKnown">Whether the receiver has the report's edition.</param>
+    /// <param name="isKnown">Whether the receiver already has this version of the report, so that a short renewal is enough.</param>
     /// <returns>The size of what was added, in bytes.</returns>
     public static int Add(this ReportDelta delta, DatedReport dated, bool isKnown, TimeSpan now)
     {
@@ -42,7 +44,7 @@ internal static class ReportDeltas
         return whole.CalculateSize();
     }
 
-    /// <summary>Whether a renewal can turn one report into the other.</summary>
+    /// <summary>Whether two reports differ only in the fields that a renewal updates: age, staleness, backup age and lag.</summary>
     public static bool CanRenew(SiteReport last, SiteReport next) => Renewed(last, RenewalOf(next, TimeSpan.Zero)).Equals(next);
 
     public static SiteReport Renewed(SiteReport report, ReportRenewal renewal)

@@ -6,41 +6,43 @@ using Regatta.RaftLog;
 namespace Regatta.Server.Sites.Reports;
 
 /// <summary>
-/// Sends this site's report and those of its downstream sites to the upstream, as deltas. The upstream keeps no state about the sender: it
-/// names the renewals that it cannot use. So either side may restart or be replaced at any time. Not thread-safe.
+/// Sends this site's health report and those of its downstream sites to the upstream, as deltas. The upstream keeps no state per sender,
+/// and simply replies with the deltas that it could not apply. So either side can restart or be replaced at any time. Not thread-safe.
 /// </summary>
 /// <param name="send">Calls the upstream.</param>
 internal sealed class ReportSender(LatestReports latest, Func<ReportBatch, CancellationToken, Task<ReportReceipt>> send, TimeProvider time)
 {
-    /// <summary>Of one call. It shares the connection on which changes arrive, so it takes one round trip.</summary>
+    /// <summary>
+    /// The timeout of one call to the upstream. The call reuses the replication connection, so it needs only one round trip.
+    /// </summary>
     public static readonly TimeSpan Timeout = TimeSpan.FromSeconds(3);
 
     private const int BatchBytes = 128 << 10;
     private const int MostBatches = 32;
 
-    // How often a report is sent in full. A stored copy omits the tables that its holder was not allowed to have, which may change.
+    // How often a report is resent in full. A receiver stores it without the tables that it is not allowed to have, and those can change.
     private static readonly TimeSpan EditionLifetime = TimeSpan.FromMinutes(1);
 
     private readonly Dictionary<ByteString, DatedReport> _delivered = [];
     private (SiteReport? Report, TimeSpan Made) _edition;
 
-    // The clock of the upstream's node in its last receipt, and when that arrived.
+    // The upstream node's clock reading from its last reply, and the local time at which that reply arrived.
     private (ClockReading? Reading, TimeSpan Arrived) _clock;
 
-    /// <summary>The id of the site that gets the reports. Each receipt corrects it. Empty: not known.</summary>
+    /// <summary>The id of the site that receives the reports, updated from each reply. Empty if unknown.</summary>
     public ByteString Upstream { get; set; } = ByteString.Empty;
 
     /// <summary>Completes a report of this site, and keeps it for <see cref="SendAsync"/>. Do not change it afterwards.</summary>
-    /// <param name="made">On the clock of <see cref="LatestReports.Now"/>.</param>
+    /// <param name="made">When the report was made, on the clock of <see cref="LatestReports.Now"/>.</param>
     public void AddOwn(SiteReport report, TimeSpan made)
     {
         report.Upstream = report.Leads ? ByteString.Empty : Upstream;
-        // A renewal has no room for the staleness of single tables.
+        // A report that lists stale tables is always sent in full (edition 0), because a delta cannot carry per-table staleness.
         report.Edition = report.Stalest.Count > 0 ? 0 : EditionOf(report, made);
         latest.AddOwn(report, made);
     }
 
-    /// <summary>Sends the reports that the upstream lacks. Passes on the exceptions of the call; the next one makes up for it.</summary>
+    /// <summary>Sends the reports that the upstream lacks. If sending throws, the next call sends the undelivered reports again.</summary>
     /// <returns>The last receipt; null: there was nothing to send.</returns>
     public async Task<ReportReceipt?> SendAsync(CancellationToken cancellationToken)
     {
@@ -52,7 +54,7 @@ internal sealed class ReportSender(LatestReports latest, Func<ReportBatch, Cance
         {
             ByteString? receiver = _clock.Reading?.Clock;
             receipt = await SendBatchAsync(pending, cancellationToken);
-            // Only twice: behind a load balancer, every call may reach another node.
+            // Requeue if the receiver has changed or lacks reports, but at most twice: a load balancer might pick a new node every time.
             if (batches < 2 && (receipt.UnknownSites.Count > 0 || _clock.Reading?.Clock != receiver))
                 pending = Pending();
         }
@@ -69,7 +71,9 @@ internal sealed class ReportSender(LatestReports latest, Func<ReportBatch, Cance
         return (ulong)Random.Shared.NextInt64(1, long.MaxValue);
     }
 
-    /// <summary>The sites that have waited longest come first, so a slow link starves none.</summary>
+    /// <summary>
+    /// Returns the undelivered reports. The sites that have waited longest come first, so that none is starved on a slow link.
+    /// </summary>
     private Queue<DatedReport> Pending() => new(latest.Stored.Where(one => one.GoesUp && one.Made > Delivered(one)).OrderBy(Delivered));
 
     private TimeSpan Delivered(DatedReport site) => _delivered.GetValueOrDefault(site.Report.Id)?.Made ?? TimeSpan.MinValue;
@@ -92,7 +96,8 @@ internal sealed class ReportSender(LatestReports latest, Func<ReportBatch, Cance
             _delivered.Remove(site);
         if (receipt.Answered is { } answered)
         {
-            // Another node lacks the last reports of silent sites, and could date the others only roughly.
+            // A different upstream node has answered, so resend everything. It lacks the last reports of silent sites, and could only
+            // estimate the age of the others.
             if (answered.Clock != _clock.Reading?.Clock)
                 _delivered.Clear();
             (_clock, Upstream) = ((answered, latest.Now), receipt.Site);

@@ -4,8 +4,8 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Sites.Reports;
 
 /// <summary>
-/// Holds one report per site in bounded memory. Only silent sites make room for others, so made-up sites cannot displace one that reports.
-/// Thread-safe.
+/// Holds one report per site in bounded memory. Only sites that have stopped reporting are evicted, so reports for fake sites cannot
+/// displace a live site. Thread-safe.
 /// </summary>
 internal sealed class ReportStore
 {
@@ -16,7 +16,7 @@ internal sealed class ReportStore
     private const int MostBytes = 64 << 20;
     private const int SmallBytes = 8 << 10;
 
-    // An eviction reads all reports, so a flood must not cause one per report.
+    // Eviction scans all reports, so it is batched and rate-limited. A flood of new reports must not cause one scan each.
     private const int EvictedAtOnce = 100;
     private static readonly TimeSpan EvictionInterval = TimeSpan.FromSeconds(1);
 
@@ -29,7 +29,7 @@ internal sealed class ReportStore
     public IReadOnlyDictionary<Guid, DatedReport> BySite => _bySite;
 
     /// <summary>Keeps a report, unless the site has a newer one or there is no room.</summary>
-    /// <param name="isOwn">This node has made it, so no limit applies.</param>
+    /// <param name="isOwn">Whether this node made the report. Its own reports are exempt from the limits.</param>
     public void Add(Guid site, DatedReport added, bool isOwn, TimeSpan now)
     {
         lock (_gate)
@@ -51,7 +51,9 @@ internal sealed class ReportStore
         }
     }
 
-    /// <summary>Selects the reports that compete with a new one for a limit that is reached; null: there is room.</summary>
+    /// <summary>
+    /// If a new report would exceed a limit, returns a filter for the reports whose eviction would make room. Null if it fits.
+    /// </summary>
     private Func<DatedReport, bool>? Rivals(DatedReport? known, DatedReport added)
     {
         string name = added.Report.Name;

@@ -24,9 +24,9 @@ internal static class SitePatterns
                 $"no known site matches '{pattern}'; use a name from `regatta site list`, or a prefix followed by *").ToException();
     }
 
-    /// <summary>The answer to a client that waits for these sites.</summary>
-    /// <param name="isPartial">Whether there may be further sites.</param>
-    /// <exception cref="ServerException">A pattern matches no site that may have the table.</exception>
+    /// <summary>Builds the reply for a client that is waiting for a revision to reach the selected sites.</summary>
+    /// <param name="isPartial">Whether the list of sites might be incomplete.</param>
+    /// <exception cref="ServerException">A pattern matches no site that is allowed to have the table.</exception>
     public static RevisionSitesResponse Select(RevisionAtSite[] all, IList<string> patterns, string table, bool isPartial)
     {
         ThrowUnlessEachMatches(patterns, [.. all.Select(static site => site.Name)]);

@@ -6,8 +6,8 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Sites.Reports;
 
 /// <summary>
-/// Lists the sites with their latest reports. Unasked, a site learns only of the sites below it and on its path to the leader site; see
-/// <c>SiteReporter</c>. It fetches the others when a client asks. Thread-safe.
+/// Lists the sites with their latest health reports. Routinely, a site receives only the reports of its downstream sites and of those on
+/// its path to the leader site (see <c>SiteReporter</c>). It fetches the others when a client asks. Thread-safe.
 /// </summary>
 internal sealed class SiteReports(
     ServerOptions options, SiteLeadership leadership, LatestReports latest, PeerReports peers, UpstreamReports upstream,
@@ -17,7 +17,7 @@ internal sealed class SiteReports(
 
     private static readonly TimeSpan ClientPatience = TimeSpan.FromSeconds(1.5);
 
-    /// <summary>What this node knows: its own site first, then the leader site, then by name.</summary>
+    /// <summary>Returns the site reports that this node has: its own site first, then the leader site, then the rest by name.</summary>
     public SitesResponse LocalWithPositions()
     {
         Dictionary<Guid, SiteReport> sites = latest.All();
@@ -25,7 +25,7 @@ internal sealed class SiteReports(
         foreach (SiteNodeRecord silent in gossip.Listed().Where(node => !sites.ContainsKey(node.Site)))
             sites.Add(silent.Site, new SiteReport { Id = CommandMessages.Id(silent.Site), Name = silent.SiteName });
 
-        // The last report of a lost leader site still says that it leads.
+        // Take the leader site from the latest epoch, because the last report of a lost leader site still claims that it leads.
         if (leadership.Latest is { Number: > 0 } epoch)
         {
             foreach ((Guid id, SiteReport site) in sites)
@@ -43,7 +43,9 @@ internal sealed class SiteReports(
         return reply;
     }
 
-    /// <summary>What this node knows, for clients. Positions and feedback are left out, because they could reveal values.</summary>
+    /// <summary>
+    /// Returns this node's site reports for clients, without table positions and release feedback, which could reveal stored values.
+    /// </summary>
     public SitesResponse Local()
     {
         SitesResponse all = LocalWithPositions();
@@ -60,7 +62,7 @@ internal sealed class SiteReports(
         return all;
     }
 
-    /// <summary>All sites, for clients.</summary>
+    /// <summary>Fetches the latest reports from other nodes, and returns all sites in the form that clients see.</summary>
     public async Task<SitesResponse> AllAsync(CancellationToken cancellationToken)
     {
         await FetchAsync(cancellationToken);
@@ -74,7 +76,9 @@ internal sealed class SiteReports(
     public Task FetchAsync(TimeSpan patience, CancellationToken cancellationToken) =>
         Task.WhenAll(peers.RefreshAsync(positions.JustWanted(), cancellationToken), upstream.RefreshAsync(patience, cancellationToken));
 
-    /// <summary>A site that has lost all its disks returns with a new id. The old one never reports again.</summary>
+    /// <summary>
+    /// Whether a silent site was superseded by another of the same name. A site that loses all its disks comes back with a new id.
+    /// </summary>
     private static bool WasRebuilt(SiteReport site, IEnumerable<SiteReport> namesakes) =>
         Diagnosis.IsSilent(site) && site.Name != ServerOptions.DefaultClusterName && namesakes.Any(other => Age(other) < Age(site));
 

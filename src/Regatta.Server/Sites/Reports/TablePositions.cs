@@ -18,7 +18,7 @@ internal sealed class TablePositions(ServedTables served, LatestReports latest, 
 
     private readonly ConcurrentDictionary<string, long> _askedAt = new(StringComparer.Ordinal);
 
-    /// <summary>Raised when this node is asked about a further table.</summary>
+    /// <summary>Raised when this node is asked about a table that it is not tracking yet.</summary>
     public Signal Asked { get; } = new();
 
     public bool AreWanted => WantedAnywhere().Any();
@@ -35,7 +35,10 @@ internal sealed class TablePositions(ServedTables served, LatestReports latest, 
         }
     }
 
-    /// <summary>The tables of the calls under way. The leader site learns of them, and its report tells all sites.</summary>
+    /// <summary>
+    /// The tables that clients are asking about right now. They are passed up to the leader site, whose report asks all sites for their
+    /// positions.
+    /// </summary>
     public IEnumerable<string> JustWanted() =>
         _askedAt.Where(one => time.GetElapsedTime(one.Value) < JustNow).Select(static one => one.Key);
 
@@ -47,7 +50,9 @@ internal sealed class TablePositions(ServedTables served, LatestReports latest, 
         return _askedAt.ToArray().OrderByDescending(static one => one.Value).Take(MostTables).Select(static one => one.Key);
     }
 
-    /// <summary>This node's positions in the tables that any site wants, by name.</summary>
+    /// <summary>
+    /// Returns this node's revision and chain hash for each table that was asked about at any site, ordered by table name.
+    /// </summary>
     public IEnumerable<TablePosition> Describe() =>
         WantedAnywhere().Distinct().Take(MostTables).Order(StringComparer.Ordinal).Select(PositionOf).OfType<TablePosition>();
 
@@ -55,7 +60,7 @@ internal sealed class TablePositions(ServedTables served, LatestReports latest, 
         .Where(one => one.Report.WantedTables.Count > 0 && latest.IsRecent(one))
         .OrderByDescending(static one => one.Report.Leads).SelectMany(static one => one.Report.WantedTables));
 
-    /// <returns>Null: this node's copy is faulty, so it says nothing about the site.</returns>
+    /// <returns>Null if this node's copy of the table is faulty, and so does not represent the site.</returns>
     private TablePosition? PositionOf(string name)
     {
         TableSnapshot tables = served.Snapshot;

@@ -6,8 +6,8 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Sites.Reports;
 
 /// <summary>
-/// Fetches the reports of all sites from the upstream, which asks its own. Callers share one request, so no number of clients and no cycle
-/// of upstreams multiplies the load. Thread-safe.
+/// Fetches the reports of all sites from the upstream, which in turn asks its own upstream. Concurrent callers share one request, so
+/// neither many clients nor a cycle of upstreams can multiply the load. Thread-safe.
 /// </summary>
 internal sealed class UpstreamReports(
     LatestReports latest, TablePositions positions, SiteLeadership leadership, TableCatalogue catalogue, IRemoteSites remote,
@@ -15,7 +15,7 @@ internal sealed class UpstreamReports(
 {
     private static readonly TimeSpan ShortestInterval = TimeSpan.FromMilliseconds(200);
 
-    // Longer than callers wait: over a slow link, the next caller gets the answer.
+    // Longer than callers wait, so that a late answer over a slow link is still stored for the next caller.
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan Validity = TimeSpan.FromSeconds(3);
 
@@ -24,12 +24,16 @@ internal sealed class UpstreamReports(
     private TimeSpan _due;
     private long _completeUntilTicks;
 
-    /// <summary>The leader site's list has not arrived lately. So sites may be missing, or may only seem to be silent.</summary>
+    /// <summary>
+    /// Whether no full list of sites has come from the leader site recently. If so, sites can be missing or wrongly appear silent.
+    /// </summary>
     public bool IsPartial => !IsTop && latest.Now.Ticks >= Volatile.Read(ref _completeUntilTicks);
 
     private bool IsTop => leadership.Leads || catalogue.FollowsGoRegatta;
 
-    /// <summary>Does not fail; see <see cref="IsPartial"/>.</summary>
+    /// <summary>
+    /// Fetches the upstream's reports, waiting at most the given time. Failures do not throw, but show in <see cref="IsPartial"/>.
+    /// </summary>
     public async Task RefreshAsync(TimeSpan patience, CancellationToken cancellationToken)
     {
         if (!IsTop && !remote.UpstreamAddresses.IsEmpty)
@@ -60,7 +64,7 @@ internal sealed class UpstreamReports(
         }
         catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException)
         {
-            // The caller answers with what this node knows.
+            // Ignore the failure. Callers fall back to the reports that this node already has.
         }
     }
 }

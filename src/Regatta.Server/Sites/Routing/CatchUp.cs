@@ -7,8 +7,8 @@ using Regatta.Server.Sites.Lifecycle;
 namespace Regatta.Server.Sites.Routing;
 
 /// <summary>
-/// At a follower site: waits until this node has what the leader site has answered with, so that the client's next read here is not older.
-/// Thread-safe.
+/// At a follower site: waits until this node has reached the revision in a reply from the leader site, so that the client's next read here
+/// does not see older data. Thread-safe.
 /// </summary>
 internal sealed class CatchUp(ServedTables tables, TableReconciler reconciler, TimeProvider time)
 {
@@ -19,11 +19,11 @@ internal sealed class CatchUp(ServedTables tables, TableReconciler reconciler, T
         {
             // The leader site's table may be newer than this node's catalogue.
             await reconciler.WaitForTableAsync(name, CatalogueKeys.NumberIn(header.GroupId), cancellationToken);
-            // If it is missing now, or has another incarnation, it was deleted meanwhile.
+            // If the table is missing now, or has a different group id, it was deleted in the meantime and there is nothing to wait for.
             if (tables.Find(name) is { } table && table.Group.GroupId == header.GroupId)
             {
                 await table.Group.WaitForRevisionAsync(header.Revision, cancellationToken);
-                // Until then the client's next read could get the table from before a restore.
+                // Also wait until the table is fully fetched, or the client's next read could get the table from before a restore.
                 await table.WaitForArrivalAsync(time, cancellationToken);
                 if (!table.HasArrived)
                     cancellationToken.ThrowIfCancellationRequested();
@@ -31,7 +31,7 @@ internal sealed class CatchUp(ServedTables tables, TableReconciler reconciler, T
         }
         catch (TableClosedException)
         {
-            // The table was deleted meanwhile, or this node stops. A write was done, so its call must not fail as unavailable.
+            // The table was deleted, or this node is stopping. Do not fail the call, because the leader site has already executed it.
         }
     }
 }

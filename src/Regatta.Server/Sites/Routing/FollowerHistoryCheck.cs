@@ -17,18 +17,18 @@ internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler 
 
     private const string NothingWritten = "nothing was written; `regatta status` at this site shows what the table is waiting for";
 
-    /// <summary>Refuses the write if the table never had that state.</summary>
+    /// <summary>Refuses the write if the follower site's revision and chain hash are not part of this table's history.</summary>
     /// <exception cref="ServerException">The histories differ, or the check did not finish in time.</exception>
     public async Task ThrowUnlessSharedAsync(ByteString name, FollowedState theirs, CallDeadline deadline)
     {
         ServedTable table = await FindAsync(name, theirs.Incarnation, deadline);
-        // The table was deleted and created again: the follower site will learn that and waits for the write.
+        // The table was recreated here. Accept the write: the follower site will pick up the new table and wait for the write there.
         if (table.Incarnation.Number > theirs.Incarnation)
             return;
         if (table.Incarnation.Number < theirs.Incarnation)
             throw Refused($"the leader site has an older incarnation of the table than this site: {RolledBack}");
         ITableReader reader = table.Group.Reader;
-        // This node may lag.
+        // This node might merely lag within its site, so catch up before concluding that the follower site is ahead.
         if (reader.Revision < theirs.Revision)
             await table.Group.BarrierBeforeWriteAsync(deadline);
         if (reader.Revision < theirs.Revision)

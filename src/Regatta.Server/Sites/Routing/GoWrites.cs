@@ -9,18 +9,21 @@ namespace Regatta.Server.Sites.Routing;
 
 /// <summary>Forwards writes to a leader site that runs Go Regatta, also while this site takes over from it. Thread-safe.</summary>
 /// <remarks>
-/// Go Regatta cannot be told to stop accepting writes. So a write is acknowledged only when this site's table has it. The promotion ends
-/// each table's replication with a history break. A write that the break has skipped is not in the table, and is executed again here.
+/// Go Regatta cannot be told to stop accepting writes, so a write is acknowledged only after it has been replicated to this site. A
+/// promotion ends each table's replication with a history break (a jump in the revision). If the jump skips a forwarded write, that write
+/// never reached this site and is executed again here.
 /// </remarks>
 internal sealed class GoWrites(
     IForwarder leaderSite, Sessions sessions, ServedTables tables, TableCatalogue catalogue, TableReconciler reconciler, TimeProvider time)
 {
-    /// <summary>A hold ends by itself, because the node that asked for it may crash.</summary>
+    /// <summary>A pause of writes expires after this time, in case the node that requested it has crashed.</summary>
     private static readonly TimeSpan LongestHold = TimeSpan.FromSeconds(30);
 
     private long _heldSince;
 
-    /// <summary>Makes new writes wait for a while, or ends that. No guarantee depends on it.</summary>
+    /// <summary>
+    /// Pauses or resumes the forwarding of new writes during a promotion. This is best effort: correctness does not depend on it.
+    /// </summary>
     public void Hold(bool holds) => Volatile.Write(ref _heldSince, holds ? time.GetTimestamp() : 0);
 
     /// <exception cref="ServerException">With <see cref="ErrorKind.NotLeaderSite"/> the write has to be routed again.</exception>
@@ -54,7 +57,7 @@ internal sealed class GoWrites(
     }
 
     /// <summary>Waits until this node has applied the write.</summary>
-    /// <returns>False: this site was promoted without it.</returns>
+    /// <returns>False if this site was promoted before the write was replicated to it.</returns>
     private async Task<bool> IsKeptAsync(ByteString name, ReplyHeader header, CancellationToken deadline)
     {
         ServedTable? table;
@@ -75,7 +78,8 @@ internal sealed class GoWrites(
         HistoryBreak jump = table.Group.Reader.Break;
         if (jump.Earlier > 0)
             throw new ServerException(ErrorKind.Unknown, $"this site was promoted meanwhile: {Failures.FateUnknown}");
-        // A transaction without any operation has revision 0. Its compares may have seen writes that this site lacks.
+        // A transaction that ran no operation reports revision 0. Repeat it after a promotion, because its compares might have seen writes
+        // that this site lacks.
         return header.Revision > 0 ? !jump.Skips(header.Revision) : catalogue.FollowsGoRegatta;
     }
 }

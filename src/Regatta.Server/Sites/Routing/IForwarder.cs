@@ -19,17 +19,22 @@ internal sealed record ForwardedCall(Call Client, ByteString Table, Guid History
     /// <summary>The leader site runs Go Regatta.</summary>
     public bool IsToGoRegatta { get; init; }
 
-    /// <summary>The call does not read or write the table that the client's session has seen under this name.</summary>
+    /// <summary>
+    /// Whether to skip session checks, because the call does not read or write the table that the session has seen under this name.
+    /// </summary>
     public bool IgnoresSession { get; init; }
 
-    /// <summary>The revision that the client's session has seen. A ring has no entry of its own in the session's token.</summary>
+    /// <summary>
+    /// The revision that the client's session has seen. Passed separately, because the session token has no entries for the ring tables of
+    /// staged releases.
+    /// </summary>
     public long SeenRevision { get; init; }
 
     /// <summary>The client's token, for a leader site that has the option <c>tables.token</c>; null: send none.</summary>
     public string? TablesToken { get; init; }
 
-    /// <summary>Go Regatta would execute a compare of a version or revision as "the key exists".</summary>
-    /// <param name="txn">Null: the call is no transaction.</param>
+    /// <summary>Refuses to send Go Regatta a compare of a version or revision, which it would evaluate as "the key exists".</summary>
+    /// <param name="txn">The transaction, or null if the call is not a transaction.</param>
     /// <exception cref="ServerException">The leader site would misread the transaction.</exception>
     public ForwardedCall CheckCompares(TxnCommand? txn) =>
         IsToGoRegatta && txn is { IsEtcd: false } && txn.Compares.Any(static compare => compare.Target > CompareTarget.Value)
@@ -64,6 +69,6 @@ internal interface IForwarder
 
     Task DeleteTableAsync(ForwardedCall call, CallDeadline deadline);
 
-    /// <summary>Calls the method of the Releases service that the client has called.</summary>
+    /// <summary>Forwards a call of the Releases service to the same method at the leader site.</summary>
     Task<IMessage> ReleaseAsync(ForwardedCall call, IMessage request, CallDeadline deadline);
 }

@@ -18,12 +18,14 @@ internal sealed class Router(
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
 
     /// <summary>Whether the call is to be forwarded.</summary>
-    /// <exception cref="ServerException">Another site has forwarded it here by mistake, and has to look for the leader site.</exception>
+    /// <exception cref="ServerException">
+    /// Another site forwarded the call here, but this is not the leader site. The sender must look for the right one.
+    /// </exception>
     public bool Forwards(Call call) => !leadership.Leads && (call.IsFromSite ? throw ServerError.NotLeaderSite.ToException() : true);
 
     /// <param name="table">The table that the call waits for; empty if it only changes the catalogue.</param>
     /// <param name="here">Runs the call at this site.</param>
-    /// <param name="there">Forwards it.</param>
+    /// <param name="there">Forwards the call to the leader site.</param>
     public async ValueTask<T> RunAsync<T>(
         Call call, ByteString table, Func<CallDeadline, ValueTask<T>> here, Func<CallDeadline, Task<T>> there)
     {
@@ -34,7 +36,7 @@ internal sealed class Router(
             {
                 if (Forwards(call))
                     return await there(deadline);
-                // Also for a table that this site lacks: its successor may have created it.
+                // Check for suspended writes before looking up the table: a table that is missing here might exist at a newer leader site.
                 leadership.ThrowIfHeld();
                 if ((tables.Find(table) ?? await FindNewAsync(table, deadline)) is { HasArrived: false } coming)
                     await coming.WaitForArrivalAsync(time, deadline.Token);
@@ -54,7 +56,7 @@ internal sealed class Router(
     /// <summary>
     /// Looks again for a table that this node lacks. Another node, or the former leader site, may have confirmed its creation already.
     /// </summary>
-    /// <returns>Null: this site does not serve it.</returns>
+    /// <returns>Null if this site does not serve the table.</returns>
     public async Task<ServedTable?> FindNewAsync(ByteString table, CallDeadline deadline)
     {
         tables.ThrowIfClosed();
@@ -83,7 +85,9 @@ internal sealed class Router(
     public ForwardedCall PrepareAdmin(Call call, ByteString table, bool comparesHistory) =>
         Prepare(call, table, comparesHistory) with { IgnoresSession = true, TablesToken = access.HasRules ? null : call.BearerToken };
 
-    /// <summary>A new leader site waits until the table has begun its epoch. Another site is asked again after a backoff.</summary>
+    /// <summary>
+    /// Waits before a retry: at a new leader site until the table has entered the new epoch, otherwise for a short delay.
+    /// </summary>
     private Task PauseAsync(ByteString name, CallDeadline deadline)
     {
         NextChange next = new();
@@ -96,12 +100,15 @@ internal sealed class Router(
         ? ServerError.NotLeaderSite
         : ServerError.NotLeaderSite with { Message = $"{table.NotArrived}; {Failures.NothingHappened}" };
 
-    /// <summary>Null: this node may have a different state than its site.</summary>
+    /// <summary>
+    /// Returns the table's revision and chain hash for the leader site's divergence check. Null if this node's copy might differ from the
+    /// rest of its site.
+    /// </summary>
     private static FollowedState? StateOf(ServedTable table)
     {
         while (table.Group.Withheld is null)
         {
-            // Null: the changelog was compacted past the revision since it was read.
+            // Retry on null, which means that the changelog was compacted past the revision just after it was read.
             if (FreshnessWatermark.Of(table.Group.Reader, timestamp: 0) is { } now)
                 return new FollowedState(table.Incarnation.Number, now.Revision, now.Chain);
         }

@@ -12,8 +12,8 @@ namespace Regatta.Server.Sites.Routing;
 
 /// <summary>
 /// Gives client sessions read-your-writes and monotonic reads: a read waits for the revision in the session's token, and each reply
-/// advances the token. If the table was recreated since the session saw it, or has given up that revision, or the session comes
-/// from another ring, one call is refused. Thread-safe.
+/// advances the token. A call is refused, and given a new token, if the table was recreated, a recovery has discarded the session's
+/// revision, or that revision is from another ring (rollout stage). Thread-safe.
 /// </summary>
 /// <remarks>These are G3, G4 and G7 in docs/reference/guarantees.md.</remarks>
 internal sealed class Sessions(
@@ -45,7 +45,7 @@ internal sealed class Sessions(
                 && seen.Revision <= reader.Revision && !reader.MayHaveGivenUp(seen.Revision) && reader.Staging.Owns(seen.Revision)
             : session.HasRoomFor(_history, name.Span) && session.OtherHistory(_history, name.Span) is null);
 
-    /// <summary>Adds what a reply shows to the call's session, if it has one.</summary>
+    /// <summary>Records a reply's table and revision in the call's session, if the call has one.</summary>
     public void Note(Call call, ByteString name, in ReplyHeader header)
     {
         if (call.Session is { } session && IncarnationOf(name, header) is { } incarnation)
@@ -55,15 +55,20 @@ internal sealed class Sessions(
     /// <summary>The incarnation of the table that a reply shows; null: the table was deleted meanwhile.</summary>
     public Incarnation? IncarnationOf(ByteString name, in ReplyHeader header)
     {
-        // Go Regatta's group numbers are not ours.
+        // A reply from Go Regatta has its shard id instead of our group id, so take the incarnation from the local table in that case.
         ServedTable? table = tables.Find(name);
         bool isOfGo = catalogue.FollowsGoRegatta ? table?.Replaced?.Group.GroupId != header.GroupId : table?.GoShard == header.GroupId;
         long? number = isOfGo ? table?.Incarnation.Number : CatalogueKeys.NumberIn(header.GroupId);
         return number is { } known ? new Incarnation(_history, known) : null;
     }
 
-    /// <summary>Call this after a call has waited, for a revision or for a leader site: a history break may have come meanwhile.</summary>
-    /// <exception cref="ServerException">The table has given up the revision, or it belongs to another ring.</exception>
+    /// <summary>
+    /// Checks that a recovery has not discarded a revision. Call this after waiting for a revision or for a leader site, because a recovery
+    /// might have happened during the wait.
+    /// </summary>
+    /// <exception cref="ServerException">
+    /// The revision might have been discarded in a recovery, or belongs to another ring (rollout stage).
+    /// </exception>
     public void ThrowIfGivenUp(Call call, ByteString name, long revision)
     {
         if (revision > 0 && tables.Find(name) is { } table)
@@ -137,7 +142,10 @@ internal sealed class Sessions(
         call.Session = call.Session!.Instead(name.Span, seen);
     }
 
-    /// <summary>Makes room in a merged token: removes the table's note if it passes the check without a wait.</summary>
+    /// <summary>
+    /// Shrinks a merged session token by dropping a table's lowest seen revision, if this node can already tell that no recovery lies
+    /// between the lowest and the highest one.
+    /// </summary>
     private SessionToken WithoutNeedlessNote(SessionToken session, ServedTable table)
     {
         byte[] name = Encoding.UTF8.GetBytes(table.Name);
@@ -151,7 +159,10 @@ internal sealed class Sessions(
     private static bool IsUnbroken(ITableReader table, long lowest, long highest) =>
         table.Revision >= highest && table.Break is var latest && lowest >= (highest < latest.Revision ? latest.Earlier : latest.Revision);
 
-    /// <summary>Whether the session has seen an earlier incarnation after this one: a recovery has brought that back.</summary>
+    /// <summary>
+    /// Whether the session has seen an older incarnation of the table at a higher revision than the local table has. This means that a
+    /// recovery has brought the older incarnation back.
+    /// </summary>
     private static bool IsUndone(ServedTable? table, in SeenTable seen) => table is { First: > 0 } && table.Incarnation.Number > seen.Number
         && seen.Revision > Math.Max(table.First, table.Group.Reader.Revision);
 
@@ -173,7 +184,7 @@ internal sealed class Sessions(
         ServedTable? table = tables.Find(name);
         if (table?.Incarnation.Number >= number || tables.Closed is not null)
             return table;
-        // Do not wait for a table from an earlier epoch: the catalogue gets no more of those.
+        // Do not wait for a table that was created under a former leader site. If the catalogue lacks it now, it will never appear.
         if (CatalogueKeys.EpochOf(number) < catalogue.Epoch.Number && reconciler.IsCurrent)
             return tables.Find(name);
         using CallDeadline deadline = deadlines.Start(call);
@@ -195,7 +206,7 @@ internal sealed class Sessions(
     private void ThrowIfGivenUp(Call call, ByteString name, ServedTable table, long revision)
     {
         RingChoice? choice = alias.Resolve(table);
-        // Skip the check if it needs the client's ring, and this node lacks that ring or does not know which one it is.
+        // A staged table is checked against the client's ring (rollout stage). Skip that if this node lacks or cannot identify the ring.
         if (choice is not null && (call.IsFromSite || choice.Awaits(revision)))
             return;
         ITableReader reader = (choice?.Source ?? table).Group.Reader;
@@ -205,7 +216,7 @@ internal sealed class Sessions(
             : null;
         if (why is null)
             return;
-        // A session with another revision is not the cause, and must stay as it is.
+        // Reset the session only if the bad revision came from it. Otherwise min_revision is at fault, and the session stays valid.
         throw Claimed(call, name) == revision
             ? Refused(call, name, table, why)
             : ServerError.Precondition($"{why}; read without min_revision").ToException();

@@ -28,15 +28,17 @@ internal sealed class Freshness(
     /// <summary>False: the staleness is unknown, because the leader site runs Go Regatta.</summary>
     public bool IsKnown => isKnown();
 
-    /// <summary>A read or another site needs recent watermarks. See <see cref="ProbePace"/>.</summary>
+    /// <summary>
+    /// Records that a read or another site needs recent watermarks, so that they are renewed at full rate. See <see cref="ProbePace"/>.
+    /// </summary>
     public void NoteDemand()
     {
-        // Every read comes here, and a write would make the cores contend.
+        // Set the flag only if it is clear. Every read calls this, and writing it each time would cause contention between cores.
         if (!Volatile.Read(ref _isInDemand))
             Volatile.Write(ref _isInDemand, true);
     }
 
-    /// <summary>Whether there was demand since the last call.</summary>
+    /// <summary>Returns whether anything has needed recent watermarks since the last call, and resets the flag.</summary>
     public bool TakeDemand() => Interlocked.Exchange(ref _isInDemand, false);
 
     /// <summary>Whether a read can be answered from the current state without any check.</summary>
@@ -44,7 +46,7 @@ internal sealed class Freshness(
         recency is { Consistency: ReadConsistency.Local, MaxStalenessMs: 0 }
             && (recency.MinRevision == 0 || recency.MinRevision <= table.Group.Reader.Revision);
 
-    /// <summary>Rounded up, so that a reported staleness is never too low.</summary>
+    /// <summary>Converts a staleness to milliseconds, rounding up so that the reported value is never too low.</summary>
     public static long Milliseconds(TimeSpan staleness) =>
         Math.Max(0, (staleness.Ticks + TimeSpan.TicksPerMillisecond - 1) / TimeSpan.TicksPerMillisecond);
 
@@ -104,7 +106,7 @@ internal sealed class Freshness(
     {
         if (recency.Consistency != ReadConsistency.Local)
             await SiteBarrierAsync(table, deadline);
-        // After the barrier: an entry that it has applied may say that another site accepts writes now.
+        // Check after the barrier, which might have applied an entry that hands the table over to another site.
         if (recency.Consistency == ReadConsistency.Global && !accepts(table))
             throw ServerError.NotLeaderSite.ToException();
         if (recency.MinRevision > table.Group.Reader.Revision)
@@ -115,8 +117,8 @@ internal sealed class Freshness(
     }
 
     /// <summary>
-    /// The time of the table's watermark. It is unknown while a forced promotion may lie between the table's epoch and the latest one: the
-    /// replaced leader site has made watermarks without knowing of its successor's writes.
+    /// Returns the time of the table's watermark, or Unknown if the table might not have caught up with a forced promotion yet. Its
+    /// watermarks would then come from the replaced leader site, which knew nothing of its successor's writes.
     /// </summary>
     private long TimestampOf(ServedTable table)
     {
@@ -173,12 +175,15 @@ internal sealed class Freshness(
     }
 
     /// <summary>Waits until this node has a revision.</summary>
-    /// <exception cref="ServerException">It belongs to another ring, or the deadline has passed.</exception>
+    /// <exception cref="ServerException">
+    /// The revision belongs to another ring (rollout stage) of a staged table, or the deadline has passed.
+    /// </exception>
     public static async ValueTask RevisionAsync(long revision, ITableGroup group, CallDeadline deadline)
     {
         try
         {
-            // Stops at each revision that can stage the table: from there on, the awaited one may belong to a ring.
+            // Wait in steps, stopping at each revision at which staged releases could be turned on for the table. From then on, the awaited
+            // revision might belong to one of its rings instead of the table itself.
             for (long step = 0; step < revision;)
             {
                 step = Math.Max(step, group.Reader.Revision);

@@ -51,7 +51,8 @@ internal sealed class FreshnessProbes(
     }
 
     /// <summary>
-    /// A refresh visits every table, so it is rarer with many. A read that needs a newer watermark gets it within the site, by a barrier.
+    /// Whether to refresh the watermarks in this interval. A refresh visits every table, so it runs less often when there are many. A read
+    /// that needs a newer watermark gets one with a read barrier within the site.
     /// </summary>
     private bool IsRefreshDue()
     {

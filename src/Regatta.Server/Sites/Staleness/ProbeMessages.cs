@@ -26,7 +26,7 @@ internal sealed class ProbeMessages(ServedTables tables, Guid history, TimeProvi
     /// </param>
     public ProbeResponse Known(long received) => Known(received, static _ => true);
 
-    /// <summary>The same for the tables that the requester may have.</summary>
+    /// <summary>Returns the watermarks of those tables that the requester is allowed to have.</summary>
     public ProbeResponse Known(long received, Func<string, bool> mayHave)
     {
         List<(ServedTable, FreshnessWatermark)> known = [];
@@ -60,7 +60,7 @@ internal sealed class ProbeMessages(ServedTables tables, Guid history, TimeProvi
         {
             if (row.AgeUs > OldestMicroseconds || row.Revision > long.MaxValue || here.Find((long)row.Incarnation) is not { } table)
                 continue;
-            // Rounded up, so that the watermark is not too recent.
+            // Round the age up, so that the watermark never appears more recent than it is.
             long age = row.AgeUs == 0 ? 0 : (long)(row.AgeUs * ((double)time.TimestampFrequency / MicrosecondsPerSecond)) + 1;
             table.Freshness.Observe(
                 new FreshnessWatermark((long)row.Revision, new ChainHash(WireBytes.HashOf(row.ChainHash)), asked - age));

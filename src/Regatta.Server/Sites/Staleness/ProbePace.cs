@@ -1,8 +1,9 @@
 namespace Regatta.Server.Sites.Staleness;
 
 /// <summary>
-/// Decides when a follower node probes. Probes are most of what an idle site costs its upstream, so a node that has had no reads, changes
-/// or followers for a while sends one a second. Its staleness bound stays correct, and gets coarser. Not thread-safe.
+/// Decides when a follower node probes (asks its upstream for freshness watermarks). Probes are most of the load that an idle site causes,
+/// so a node that has had no reads, changes or followers for a while slows down to one per second. Its staleness bound stays correct, but
+/// is less tight. Not thread-safe.
 /// </summary>
 /// <param name="interval">How often <see cref="IsDue"/> is called.</param>
 internal sealed class ProbePace(TimeSpan interval)
@@ -15,7 +16,7 @@ internal sealed class ProbePace(TimeSpan interval)
     private long _revisions;
     private volatile bool _isIdle;
 
-    /// <summary>How much the present pace adds to the node's staleness. Any thread may read it.</summary>
+    /// <summary>The extra staleness caused by probing less often while the node is idle. Can be read from any thread.</summary>
     public TimeSpan Slack => _isIdle && interval < IdleInterval ? IdleInterval - interval : TimeSpan.Zero;
 
     /// <param name="wasInDemand">Something has needed watermarks since the last call.</param>

@@ -13,7 +13,7 @@ namespace Regatta.Server.Sites.Staleness;
 /// </summary>
 internal sealed class WatermarkCollector(ServedTables tables, SiteLeadership leadership, PeerProbe peers, TimeProvider time)
 {
-    /// <summary>A collection that started less than this ago is shared.</summary>
+    /// <summary>Callers reuse a watermark collection that started within this time, instead of starting another.</summary>
     private static readonly TimeSpan Shared = TimeSpan.FromMilliseconds(50);
 
     private static readonly TimeSpan AskTimeout = TimeSpan.FromMilliseconds(200);
@@ -24,7 +24,7 @@ internal sealed class WatermarkCollector(ServedTables tables, SiteLeadership lea
     private Task<IReadOnlyList<(ServedTable Table, FreshnessWatermark Watermark)>>? _led;
     private long _ledFrom;
 
-    /// <summary>Whether no collection has begun within this time.</summary>
+    /// <summary>Whether the last watermark collection started longer ago than the given time, or none has started yet.</summary>
     public bool IsOlderThan(TimeSpan age)
     {
         lock (_gate)
@@ -51,7 +51,7 @@ internal sealed class WatermarkCollector(ServedTables tables, SiteLeadership lea
             if (_led is not null && time.GetElapsedTime(_ledFrom) < Shared)
                 return _led;
             _ledFrom = time.GetTimestamp();
-            // On another thread: with many tables it takes long, and other callers need the lock.
+            // Collect on another thread, because it is slow with many tables and must not run under the lock.
             return _led = Task.Run(LookAsync);
         }
     }

@@ -8,15 +8,17 @@ using Kind = Regatta.Protocol.Replication.VoteRequest.Types.Kind;
 namespace Regatta.Server.Sites.Witnesses;
 
 /// <summary>
-/// Wins the witnesses for a forced promotion. The site reserves the lease, which stops the leader site, catches up, and then has its epoch
-/// promised. Only that last step is durable: if the site dies earlier, the leader site goes on in its epoch. Thread-safe.
+/// Obtains the witnesses' votes for a forced promotion. This site first reserves the lease, which stops the old leader site's writes, then
+/// catches up, and finally asks the witnesses to promise its new epoch. Only the promise is durable, so if this site fails earlier, the old
+/// leader site resumes. Thread-safe.
 /// </summary>
 internal sealed partial class Candidacy(
     SiteLease lease, LeaseRenewal renewal, SiteLeadership leadership, Polls polls, ILogger<Candidacy> logger)
 {
     private const string NotPromoted = "this site was not promoted";
 
-    // Long enough for a dead candidate's reservation to expire, and then a lease that the leader site may have got in between.
+    // How long to wait for the witnesses. Covers the expiry of a failed candidate's reservation, and then of a lease that the leader site
+    // might have acquired in between.
     public static readonly TimeSpan Patience = 3 * VoterState.Hold;
 
     /// <summary>The names of the witnesses in this node's catalogue; empty: there are none.</summary>
@@ -25,15 +27,23 @@ internal sealed partial class Candidacy(
     /// <inheritdoc cref="LeaseRenewal.IsOutranked"/>
     public bool IsOutranked => renewal.IsOutranked;
 
-    /// <summary>Instead of <see cref="WinAsync"/>: the epoch begins without witnesses.</summary>
+    /// <summary>
+    /// Replaces <see cref="WinAsync"/> for a promotion without witnesses. Returns the epoch, and a catalogue write that removes all
+    /// witnesses.
+    /// </summary>
     public static (SiteEpoch, PutCommand[]) Dismiss(SiteEpoch epoch) => Beginning(epoch, new WitnessSet());
 
     /// <summary>Checks that a majority of the witnesses answers, if there are any. Changes nothing.</summary>
-    /// <exception cref="ServerException">It does not.</exception>
+    /// <exception cref="ServerException">No majority of the witnesses answers.</exception>
     public Task CanvassAsync(CancellationToken cancellationToken) => QueryAsync(cancellationToken);
 
-    /// <summary>Completes when no other site can get a lease for an earlier epoch, nor has had one since the catch-up began.</summary>
-    /// <param name="isOrdered">An operator has asked for it. Otherwise the site gives way to any promotion that it has missed.</param>
+    /// <summary>
+    /// Wins the witnesses' votes for a new epoch. On return, no other site has held the lease since the catch-up began, and none can get it
+    /// for an earlier epoch.
+    /// </summary>
+    /// <param name="isOrdered">
+    /// Whether an operator requested the promotion. If not, this site yields to any other promotion that it has missed.
+    /// </param>
     /// <param name="catchUp">Fetches the leader site's last writes. Not called if there are no witnesses.</param>
     /// <param name="epochAbove">Chooses the epoch, given a number that it must exceed.</param>
     /// <returns>The epoch, and what to write to the catalogue in the same step.</returns>
@@ -56,7 +66,7 @@ internal sealed partial class Candidacy(
         long since = await AwaitQuorumAsync(reservation, cancellationToken);
         LogReserved();
         await catchUp();
-        // One number is skipped: the leader site may have handed over without any witness hearing of it.
+        // Skip one epoch number, because the leader site might have used it for a handover that no witness has heard of.
         SiteEpoch epoch = epochAbove(Math.Max(reservation.Promised.Number, CommandMessages.Read(set.Epoch).Number) + 1);
         ThrowIfInterrupted();
         await using Poll promise = polls.Start(Kind.Promise, set, epoch);
@@ -74,7 +84,7 @@ internal sealed partial class Candidacy(
     private static (SiteEpoch, PutCommand[]) Beginning(SiteEpoch epoch, WitnessSet set) =>
         (epoch, [new(CatalogueKeys.Witnesses, SiteLease.Encode(new(set) { Epoch = CommandMessages.Of(epoch) }), WantPrevious: false)]);
 
-    /// <returns>Since when the quorum has held.</returns>
+    /// <returns>The timestamp since which a quorum has granted the request without interruption.</returns>
     private static async Task<long> AwaitQuorumAsync(Poll poll, CancellationToken cancellationToken)
     {
         await poll.UntilAsync(() => poll.Quorum is not null || poll.NewerSet is not null, Patience, cancellationToken);

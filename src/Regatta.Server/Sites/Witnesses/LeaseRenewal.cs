@@ -16,11 +16,14 @@ internal sealed partial class LeaseRenewal(
     private volatile Poll? _poll;
     private bool _wasHeld;
 
-    /// <summary>The requests for the present epoch and witnesses; null: none are under way.</summary>
+    /// <summary>The running poll that requests the lease for the current epoch and witnesses. Null if there is no such poll.</summary>
     public Poll? Poll => _poll is { } poll && leadership.Current is { Leads: true, Own: var own }
         && CommandMessages.Read(poll.Request.Epoch) == own && poll.Request.Set.Equals(lease.Witnesses) ? poll : null;
 
-    /// <summary>A voter will never grant this epoch again: a promotion was broken off, or this site's disks are old.</summary>
+    /// <summary>
+    /// Whether a witness knows a later epoch or witness set, and so will never grant this site's current lease again. This happens after an
+    /// interrupted promotion, or if this site's disks are outdated.
+    /// </summary>
     public bool IsOutranked => Poll is { } poll && (poll.Promised > catalogue.Epoch || (poll.NewerSet is not null && !lease.IsValid));
 
     /// <summary>Runs until it is cancelled.</summary>
@@ -30,7 +33,7 @@ internal sealed partial class LeaseRenewal(
         await ReplaceAsync(poll: null);
     }
 
-    /// <summary>For the operator, the most urgent first.</summary>
+    /// <summary>Returns warnings about the lease and the witnesses for the operator, the most urgent first.</summary>
     public IEnumerable<string> Warnings()
     {
         if (leadership.Leads && !lease.Covers(catalogue.Epoch))
@@ -43,7 +46,7 @@ internal sealed partial class LeaseRenewal(
 
         if (IsOutranked)
             yield return "a witness knows a later state than this site: unless another site leads, run `regatta site promote --force` here";
-        // A new poll has no answers yet.
+        // Report no problems for a poll that has only just started, because some witnesses have not had time to answer.
         if (Poll is { } poll && (poll.IsComplete || poll.Quorum is not { } held || time.GetElapsedTime(held.Since) > SiteLease.Duration))
         {
             foreach (string problem in poll.Problems())
@@ -63,7 +66,7 @@ internal sealed partial class LeaseRenewal(
         }
 
         VoteRequest request = polls.Request(Kind.Promise, set, state.Own);
-        // The first witnesses count only when all sites that may be promoted know of them.
+        // When witnesses are first enabled, poll all promotable sites, because the set takes effect only when all of them know it.
         SiteNodeRecord[] nodes = lease.IsInForce ? polls.NodesOf(set.AllNames()) : polls.Promotable();
         if (_poll is not { } poll || !poll.Request.Equals(request) || !poll.Nodes.Select(Target).SequenceEqual(nodes.Select(Target)))
             await ReplaceAsync(poll = polls.Start(request, nodes));

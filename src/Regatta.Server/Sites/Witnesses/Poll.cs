@@ -9,8 +9,8 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Sites.Witnesses;
 
 /// <summary>
-/// Repeats one request at some nodes until it is disposed, and tallies their grants. Each node is asked at its own pace, so a silent one
-/// delays nothing. Thread-safe.
+/// Repeatedly sends one vote request to a set of nodes until disposed, and counts their votes. Each node is polled independently, so an
+/// unresponsive node does not delay the others. Thread-safe.
 /// </summary>
 internal sealed class Poll : IAsyncDisposable
 {
@@ -41,8 +41,8 @@ internal sealed class Poll : IAsyncDisposable
     public Signal Changed { get; } = new();
 
     /// <summary>
-    /// Timestamps: since when a quorum has granted the request without a gap, and when the oldest of its grants was asked for. Null: no
-    /// quorum has granted it within <see cref="SiteLease.Duration"/>.
+    /// The current quorum, or null if none has granted the request within <see cref="SiteLease.Duration"/>. <c>Since</c> is the timestamp
+    /// from which a quorum has held without interruption. <c>Asked</c> is when its oldest vote was requested.
     /// </summary>
     public (long Since, long Asked)? Quorum
     {
@@ -63,7 +63,7 @@ internal sealed class Poll : IAsyncDisposable
         }
     }
 
-    /// <summary>The latest answers, also refusals, of the nodes whose last call has succeeded.</summary>
+    /// <summary>The latest answer, whether a grant or a refusal, of each node that responded to its last request.</summary>
     public VoteResponse[] Answers
     {
         get
@@ -83,10 +83,10 @@ internal sealed class Poll : IAsyncDisposable
         }
     }
 
-    /// <summary>A voter's set that is newer than the request's; null: none is known.</summary>
+    /// <summary>A witness set reported by a voter that is newer than the one in the request. Null if no voter has reported one.</summary>
     public WitnessSet? NewerSet => Answers.Select(static one => one.Voter.Set).FirstOrDefault(Request.Set.IsOlderThan);
 
-    /// <summary>Whether a voter's grant still counts.</summary>
+    /// <summary>Whether a voter has granted the request, and that grant has not expired.</summary>
     public bool HasGranted(ByteString voter)
     {
         lock (_gate)
@@ -96,8 +96,10 @@ internal sealed class Poll : IAsyncDisposable
     public VoteResponse[] AnswersOf(string site) =>
         [.. Answers.Where(one => SiteNodeRecord.NameOf(CommandMessages.Id(one.Node.Site), one.Node.SiteName) == site)];
 
-    /// <summary>A site's voters as its nodes tell them. A silent node keeps its place in the request's set.</summary>
-    /// <returns>Null: too few have answered, or they disagree about the site's nodes.</returns>
+    /// <summary>
+    /// Returns a site's current voter ids, as reported by its nodes. A node that has not answered keeps its id from the request's set.
+    /// </summary>
+    /// <returns>Null if too few of the site's nodes have answered, or if they disagree about its membership.</returns>
     public Witness? VotersOf(string site)
     {
         VoteResponse[] answers = AnswersOf(site);
@@ -115,7 +117,7 @@ internal sealed class Poll : IAsyncDisposable
         return found;
     }
 
-    /// <summary>For the operator: why a node of a site does not grant the request; empty: all do.</summary>
+    /// <summary>Tells the operator why one of a site's nodes does not grant the request. Empty if all of its nodes grant it.</summary>
     public string ProblemOf(string name)
     {
         lock (_gate)
@@ -129,7 +131,7 @@ internal sealed class Poll : IAsyncDisposable
         }
     }
 
-    /// <summary>The same for all sites of the request's set that have a problem, with their names.</summary>
+    /// <summary>Returns a line with the name and the reason for each witness site at which a node does not grant the request.</summary>
     public IEnumerable<string> Problems() =>
         from site in Request.Set.AllNames() let problem = ProblemOf(site) where problem.Length > 0 select $"{site}: {problem}";
 
@@ -185,7 +187,7 @@ internal sealed class Poll : IAsyncDisposable
         {
             if (await ask(address, limit.Token) is not { Node: not null, Voter.Set: not null } answer)
                 return (null, "its answer is incomplete");
-            // A malformed id must fail this answer, not its readers.
+            // Parse the ids now, so that a malformed one invalidates this answer instead of throwing in code that reads it later.
             _ = (CommandMessages.Id(answer.Node.Site), CommandMessages.Read(answer.Voter.Promised), answer.Voter.Set.IsOlderThan(new()));
             return (answer, answer.Refusal);
         }

@@ -6,14 +6,17 @@ using Kind = Regatta.Protocol.Replication.VoteRequest.Types.Kind;
 
 namespace Regatta.Server.Sites.Witnesses;
 
-/// <summary>Starts polls. Only sites that may be promoted are asked: a false answer could give two sites the lease. Thread-safe.</summary>
+/// <summary>
+/// Starts polls for the witnesses' votes. Only sites with the right to be promoted are asked, because a false vote from an untrusted site
+/// could give two sites the lease. Thread-safe.
+/// </summary>
 internal sealed class Polls(
     TableCatalogue catalogue, EpochGossip gossip, PromotionRights rights, Voter own, IRemoteSites sites, TimeProvider time)
 {
     /// <summary>The nodes of all sites that may be promoted.</summary>
     public SiteNodeRecord[] Promotable() => [.. gossip.Known().Where(rights.MayLead)];
 
-    /// <summary>Those among them that belong to these sites.</summary>
+    /// <summary>The nodes of the named sites, limited to those with the right to be promoted.</summary>
     public SiteNodeRecord[] NodesOf(IEnumerable<string> names)
     {
         HashSet<string> wanted = [.. names];
@@ -29,7 +32,7 @@ internal sealed class Polls(
         Set = set,
     };
 
-    /// <summary>Asks the sites of a set.</summary>
+    /// <summary>Starts polling all sites of a witness set.</summary>
     public Poll Start(Kind kind, WitnessSet set, SiteEpoch? epoch = null) => Start(Request(kind, set, epoch), NodesOf(set.AllNames()));
 
     public Poll Start(VoteRequest request, SiteNodeRecord[] nodes) => new(

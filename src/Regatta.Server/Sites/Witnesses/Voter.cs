@@ -9,8 +9,9 @@ using Regatta.Storage.Files;
 namespace Regatta.Server.Sites.Witnesses;
 
 /// <summary>
-/// Answers requests for this node's vote by the rules of <see cref="VoterState"/>, and syncs each promise before it answers. The voter's id
-/// is in the same file. So a node that has lost its promises is another voter, and counts in no former set. Thread-safe.
+/// Answers requests for this node's vote by the rules of <see cref="VoterState"/>, and syncs each promise to disk before answering. The
+/// voter's id is stored in the same file, so a node that loses its promises also gets a new id, and its vote no longer counts in existing
+/// witness sets. Thread-safe.
 /// </summary>
 internal sealed class Voter(
     NodeDirectory directory, SiteLeadership leadership, SiteLease lease, EpochGossip gossip, SiteRpc rpc, TimeProvider time)

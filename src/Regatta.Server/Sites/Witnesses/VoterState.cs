@@ -9,8 +9,8 @@ namespace Regatta.Server.Sites.Witnesses;
 /// The rules by which a node of a witness site votes. It lends its lease to one site at a time, and never for an epoch below the one that
 /// it has promised. Immutable, without I/O or clock. The names are those of <c>tla/Witnesses.tla</c>.
 /// </summary>
-/// <param name="Promised">Durable.</param>
-/// <param name="Set">The newest set that came with a promise. Durable.</param>
+/// <param name="Promised">The highest epoch that this voter has promised. It refuses requests for lower ones. Stored on disk.</param>
+/// <param name="Set">The newest set of witnesses received with a request for a promise. Stored on disk.</param>
 internal sealed record VoterState(SiteEpoch Promised, WitnessSet Set)
 {
     /// <summary>How long a voter honours a grant. The margin allows clock rates to differ by 8 %.</summary>
@@ -18,20 +18,26 @@ internal sealed record VoterState(SiteEpoch Promised, WitnessSet Set)
 
     private const string Waits = "it waits for an earlier lease to end";
 
-    /// <summary>Times count from the node's start. A null site may be any.</summary>
+    /// <summary>
+    /// The site that holds this voter's lease, and the expiry as time since the node started. A null site means that the holder is unknown.
+    /// </summary>
     private (Guid? Site, TimeSpan Until) Holder { get; init; }
 
     private (Guid? Site, TimeSpan Until) Candidate { get; init; }
 
-    /// <summary>Until then a site that has handed over may write to tables that lack its successor's epoch.</summary>
+    /// <summary>
+    /// When the former leader site's lease expires after a handover. Until then, it can still write to tables that it has not handed over.
+    /// </summary>
     private TimeSpan HandoverUntil { get; init; }
 
-    /// <summary>The state after a start: the voter does not know who holds its lease.</summary>
+    /// <summary>
+    /// Returns the state after a restart. The voter has forgotten who holds its lease, so it grants none for one lease period.
+    /// </summary>
     public VoterState Restart() => new(Promised, Set) { Holder = (null, Hold) };
 
     /// <param name="heard">The latest epoch that the node knows. It counts as promised.</param>
-    /// <param name="now">Since the node's start.</param>
-    /// <returns>The next state, and why the request is not granted; null: it is.</returns>
+    /// <param name="now">The time since the node started.</param>
+    /// <returns>The next state, and the reason for refusing the request. The reason is null if the request is granted.</returns>
     /// <exception cref="InvalidDataException">An id is malformed.</exception>
     public (VoterState State, string? Refusal) Step(VoteRequest request, SiteEpoch heard, TimeSpan now)
     {
@@ -57,7 +63,7 @@ internal sealed record VoterState(SiteEpoch Promised, WitnessSet Set)
 
     private (VoterState, string?) Promise(Guid site, SiteEpoch epoch, WitnessSet set, TimeSpan now)
     {
-        // The reservation lasts until the epoch has begun. From then on a rival's set is too old.
+        // Keep the candidate's reservation until its epoch has started. After that, rivals are refused for their outdated witness set.
         bool hasBegun = CommandMessages.Read(set.Epoch) == epoch && !set.Equals(Set);
         VoterState next = this with { Promised = epoch, Set = set, Candidate = hasBegun ? default : Candidate };
         if (!IsFreeFor(site, now))

@@ -15,7 +15,8 @@ internal sealed class WitnessAdmin(
     Authorizer access, SiteLease lease, LeaseRenewal renewal, WitnessChanges changes, Polls polls, SiteLeadership leadership,
     TableCatalogue catalogue, CallDeadlines deadlines, TimeProvider time)
 {
-    // A new site is in `site list` up to a second and a round trip before the catalogue has all its nodes.
+    // How long to wait for a new site's nodes to register. A site can appear in `site list` up to a second plus a round trip before the
+    // catalogue has all its nodes.
     private static readonly TimeSpan RegistrationTime = TimeSpan.FromSeconds(3);
 
     /// <summary>Lists the witnesses, or changes them and waits until the change is complete. Can be repeated.</summary>
@@ -69,7 +70,7 @@ internal sealed class WitnessAdmin(
         return [.. set.AllNames().Select(site => new WitnessStatus { Name = site, Problem = poll.ProblemOf(site) })];
     }
 
-    /// <returns>The plan.</returns>
+    /// <returns>Lines that describe the effects of the change to the operator.</returns>
     private async Task<string[]> ChangeAsync(string[] names, WitnessesRequest request, CallDeadline deadline)
     {
         if (request.Off ? names.Length > 0 : names.Length is not (3 or 5))
@@ -80,7 +81,7 @@ internal sealed class WitnessAdmin(
         leadership.ThrowIfHeld();
         (WitnessSet Set, long Written) present = lease.Record;
         bool isNew = !present.Set.Sites.Names().SequenceEqual(names);
-        // The first witnesses may wait for a site that never returns.
+        // Allow one change at a time. The exception is cancelling the initial setup, which might wait forever for a lost site.
         if (isNew && present.Set.IsChanging && !(request.Off && present.Set.Former.Count == 0))
             throw Refusal($"another change of witnesses is under way, and waits for {changes.Waiting}");
         Witness[] sites = isNew && names.Length > 0 ? await FindRegisteredAsync(present.Set, names, deadline.Token) : [];

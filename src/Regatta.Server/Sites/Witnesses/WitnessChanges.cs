@@ -9,28 +9,33 @@ using Regatta.Tables;
 namespace Regatta.Server.Sites.Witnesses;
 
 /// <summary>
-/// Changes the set of witnesses in two steps, through a joint set that needs a majority of the former and of the new sites. The operator
-/// begins a change of sites. This class begins one when a site has other nodes or disks, and completes all. Thread-safe.
+/// Changes the set of witnesses in two steps, like Raft's joint consensus: an intermediate set needs majorities of both the old and the new
+/// sites. The operator starts a change of sites, and this class starts one when a site's nodes or disks have changed. This class completes
+/// both kinds. Thread-safe.
 /// </summary>
 internal sealed partial class WitnessChanges(
     SiteLease lease, LeaseRenewal renewal, SiteLeadership leadership, TableCatalogue catalogue, ServerOptions options, TimeProvider time,
     ILogger<WitnessChanges> logger)
 {
-    /// <summary>What a change under way waits for; null: there is none.</summary>
+    /// <summary>Describes what the ongoing change of witnesses is waiting for. Null if no change is in progress.</summary>
     public string? Waiting =>
         leadership.Leads && lease.Witnesses is { IsChanging: true } ? ObstacleOf(renewal.Poll) ?? "its last step" : null;
 
     /// <summary>Runs until it is cancelled.</summary>
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(AdvanceAsync, [leadership.Changed], time, logger, stopping);
 
-    /// <summary>Writes the joint set. A quorum must have granted this node's lease for the present one, if there is one.</summary>
+    /// <summary>
+    /// Starts a change by writing the joint set of old and new witnesses. If there are witnesses already, a quorum of them must have
+    /// granted this node's lease.
+    /// </summary>
     /// <param name="present">The <see cref="SiteLease.Record"/>. The transaction fails if it has changed.</param>
     public ValueTask<ProposalOutcome> BeginAsync(
         (WitnessSet Set, long Written) present, IEnumerable<Witness> sites, CancellationToken cancellationToken) =>
         ProposeAsync(present, new WitnessSet { Sites = { sites }, Former = { present.Set.Sites }, IsChanging = true }, cancellationToken);
 
     /// <summary>
-    /// Gives the next set a higher version than the present one. It is based on the clock, so that a site on older disks reuses no version.
+    /// Returns the next witness set with a higher version than the present one. Versions are based on the clock, so that a site restored
+    /// from older disks does not reuse one.
     /// </summary>
     public WitnessSet After(WitnessSet present, WitnessSet next) => new(next)
     {
@@ -56,7 +61,7 @@ internal sealed partial class WitnessChanges(
         return NextChange.Unsignalled;
     }
 
-    /// <summary>Why the poll's joint set must stay; null: the new sites can go on alone.</summary>
+    /// <summary>Returns what a change of witnesses still waits for, or null if the joint set can now be replaced by the new set.</summary>
     private string? ObstacleOf(Poll? poll)
     {
         if (poll?.Quorum is not { } quorum)
