@@ -115,6 +115,7 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
         for (int failures = 0; ;)
         {
             Attempt attempt = new(_endpoints.Current, session, session?.Token, observed);
+            string? sentToken = options.TokenSource?.Invoke();
             try
             {
                 using AsyncUnaryCall<TReply> running = call(attempt.Invoker, new CallOptions(Headers(attempt.Sent), deadline, token));
@@ -125,6 +126,10 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
             catch (RpcException e) when (e.StatusCode == StatusCode.Cancelled && token.IsCancellationRequested)
             {
                 throw new OperationCanceledException(e.Message, isWrite ? FailureOf(attempt, e, isWrite) : e, token);
+            }
+            catch (RpcException e) when (e.StatusCode == StatusCode.Unauthenticated && options.TokenSource?.Invoke() != sentToken)
+            {
+                // The token expired while the call waited, for example for a lock. Repeat the call with the renewed token.
             }
             catch (RpcException e) when (MayMoveOn(e, isWrite))
             {

@@ -39,7 +39,7 @@ function start(user, commands) {
     assert.equal((await ended).code === 0, succeeds, `${commands}: ${text}`)
     assert.match(text, pattern)
   }
-  return { prints, succeeds: pattern => ends(true, pattern), fails: pattern => ends(false, pattern), kill: () => child.kill('SIGKILL') && ended }
+  return { prints, succeeds: pattern => ends(true, pattern), fails: pattern => ends(false, pattern), kill: (signal = 'SIGKILL') => child.kill(signal) && ended }
 }
 
 const regatta = (user, site, line) => start(user, `exec regatta ${line} ${site.flags}`)
@@ -131,11 +131,13 @@ const steps = {
     }
   },
 
-  async 'a watch ends with its token, but the command and the console renew theirs'() {
+  async 'a watch ends with its token, but commands that watch or wait for a lock renew theirs, as does the console'() {
     const page = await open(`${us.rest}/?code=stolen&state=guessed`)
     await see(page, 'was not started in this tab')
     await page.goto(`${us.rest}/#/tables/default/key/greeting`)
     await page.reload()
+    const holder = asRoot(eu, 'lock door')
+    await holder.prints(/door/)
     lifetime = 20
     await click(page, 'Sign in with 127.0.0.1')
     await enter(page, 'alice')
@@ -145,11 +147,14 @@ const steps = {
     makeDue('alice')
     const renewing = regatta('alice', us, 'kv watch greeting --from-revision 1')
     await renewing.prints(/hello/)
+    const waiter = regatta('alice', us, 'lock door')
     lifetime = 3600
     await regatta('bob', us, `kv watch greeting --from-revision 1 --token ${saved('alice')['id-token']}`).fails(/hello.*has expired/s)
     await asRoot(eu, 'kv put greeting renewed').succeeds()
     await renewing.prints(/renewed/)
-    await renewing.kill()
+    await holder.kill('SIGINT')
+    await waiter.prints(/door\//)
+    await Promise.all([renewing.kill(), waiter.kill()])
     await page.reload()
     await see(page, 'renewed')
 

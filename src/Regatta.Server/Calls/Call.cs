@@ -87,7 +87,10 @@ internal abstract class Call
     public bool HasEtcdRules { get; set; }
 
     /// <summary>The call was authorized as a whole, so the reads and writes that are its steps need no rights of their own.</summary>
-    public bool CoversSteps { get; set; }
+    public bool CoversSteps => StepsRunAs is not null;
+
+    /// <summary>The identity with which the steps of such a call are forwarded, even if its token has expired since.</summary>
+    public Caller? StepsRunAs { get; set; }
 
     /// <summary>
     /// Whether the server is cleaning up after the call failed. The caller's deadline and cancellation then no longer apply.

@@ -42,9 +42,9 @@ internal sealed class WaitQueue(
     public async Task<(ReplyHeader Header, QueuePlace Place)> WaitAsync(
         Call call, ByteString table, ByteString name, long lease, ReadOnlyMemory<byte> value, bool leavesOnFailure)
     {
-        access.Authorize(call, RequiredAccess.Write(table.ToStringUtf8(), KeysOf(name), alsoReads: true));
-        // Authorize only once. If the token expired during the wait and a later step were refused, the key would block the queue.
-        call.CoversSteps = true;
+        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.Write(table.ToStringUtf8(), KeysOf(name), alsoReads: true));
+        // The steps are not authorized one by one. If the token expires during the wait, the key must still be removed from the queue.
+        call.StepsRunAs = access.CallerOf(call);
         if (lease == 0)
             (_, lease, _) = await leases.GrantAsync(call, table, id: 0, DefaultTtl);
         byte[] key = [.. name.Span, (byte)'/', .. Encoding.ASCII.GetBytes(lease.ToString("x", CultureInfo.InvariantCulture))];
@@ -62,6 +62,7 @@ internal sealed class WaitQueue(
             await (present is null
                 ? _here.InTurnAsync(table, name, place.CreateRevision, UntilFirstAsync, call.Cancellation)
                 : UntilFirstAsync());
+            reauthorize();
 
             // Check that the key still exists, because its lease can expire during the wait. Also reject a key from before a history break:
             // holders in the lost history might have had higher fencing tokens.
@@ -102,7 +103,7 @@ internal sealed class WaitQueue(
     public async IAsyncEnumerable<(ReplyHeader Header, KeyRecord First)> ObserveAsync(Call call, ByteString table, ByteString name)
     {
         Action reauthorize = access.AuthorizeStream(call, new RequiredAccess(AccessRights.Read, table.ToStringUtf8(), KeysOf(name)));
-        call.CoversSteps = true;
+        call.StepsRunAs = access.CallerOf(call);
         KeyRecord? last = null;
         while (true)
         {

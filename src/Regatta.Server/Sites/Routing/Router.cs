@@ -78,7 +78,8 @@ internal sealed class Router(
             throw ServerError.NotLeaderSite.ToException();
         if (comparesHistory && !isToGo && tables.Find(table) is { } here)
             state = leadership.IsCurrent(here) ? StateOf(here) : throw NotCurrent(here).ToException();
-        return new ForwardedCall(call, table, catalogue.History, access.CallerOf(call), state) { IsToGoRegatta = isToGo };
+        Caller caller = call.StepsRunAs ?? access.CallerOf(call);
+        return new ForwardedCall(call, table, catalogue.History, caller, state) { IsToGoRegatta = isToGo };
     }
 
     /// <summary>As <see cref="Prepare"/>, for a call that administers the table. The leader site checks its own tables.token.</summary>
