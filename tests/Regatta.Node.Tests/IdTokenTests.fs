@@ -51,6 +51,10 @@ type private Rig() =
     member val Hangs = false with get, set
     member _.Sign claims = sign (signer key) claims
 
+    member _.SignJson(groups: string, header: string, value: obj) =
+        let payload = $"""{{"iss":"{url}","aud":"regatta","sub":"alice","exp":{minutes 10.},"groups":{groups}}}"""
+        JsonWebTokenHandler().CreateToken(payload, (signer key).Value, Dictionary(dict [ header, value ]))
+
     /// Each call is a start of the node. The issuer answers synchronously, so the first fetch has ended when this returns.
     member rig.Start(?issuer: string, ?nameClaim: string) =
         let handler =
@@ -97,6 +101,11 @@ let private badTokens: (string * string * (Rig -> string)) list =
       "never expires", "has expired", _.Sign(alice.Remove "exp")
       "is not valid yet", "not valid yet", changed "nbf" (minutes 2.)
       "is for another client", "access.oidc-client-id", changed "aud" "mail"
+      "was issued to another client", "access.oidc-client-id", changed "azp" "mail"
+      "announces a logout", "not an ID token", changed "events" (Dictionary<string, obj>())
+      "is an access token", "not an ID token", _.SignJson("[]", "typ", "at+jwt")
+      "needs an unknown extension", "not an ID token", _.SignJson("[]", "crit", [| "x" |])
+      "has a group that is not Unicode", "not a valid JWT", _.SignJson("[\"\\ud800\"]", "typ", "JWT")
       "has no audience", "access.oidc-client-id", _.Sign(alice.Remove "aud")
       "comes from another issuer", "access.oidc-issuer", changed "iss" "https://evil.example"
       "names nobody", "one claim 'sub'", _.Sign(alice.Remove "sub")
@@ -112,7 +121,8 @@ let private badAnswers: (string * (Rig -> unit)) list =
       "must match it exactly", (fun rig -> rig.Metadata <- metadata "https://evil.example" $"{url}/keys")
       "must be an https:// URL", (fun rig -> rig.Metadata <- metadata url "http://login.example/keys")
       "keys is not a valid", (fun rig -> rig.Keys <- """{"keys":""")
-      "has no RSA or elliptic-curve signing keys", (fun rig -> rig.Keys <- """{"keys":[]}""") ]
+      "at least 2048 bits", (fun rig -> rig.Keys <- """{"keys":[{"kty":"RSA","kid":"q","n":"AA","e":"AQAB"}]}""")
+      "has no usable signing keys", (fun rig -> rig.Keys <- """{"keys":[]}""") ]
 
 let tests =
     testList

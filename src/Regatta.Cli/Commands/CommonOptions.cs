@@ -182,8 +182,10 @@ internal sealed class CommonOptions(CommandContext context)
     public SavedSignIn? SignInFor(ParseResult parsed)
     {
         SignInFile file = new(context);
-        if (!file.Exists || parsed.GetResult(Endpoints) is null
-            || ((Option<string>[])[Token, TokenFile, Certificate]).Any(option => parsed.GetValue(option) is { Length: > 0 }))
+        // An empty token counts too: a script whose secret is missing must not run as the person who has signed in.
+        bool hasOwnIdentity = context.Environment.ContainsKey("REGATTA_TOKEN") || ((Option<string>[])[Token, TokenFile, Certificate])
+            .Any(option => parsed.GetResult(option) is { } given && (!given.Implicit || parsed.GetValue(option) is { Length: > 0 }));
+        if (hasOwnIdentity || !file.Exists || parsed.GetResult(Endpoints) is null || parsed.CommandResult.Command.Name == LoginCommand.Name)
             return null;
         string[] nodes = SavedSignIn.NodesOf(Connection(parsed));
         return file.Read().Find(saved => !nodes.Except(saved.Nodes).Any());

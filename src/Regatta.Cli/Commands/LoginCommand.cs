@@ -11,11 +11,13 @@ namespace Regatta.Cli.Commands;
 /// <summary><c>regatta login</c>: signs in with OpenID Connect, or signs out.</summary>
 internal static class LoginCommand
 {
+    public const string Name = "login";
+
     public static Command Create(CommonOptions common)
     {
         Option<bool> logout = new("--logout") { Description = "Sign out of all sites, and ask the issuer to end the sign-in." };
         Command login = new(
-            "login",
+            Name,
             "Sign in with your company's identity provider. Later commands for the same endpoints use the sign-in, unless you give them a "
                 + "token or a client certificate.") { logout };
         return common.Runs(common.Connected(login), (run, token) => run.Get(logout) ? SignOutAsync(run, token) : SignInAsync(run, token));

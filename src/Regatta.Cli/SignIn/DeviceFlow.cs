@@ -28,7 +28,7 @@ internal sealed class DeviceFlow(IssuerClient client, CommandContext context)
         string? page = code.GetParameter("verification_uri_complete") ?? code.GetParameter("verification_uri");
         if (page is null || code.GetParameter("user_code") is not { } userCode)
             throw new IssuerException($"{endpoint} did not return a code and a page to enter it on");
-        await context.Error.WriteLineAsync($"Open {page} in a browser, and confirm the code {userCode}");
+        await context.Error.WriteLineAsync(IssuerException.Printable($"Open {page} in a browser, and confirm the code {userCode}"));
         return signIn.With(await PollAsync(signIn, code, cancellationToken), context.Clock.GetUtcNow());
     }
 

@@ -22,7 +22,8 @@ internal sealed class SignInFile(CommandContext context)
     {
         try
         {
-            return Exists ? JsonSerializer.Deserialize(File.ReadAllBytes(_path), SignInJson.Default.ListSavedSignIn) ?? [] : [];
+            List<SavedSignIn>? all = Exists ? JsonSerializer.Deserialize(File.ReadAllBytes(_path), SignInJson.Default.ListSavedSignIn) : [];
+            return all is null || all.Exists(static one => one is null) ? throw new JsonException() : all;
         }
         catch (JsonException e)
         {

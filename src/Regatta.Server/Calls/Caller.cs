@@ -11,6 +11,12 @@ namespace Regatta.Server.Calls;
 /// <param name="Groups">The organizations in the client's certificate, or the groups in its ID token.</param>
 internal sealed record Caller(string Name, ImmutableArray<string> Groups)
 {
+    /// <summary>
+    /// Begins the names and groups from an OpenID Connect issuer. Certificates and Regatta's own tokens cannot have it, so neither side can
+    /// pose as the other.
+    /// </summary>
+    public const string IssuerPrefix = "oidc:";
+
     /// <summary>An anonymous caller, which sent neither a certificate nor a token.</summary>
     public static Caller Unknown { get; } = new("", []);
 
@@ -38,11 +44,17 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
             : new Caller(name, groups);
 
     /// <summary>Returns the identity in a certificate that has already been validated.</summary>
-    public static Caller Of(X509Certificate2 certificate) =>
-        Of(CertificateNames.CommonName(certificate), CertificateNames.Organizations(certificate)) with
-        {
-            IsServer = CertificateNames.IsForServers(certificate),
-        };
+    public static Caller Of(X509Certificate2 certificate)
+    {
+        Caller named = Of(CertificateNames.CommonName(certificate), CertificateNames.Organizations(certificate));
+        return named.Groups.Append(named.Name).Any(static name => name.StartsWith(IssuerPrefix, StringComparison.Ordinal))
+            ? Refused($"names that begin with '{IssuerPrefix}' are reserved for sign-in; use another certificate")
+            : named with { IsServer = CertificateNames.IsForServers(certificate) };
+    }
+
+    /// <summary>The identity in a valid ID token.</summary>
+    public static Caller OfIssuer(string name, IEnumerable<string> groups) =>
+        Of(IssuerPrefix + name, [.. groups.Select(static group => IssuerPrefix + group)]);
 
     /// <summary>A site of which only the name is known.</summary>
     public static Caller OfSiteName(string name) => new(name, [name]);

@@ -11,12 +11,6 @@ namespace Regatta.Server.Access.Oidc;
 /// <summary>Identifies clients by the ID tokens of an OpenID Connect issuer (docs/design/decisions/0068). Thread-safe.</summary>
 internal sealed class IdTokens(OidcOptions options, IssuerKeys keys, TimeProvider time)
 {
-    /// <summary>
-    /// Prepended to all names and groups from ID tokens, so that the issuer cannot impersonate the owners of certificates or of Regatta's
-    /// own tokens.
-    /// </summary>
-    private const string Prefix = "oidc:";
-
     /// <summary>Maximum number of cached tokens. They are cached because verifying a signature takes longer than serving a read.</summary>
     private const int MostCached = 2000;
 
@@ -29,6 +23,9 @@ internal sealed class IdTokens(OidcOptions options, IssuerKeys keys, TimeProvide
     private static readonly Caller UnknownKey = Caller.Refused(
         "the token is not signed with a key that this node has from its issuer; sign in again, or ask an administrator whether "
             + "`regatta status` reports a problem with the issuer");
+
+    private static readonly Caller OtherClient = Caller.Refused("the token was issued for a client other than access.oidc-client-id");
+    private static readonly Caller Malformed = Caller.Refused("the token is not a valid JWT; check that it was copied completely");
 
     private readonly JsonWebTokenHandler _handler = new();
     private readonly ConcurrentDictionary<string, Verified> _cache = new(StringComparer.Ordinal);
@@ -72,23 +69,42 @@ internal sealed class IdTokens(OidcOptions options, IssuerKeys keys, TimeProvide
     private static Caller Refusal(Exception cause) => cause switch
     {
         SecurityTokenInvalidLifetimeException => Caller.Refused("the token has expired, or is not valid yet; sign in again"),
-        SecurityTokenInvalidAudienceException => Caller.Refused("the token was issued for a client other than access.oidc-client-id"),
+        SecurityTokenInvalidAudienceException => OtherClient,
         SecurityTokenInvalidIssuerException => Caller.Refused("the token comes from an issuer other than access.oidc-issuer"),
-        ArgumentException => Caller.Refused("the token is not a valid JWT; check that it was copied completely"),
+        ArgumentException => Malformed,
         _ => UnknownKey,
     };
 
     private static IEnumerable<string> Values(JsonWebToken token, string claim) =>
         token.Claims.Where(one => one.Type == claim && one.Value.Length > 0).Select(static one => one.Value);
 
+    /// <summary>An issuer signs access and logout tokens with the same keys. RFC 7515 forbids ignoring the header <c>crit</c>.</summary>
+    private static bool IsIdToken(JsonWebToken token) => (token.Typ is "" || token.Typ.Equals("JWT", StringComparison.OrdinalIgnoreCase))
+        && !token.TryGetHeaderValue("crit", out object _) && !Values(token, "events").Any();
+
     private Caller OwnerOf(JsonWebToken token)
+    {
+        try
+        {
+            return !IsIdToken(token) ? Caller.Refused("the token is not an ID token; send the issuer's id_token")
+                : Values(token, "azp").Any(client => client != options.ClientId) ? OtherClient
+                : NamedIn(token);
+        }
+        catch (InvalidOperationException)
+        {
+            // The library decodes claims only when they are read, and throws if one is not valid Unicode.
+            return Malformed;
+        }
+    }
+
+    private Caller NamedIn(JsonWebToken token)
     {
         if (Values(token, options.NameClaim).ToArray() is not [string name])
             return Caller.Refused($"the token must have one claim '{options.NameClaim}' with the user's name (access.oidc-name-claim)");
         // Many issuers let users enter any address.
         if (options.NameClaim == "email" && !Values(token, "email_verified").Contains("true", StringComparer.OrdinalIgnoreCase))
             return Caller.Refused("the issuer has not verified your email address: the token's claim 'email_verified' must be true");
-        return Caller.Of(Prefix + name, [.. Values(token, options.GroupsClaim).Select(static group => Prefix + group)]);
+        return Caller.OfIssuer(name, Values(token, options.GroupsClaim));
     }
 
     private bool Holds(Verified token) => ReferenceEquals(token.Keys, keys.Current) && token.Expiry > time.GetUtcNow().UtcDateTime;

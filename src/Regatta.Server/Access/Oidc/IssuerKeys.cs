@@ -81,9 +81,11 @@ internal sealed partial class IssuerKeys(
     }
 
     private static PublishedKeys Parse(StoredIssuer stored, string source) =>
-        IssuerClient.Parse(source, () => new JsonWebKeySet(stored.Keys).GetSigningKeys()) is { Count: > 0 } keys
+        IssuerClient.Parse(source, () => new JsonWebKeySet(stored.Keys).GetSigningKeys().Where(IsStrong).ToList()) is { Count: > 0 } keys
             ? new PublishedKeys(stored, [.. keys])
-            : throw new IssuerException($"{source} has no RSA or elliptic-curve signing keys");
+            : throw new IssuerException($"{source} has no usable signing keys: elliptic-curve keys, or RSA keys of at least 2048 bits");
+
+    private static bool IsStrong(SecurityKey key) => key is ECDsaSecurityKey or AsymmetricSecurityKey { KeySize: >= 2048 };
 
     private async Task<TimeSpan> UpdateAsync(CancellationToken stopping)
     {

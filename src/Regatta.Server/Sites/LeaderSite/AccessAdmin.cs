@@ -83,6 +83,8 @@ internal sealed partial class AccessAdmin(
         access.AuthorizeAccessChange(call, who);
         if (who.Length == 0 || who.Any(char.IsControl) || who.StartsWith(AccessRule.GroupPrefix, StringComparison.Ordinal))
             throw NoName.ToException();
+        if (who.StartsWith(Caller.IssuerPrefix, StringComparison.Ordinal))
+            throw ServerError.Invalid($"names that begin with '{Caller.IssuerPrefix}' are reserved for sign-in").ToException();
         string token = Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(TokenBytes));
         byte[] key = AccessRecords.KeyOfToken(AccessRecords.HashOf(token));
         await ChangeAsync(_ => [new TxnOp.Put(key, AccessRecords.EncodeToken(who, time.GetUtcNow()), WantPrevious: false)], call);
