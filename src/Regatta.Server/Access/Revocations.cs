@@ -74,7 +74,7 @@ internal static class Revocations
     }
 
     private static AccessRights Implied(AccessRights rights) =>
-        rights.HasFlag(AccessRights.Admin) ? rights | AccessRights.Read | AccessRights.Write : rights;
+        rights.HasFlag(AccessRights.Admin) ? rights | AccessRights.Read | AccessRights.Write | AccessRights.OfReleases : rights;
 
     /// <summary>
     /// Whether the revocations would leave no administrator. One who loses the last token counts as removed, because it is unknown whether
