@@ -98,7 +98,8 @@ internal sealed class S3Storage(string bucket, string prefix) : IBackupStorage
     }
 
     private static FileStream NewTemporary() => new(
-        Path.Combine(Path.GetTempPath(), $"regatta-backup-{Guid.NewGuid():N}"), FileMode.CreateNew, FileAccess.ReadWrite, FileShare.None,
+        // GetTempFileName creates a file that only this user can read.
+        Path.GetTempFileName(), FileMode.Open, FileAccess.ReadWrite, FileShare.None,
         bufferSize: 1 << 16, FileOptions.DeleteOnClose | FileOptions.Asynchronous);
 
     private string KeyOf(string name) => prefix.Length == 0 ? name : $"{prefix}/{name}";

@@ -32,6 +32,7 @@ internal static class CommandLine
             if (await new NameCompletion(root, parser, common, context).TryPrintAsync(arguments, interrupted))
                 return ExitCode.Ok;
             ParseResult parsed = root.Parse(arguments is [] ? ["--help"] : WithContextAfterCommand(arguments), parser);
+            ThrowIfValueIsOption(parsed);
             if (MistypedOption(parsed) is { } mistyped)
                 return RefuseOption(mistyped, parsed, context);
             if (parsed.Action is ParseErrorAction)
@@ -147,6 +148,17 @@ internal static class CommandLine
             before = token;
         }
         return null;
+    }
+
+    // The parser takes any word as a value: `kv del a -m $EMPTY --dry-run` would delete the key, with the message "--dry-run".
+    private static void ThrowIfValueIsOption(ParseResult parsed)
+    {
+        foreach ((Token before, Token token) in parsed.Tokens.Zip(parsed.Tokens.Skip(1)))
+        {
+            if (token.Value is ['-', ..] && token.Value.Split('=')[0] is var name && NeedsValue(before, parsed)
+                && parsed.CommandResult.Command.AllOptions().Any(option => option.Name == name || option.Aliases.Contains(name)))
+                throw CommandException.Usage($"{before.Value} needs a value, but the option {name} follows it");
+        }
     }
 
     private static bool NeedsValue(Token? token, ParseResult parsed) => token?.Type == TokenType.Option

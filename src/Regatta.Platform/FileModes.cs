@@ -30,6 +30,13 @@ public static class FileModes
         }
     }
 
+    /// <summary>Gives the target the permissions of the source.</summary>
+    public static void Copy(string source, string target)
+    {
+        if (!OperatingSystem.IsWindows())
+            File.SetUnixFileMode(target, File.GetUnixFileMode(source));
+    }
+
     /// <param name="path">A file or a directory.</param>
     public static void Set(string path, UnixFileMode mode)
     {

@@ -64,6 +64,7 @@ let private mistakes directory =
 
       [ "kv"; "get"; "a"; "--session"; "" ] @ unreachable, ExitCode.Failed, "\"\" cannot be read: the file name is empty"
       [ "kv"; "get"; "a"; "--session"; at "full" ] @ unreachable, ExitCode.Failed, "it is a directory"
+      [ "kv"; "del"; "a"; "-m"; "--dry-run" ] @ unreachable, ExitCode.Usage, "-m needs a value"
       [ "export"; "" ] @ unreachable, ExitCode.Usage, "the path is empty"
       [ "export"; at "full" ] @ unreachable, ExitCode.Usage, "put --dir before it"
       [ "export"; at "none/file" ] @ unreachable, ExitCode.Failed, "its directory does not exist"
@@ -120,4 +121,18 @@ let private json =
             Expect.stringContains result.Errors "this is not JSON: trailing comma at column 24\n" "the message"
         })
 
-let all = testList "mistakes" [ reported; refused; wrongPort; json ]
+let private kept =
+    testCaseTask "Changing a context's table keeps its endpoints, and replacing a file keeps its permissions" (fun () ->
+        inDirectory (fun directory ->
+            task {
+                let run = Run.withSetup { Run.plain with Environment = [ "XDG_CONFIG_HOME", directory ] }
+                let file = Path.Combine(directory, "regatta", "contexts.json")
+                let! _ = run [ "context"; "set"; "eu"; "--endpoints"; "eu-1:8443" ]
+                let mode = Regatta.Platform.FileModes.PrivateFile ||| UnixFileMode.GroupRead
+                Regatta.Platform.FileModes.Set(file, mode)
+                let! _ = run [ "context"; "set"; "eu"; "-t"; "prices" ]
+                Expect.isMatch (File.ReadAllText file) "(?s)eu-1:8443.*prices" "the context"
+                if not (OperatingSystem.IsWindows()) then Expect.equal (File.GetUnixFileMode file) mode "the permissions"
+            }))
+
+let all = testList "mistakes" [ reported; refused; wrongPort; json; kept ]

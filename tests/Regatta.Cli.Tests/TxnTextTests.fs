@@ -133,6 +133,7 @@ let private operations =
               expectError 2 "put has no option --prefix" [ ""; "put a b --prefix" ]
               expectError 2 "--limit needs" [ ""; "get a --limit" ]
               expectError 2 "given twice" [ ""; "get a --prefix --prefix" ]
+              expectError 2 "would delete every key" [ ""; "del --prefix \"\"" ]
               expectError 2 "del takes" [ ""; "del a b --prefix" ]
               expectError 2 "RANGE_END is empty" [ ""; "get a ''" ]
               expectError 2 "a space must follow the quote" [ ""; "put \"a\"b c" ]

@@ -30,7 +30,10 @@ internal sealed class AtomicFile : IDisposable
             ? link.ResolveLinkTarget(returnFinalTarget: true)!.FullName
             : Path.GetFullPath(path);
         _temporary = $"{_target}.{Environment.ProcessId}.tmp";
-        _stream = new FileStream(_temporary, FileMode.Create, FileAccess.Write, FileShare.Read, bufferSize: 0);
+        // The file that is replaced may be private, so the new one is private until Commit gives it the same permissions.
+        _stream = File.Exists(_target)
+            ? FileModes.OpenPrivate(_temporary, FileMode.Create, FileShare.Read)
+            : new FileStream(_temporary, FileMode.Create, FileAccess.Write, FileShare.Read, bufferSize: 0);
     }
 
     public Stream Stream => _stream;
@@ -53,6 +56,8 @@ internal sealed class AtomicFile : IDisposable
     {
         if (_temporary is null)
             return;
+        if (File.Exists(_target))
+            FileModes.Copy(_target, _temporary);
         DurableFile.Sync(_stream.SafeFileHandle, _temporary);
         _stream.Dispose();
         FileSystem.Replace(_temporary, _target);

@@ -25,6 +25,7 @@ internal sealed class RecordReader(Stream input, long fromLine, bool skipMalform
     private readonly List<LineError> _errors = [];
     private long _line;
     private long _bytesRead;
+    private bool _isInsideLine;
 
     public long BytesRead => Interlocked.Read(ref _bytesRead);
 
@@ -44,8 +45,10 @@ internal sealed class RecordReader(Stream input, long fromLine, bool skipMalform
                 ReadResult result = await reader.ReadAsync(token);
                 ReadOnlySequence<byte> rest = result.Buffer;
                 end = result.IsCompleted;
-                while (TakeLine(ref rest, end, out ReadOnlySequence<byte> line))
+                for (bool isRest = _isInsideLine; TakeLine(ref rest, end, out ReadOnlySequence<byte> line); isRest = _isInsideLine)
                 {
+                    if (isRest)
+                        continue;
                     if (Parse(line) is { } record)
                         yield return record;
                     else if (Malformed > 0 && !skipMalformed)
@@ -67,6 +70,7 @@ internal sealed class RecordReader(Stream input, long fromLine, bool skipMalform
             line = rest.Slice(0, feed);
             Interlocked.Add(ref _bytesRead, line.Length + 1);
             rest = rest.Slice(rest.GetPosition(1, feed));
+            _isInsideLine = false;
             return true;
         }
         // A line that is too long is read in pieces; the first piece is reported as an error.
@@ -75,6 +79,7 @@ internal sealed class RecordReader(Stream input, long fromLine, bool skipMalform
             return false;
         Interlocked.Add(ref _bytesRead, line.Length);
         rest = rest.Slice(rest.End);
+        _isInsideLine = true;
         return true;
     }
 

@@ -13,7 +13,7 @@ internal static class ContextCommands
         Positional<string> name = new("NAME", "Name of the context.");
         Command set = new("set",
             "Switch to a context, or to none with \"\". With connection options or --table, first saves them under that name, "
-                + "replacing what the context had.")
+                + "replacing what the context had. Without --endpoints, its other settings stay.")
             {
                 name,
             };
@@ -32,11 +32,17 @@ internal static class ContextCommands
                 Cacert = File(parsed, common.Authorities),
                 TokenFile = File(parsed, common.TokenFile),
             };
+            // Losing its endpoints would silently send later commands to this machine.
+            if (given.Endpoints is null && given != new SavedContext()
+                && saved.WithDevSites(context.Environment).FirstOrDefault(one => one.Key == wanted).Value is { } known)
+                given = given.Over(known);
             if (given != new SavedContext())
                 saved.All[wanted] = wanted.Length > 0 ? given : throw CommandException.Usage("NAME is empty", "name the context to save");
             else if (wanted.Length > 0)
                 saved.Find(wanted, context.Environment);
             (saved with { Current = wanted }).Save(context.Environment);
+            if (saved.Current.Length > 0 && saved.Current != wanted && wanted.Length > 0)
+                context.Error.WriteLine($"now using context {wanted}; `regatta context set {saved.Current}` switches back");
             return ExitCode.Ok;
         });
 

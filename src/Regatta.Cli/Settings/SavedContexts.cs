@@ -24,6 +24,17 @@ internal sealed record SavedContext
     public string? Cacert { get; init; }
 
     public string? TokenFile { get; init; }
+
+    /// <summary>Fills the settings that this context lacks from another one.</summary>
+    public SavedContext Over(SavedContext other) => new()
+    {
+        Endpoints = Endpoints ?? other.Endpoints,
+        Table = Table ?? other.Table,
+        Cert = Cert ?? other.Cert,
+        Key = Key ?? other.Key,
+        Cacert = Cacert ?? other.Cacert,
+        TokenFile = TokenFile ?? other.TokenFile,
+    };
 }
 
 /// <summary>

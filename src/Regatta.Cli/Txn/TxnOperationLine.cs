@@ -72,6 +72,8 @@ internal static class TxnOperationLine
         bool prefix = options.ContainsKey("--prefix");
         if (operands.Count is 0 or > 2 || (operands.Count == 2 && prefix))
             throw new FormatException($"{verb} takes KEY, KEY RANGE_END or --prefix PREFIX");
+        if (prefix && verb == "del" && Bytes(operands[0]).IsEmpty)
+            throw new FormatException("PREFIX is empty, which would delete every key");
         if (prefix)
             return KeySelection.Prefix(Bytes(operands[0]));
         return new(Bytes(operands[0]), operands.Count == 2 ? NotEmpty(Bytes(operands[1])) : ByteString.Empty);
