@@ -37,7 +37,7 @@ let private calls =
             do! says $"%x{lease.ID}" shop.Run "lease list"
 
             for index, read in
-                List.indexed [ "get key --consistency global"; "get key --max-staleness 1ms"; "range --all --consistency global" ] do
+                List.indexed [ "get key --consistency global"; "get key --max-staleness 1ms"; "get --all --consistency global" ] do
                 let! _ = home.Put("key", $"value-{index}")
                 let! value = shop.Run $"kv {read}" |> output
                 Expect.stringContains value $"value-{index}" read

@@ -154,7 +154,7 @@ let private blame =
       "an incomplete list", relay, [ leader ], true, [ Kind.Unchecked ] ]
     |> List.map (fun (whom, own, others, isPartial, kinds) ->
         testCase $"a site's status blames {whom}" (fun () ->
-            let health = Diagnosis.Of(own, others, [||], isPartial, TimeSpan.FromMinutes 1.)
+            let health = Diagnosis.Of(own, others, [||], isPartial, TimeSpan.FromMinutes 1., Nullable())
             Expect.equal (health.Sites |> Seq.collect _.Findings |> Seq.map _.Kind |> List.ofSeq) kinds "findings"))
 
 let private partners =

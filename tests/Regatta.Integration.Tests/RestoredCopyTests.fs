@@ -64,7 +64,7 @@ type private Restorable() =
                 Expect.hasLength (answers |> Array.map snd |> Array.distinct) 1 $"linearizable reads of {key}"
 
             let! hashes = site.Clients[0].Hashes()
-            Expect.hasLength (hashes.Nodes |> Seq.map _.Hash |> Seq.distinct |> List.ofSeq) 1 $"content at revision {revision}"
+            Expect.hasLength (hashes.Nodes |> Seq.map _.Hash |> Seq.distinct |> List.ofSeq) 1 $"content at revision {revision}: {hashes}"
         }
 
     interface IDisposable with

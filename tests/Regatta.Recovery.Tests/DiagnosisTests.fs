@@ -79,7 +79,7 @@ let private verdicts =
       "the majority is lost", site true 0UL [ Kind.NoMajority ], [ dead ], 60., Verdict.Unhealthy, [ Kind.NoMajority; Kind.NoReport ] ]
     |> List.map (fun (situation, own, others, uptime, verdict, kinds) ->
         testCase $"the verdict is {verdict} when {situation}" (fun () ->
-            let health = Diagnosis.Of(own, others, [||], false, TimeSpan.FromSeconds uptime)
+            let health = Diagnosis.Of(own, others, [||], false, TimeSpan.FromSeconds uptime, Nullable())
             let found = health.Sites |> Seq.collect _.Findings |> Seq.map _.Kind |> List.ofSeq
             Expect.equal (health.Verdict, found) (verdict, kinds) "verdict and findings"))
 

@@ -90,7 +90,8 @@ internal static class BackupCommands
             BackupSet backups = new(storage, run.Context.Clock);
             StoredBackup backup = run.Get(id).Length > 0
                 ? await backups.FindAsync(run.Get(id), token)
-                : Newest(await backups.ListAsync(token)) ?? throw new CommandException(ExitCode.Failed, "there are no backups");
+                : Newest(await backups.ListAsync(token)) ?? throw new CommandException(
+                    ExitCode.Failed, "there are no backups", "check the location and this machine's clock: future backups are ignored");
             IReadOnlyList<string> problems = await BackupProgressDisplay.ShowAsync(
                 run.Context, progress => backups.VerifyAsync(backup, progress, token));
             if (problems.Count > 0)

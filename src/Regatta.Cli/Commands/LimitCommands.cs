@@ -74,7 +74,8 @@ internal static class LimitCommands
     // Rejects 0: the API treats it as "no limit", whereas an operator who types 0 wants to stop all writes.
     private static long ParseSize(string text) => ByteSize.TryParse(text, out long size, out _) && size > 0
         ? size
-        : throw CommandException.Usage($"\"{text}\" is not a size greater than 0", $"write a size such as 500MiB, or {Unlimited}");
+        : throw CommandException.Usage($"\"{text}\" is not a size greater than 0",
+            $"write a whole number with a unit, such as 500MiB, or {Unlimited}");
 
     private static WriteRate ParseRate(string who, string text)
     {

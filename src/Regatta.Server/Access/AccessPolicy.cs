@@ -55,8 +55,7 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
             return new ServerError(ErrorKind.PermissionDenied, caller.Problem ?? SiteLacks(caller, access.Right));
         return caller.IsKnown
             ? new ServerError(ErrorKind.RightMissing,
-                $"{caller} may not {access}; `regatta access list` shows the rules, "
-                    + "and an administrator can add one with `regatta access grant`")
+                $"{caller} may not {access}; an administrator can add a rule with `regatta access grant`")
             : Unidentified(caller, access.ToString());
     }
 

@@ -20,6 +20,7 @@ internal sealed partial class SiteLeadership
     private readonly TimeProvider _time;
     private readonly ILogger _logger;
     private volatile SiteState _state;
+    private long _epochBegan;
 
     public SiteLeadership(
         SiteState initial, TableCatalogue catalogue, AnnouncementStore announcements, SiteLease lease, TimeProvider time,
@@ -51,6 +52,9 @@ internal sealed partial class SiteLeadership
     public Signal ReachDoubted { get; } = new();
 
     public Guid Site => _state.Site;
+
+    /// <summary>The time since this node applied the latest promotion, or null if it has applied none.</summary>
+    public TimeSpan? SincePromotion => Volatile.Read(ref _epochBegan) is not 0 and var began ? _time.GetElapsedTime(began) : null;
 
     public SiteRole Role => Current.Role;
 
@@ -185,6 +189,8 @@ internal sealed partial class SiteLeadership
     private void Step(SiteEvent happened)
     {
         (SiteState next, SiteEffects effects) = _state.Step(happened);
+        if (next.Own != _state.Own)
+            Volatile.Write(ref _epochBegan, _time.GetTimestamp());
         _state = next;
         if (effects.HasFlag(SiteEffects.Log))
         {

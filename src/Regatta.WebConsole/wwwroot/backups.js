@@ -42,7 +42,7 @@ export function backups() {
   return {
     content: [headline,
       element('p', { class: 'soft' }, 'Nodes make backups if ', element('code', {}, 'backup.storage'), ' is set. To see older and manual backups, run ',
-        element('code', {}, 'regatta backup list'), '.'),
+        element('code', {}, 'regatta backup list STORAGE'), '.'),
       ofSites.whole, section('At this site', hidden.node, ofNodes.whole)],
     refresh,
     interval: 3000,

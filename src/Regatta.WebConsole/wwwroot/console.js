@@ -61,7 +61,7 @@ async function poll() {
   while (!signal.aborted && !document.hidden) {
     const error = await page.refresh(AbortSignal.any([signal, AbortSignal.timeout(patience)])).then(() => null, failure => failure)
     if (signal.aborted) return
-    problem.show(error?.message)
+    problem.show(error?.code === 'unauthenticated' ? 'Sign in to see this page.' : error?.message)
     if (error?.code !== 'unauthenticated') nameSite()
     // What the page shows may no longer be true. Unsaved edits must stay within reach, though.
     main.classList.toggle('failed', !!error && !page.isDirty?.())
@@ -80,6 +80,7 @@ function signIn(reason) {
     useToken(token.value.trim())
     dialog.close()
     dialog.remove()
+    nameSite(true)
     poll()
   }
   const provider = element('div', { class: 'bar' })

@@ -1,4 +1,5 @@
-// Names the site in the header and in the tab's title. The address stands in for it until the node has answered.
+// Names the site in the header and in the tab's title, and the user in the header.
+// The address stands in for the site until the node has answered.
 
 import { call } from './api.js'
 import { write } from './page.js'
@@ -13,10 +14,12 @@ export function showTitle(...parts) {
 }
 
 /** Call it after each refresh: a site with access rules tells its name only to a user who has signed in. */
-export async function nameSite() {
-  if (site || isAsking) return
+export async function nameSite(isNewUser) {
+  if ((site && !isNewUser) || isAsking) return
   isAsking = true
+  const user = call('regatta.v1ext.Access/GetSignIn', {}, AbortSignal.timeout(10_000)).then(reply => reply.name ?? '', () => '')
   site = await call('regatta.v1.Cluster/MemberList', {}, AbortSignal.timeout(10_000)).then(reply => reply.cluster, () => undefined)
+  write(document.getElementById('user'), await user)
   isAsking = false
   showTitle(...titles)
 }

@@ -87,7 +87,7 @@ const byName = new Intl.Collator('en', { numeric: true }).compare
 export function sites() {
   const headline = element('h1', { 'aria-live': 'polite' }, 'Sites')
   const outage = element('p', { hidden: true }, 'Reads still work here, but writes fail. If the leader site is lost for good, run ',
-    element('code', {}, 'regatta site promote --force'), ' with the --context or --endpoints of this site.')
+    element('code', {}, 'regatta site promote --force --dry-run'), ' with the --context or --endpoints of this site.')
   const more = element('p', { class: 'soft' })
   const leader = element('ul', { class: 'leader', 'aria-label': 'Leader site' })
   const followers = element('ul', { class: 'followers', 'aria-label': 'Other sites' })
@@ -123,7 +123,7 @@ export function sites() {
     const leading = all.filter(one => one.site.leads).slice(0, 1)
     outage.hidden = !has(known[0], 'LEADER_SITE_UNREACHABLE')
     write(headline, outage.hidden ? summarize(verdict, all) : `The leader site ${leading[0]?.site.name ?? ''} is down or unreachable`)
-    write(more, `${count(known[0]?.tables ?? 0, 'table')}. Sites report every two seconds.`)
+    write(more, `${count(known[0]?.tables ?? 0, 'table')}, counting drafts and rings. Sites report every two seconds.`)
     list(leader, leading, one => one.site.id, card)
     others = all.filter(one => one !== leading[0])
     showFollowers(most)

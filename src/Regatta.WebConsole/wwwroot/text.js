@@ -12,7 +12,7 @@ export function duration(milliseconds) {
 export const time = milliseconds => new Date(Number(milliseconds)).toLocaleString([], { dateStyle: 'medium', timeStyle: 'short' })
 
 export const exactTime = milliseconds =>
-  milliseconds ? new Date(Number(milliseconds)).toLocaleString([], { dateStyle: 'medium', timeStyle: 'medium' }) : 'unknown'
+  milliseconds ? new Date(Number(milliseconds)).toLocaleString([], { dateStyle: 'medium', timeStyle: 'long' }) : 'unknown'
 
 export function size(bytes) {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB']

@@ -71,12 +71,13 @@ internal sealed class SyncLoop : IDisposable
             Task changed = isUpdated ? watch.StartAsync(_folder.WatchAfter(_revision), token) : Task.CompletedTask;
             // Run a pending --exec hook even if the update failed. A hook left over from before a crash needs only the local files.
             bool isHookDone = await TryAsync("will retry", RunHookAsync(isUpdated, token), token);
-            if (isUpdated && isHookDone && await TryAsync("watch ended", changed, token))
+            if (isUpdated && isHookDone && await TryAsync("the watch ended, so sync reads the table again", changed, token))
             {
                 pause = FirstPause;
                 continue;
             }
 
+            _isAnnounced &= !changed.IsFaulted;
             await Task.Delay(pause, _run.Context.Clock, token);
             pause = 2 * pause < LongestPause ? 2 * pause : LongestPause;
         }

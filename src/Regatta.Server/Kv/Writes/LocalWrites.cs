@@ -73,7 +73,7 @@ internal sealed class LocalWrites(
         {
             throw new ServerException(
                 ErrorKind.Unknown,
-                $"the transaction was applied at revision {answer.Revision}, but the earlier revisions that it reads were compacted: "
+                $"the transaction was applied at revision {answer.Revision}, but its reads of earlier revisions failed: "
                     + e.Message,
                 WriteOutcome.Applied);
         }

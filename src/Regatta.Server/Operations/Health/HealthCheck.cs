@@ -3,6 +3,7 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Sites;
 using Regatta.Server.Sites.Reports;
 using Regatta.Tables;
 using static Regatta.Protocol.V1Ext.HealthFinding.Types;
@@ -14,7 +15,8 @@ namespace Regatta.Server.Operations.Health;
 /// Thread-safe.
 /// </summary>
 internal sealed class HealthCheck(
-    Authorizer access, SiteCheck check, SiteReports reports, LatestReports latest, NodeStatus status, ServedTables served)
+    Authorizer access, SiteCheck check, SiteReports reports, LatestReports latest, NodeStatus status, ServedTables served,
+    SiteLeadership leadership)
 {
     /// <param name="sites">Name patterns that select the other sites to include in the verdict. If empty, all sites are included.</param>
     public async Task<HealthResponse> RunAsync(Call call, IList<string> sites)
@@ -38,7 +40,7 @@ internal sealed class HealthCheck(
         if (!own.Leads)
             own.Upstream = known.Sites[0].Upstream;
         SitePatterns.ThrowUnlessEachMatches(sites, [.. known.Sites.Select(static one => one.Name)]);
-        HealthResponse health = Diagnosis.Of(own, [.. known.Sites.Skip(1)], sites, known.IsPartial, latest.Now);
+        HealthResponse health = Diagnosis.Of(own, [.. known.Sites.Skip(1)], sites, known.IsPartial, latest.Now, leadership.SincePromotion);
         health.Nodes.AddRange(site.Nodes);
         health.CheckedNodes.AddRange(site.CheckedNodes.Select(static node => (ulong)node));
         health.Tables.AddRange(Tables(call, site.Following).OrderBy(static table => table.Name, StringComparer.Ordinal));

@@ -181,7 +181,8 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
         string needed = $"{MinReaders} needed{Uncounted(proof)}";
         return MinReaders == 0 ? Dated(Kind.Proof, Pass, "none: the plan waives it with min-readers: 0")
             : proof.Baked >= MinReaders ? Dated(Kind.Proof, Pass, $"readers that have lived with the change: {proof.Baked}, {needed}")
-            : proof.Baking >= MinReaders ? Open(Kind.Proof, $"readers that have the change: {proof.Baking}, {needed}")
+            : proof.Baking >= MinReaders
+                ? Open(Kind.Proof, $"readers that have the change, but not yet for the bake time: {proof.Baking}, {needed}")
             : Dated(Kind.Proof, Unknown, $"readers that have the change: {proof.Baking}, {needed}; the plan has no check");
     }
 

@@ -21,7 +21,7 @@ internal static class Diagnosis
     /// <param name="isPartial">Whether the leader site's list could not be fetched.</param>
     /// <param name="uptime">This node's uptime. Missing reports are tolerated in the first seconds after startup.</param>
     public static HealthResponse Of(
-        SiteReport own, IReadOnlyList<SiteReport> others, IList<string> patterns, bool isPartial, TimeSpan uptime)
+        SiteReport own, IReadOnlyList<SiteReport> others, IList<string> patterns, bool isPartial, TimeSpan uptime, TimeSpan? sincePromotion)
     {
         HealthResponse health = new() { Sites = { own.Clone() } };
         bool lacksMajority = own.Findings.Any(static one => one.Kind == Kind.NoMajority);
@@ -49,7 +49,7 @@ internal static class Diagnosis
             bool isNear = site.Leads ? !nearest.Any(silentRelays.Contains) : !site.Id.IsEmpty && nearest.Contains(site.Id);
             bool isCutOff = lacksMajority || isRefused || (lacksLeaderSite && !isNear);
             SiteReport? relay = isNear ? null : silentRelays[site.Upstream].FirstOrDefault();
-            judged.Findings.AddRange(IsSilent(site) ? [Silence(site, relay, isCutOff, uptime)] : site.Findings);
+            judged.Findings.AddRange(IsSilent(site) ? [Silence(site, relay, isCutOff, uptime, sincePromotion)] : site.Findings);
             if (site.Leads && isInterrupted && !IsSilent(site))
                 judged.Findings.Add(Findings.Of(Kind.NoReport, "replication from it is interrupted, so its last report may be outdated"));
             health.Sites.Add(judged);
@@ -70,12 +70,14 @@ internal static class Diagnosis
         _ => Verdict.Unknown,
     };
 
-    private static HealthFinding Silence(SiteReport site, SiteReport? silentRelay, bool isCutOff, TimeSpan uptime)
+    private static HealthFinding Silence(SiteReport site, SiteReport? silentRelay, bool isCutOff, TimeSpan uptime, TimeSpan? sincePromotion)
     {
         if (!site.HasAgeMs && uptime.TotalMilliseconds <= SilentMilliseconds)
             return Findings.Of(Kind.NoReport, "its first report has not arrived yet");
         if (silentRelay is not null && !isCutOff)
             return Findings.Of(Kind.NoReport, $"its upstream {silentRelay.Name} is silent");
+        if (!isCutOff && !site.Leads && sincePromotion?.TotalMilliseconds <= SilentMilliseconds)
+            return Findings.Of(Kind.SiteSilent, "the site has not reported since the promotion; that can take a few seconds");
         return isCutOff
             ? Findings.Of(Kind.NoReport, "its reports cannot reach this node")
             : Findings.Of(Kind.SiteSilent, $"the {(site.Leads ? "leader site" : "site")} is down, cut off, or has lost its majority");

@@ -171,7 +171,7 @@ internal sealed class Freshness(
         obstacle ??= "this node's history differs from the leader site's";
         throw deadline.CallerIsGone
             ? deadline.Expired(missing)
-            : new ServerException(ErrorKind.Unavailable, $"{missing}; {obstacle}; try again later, or with a higher limit");
+            : new ServerException(ErrorKind.Unavailable, $"{missing}; {obstacle}; try again later, or allow more staleness");
     }
 
     /// <summary>Waits until this node has a revision.</summary>
