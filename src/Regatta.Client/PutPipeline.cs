@@ -156,7 +156,8 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
             if (_unsettled.Contains(key))
             {
                 throw new RegattaException(
-                    FailureKind.OutcomeUnknown, StatusCode.Aborted, "an earlier put of this key got no reply, and could overwrite this one",
+                    FailureKind.OutcomeUnknown, StatusCode.Aborted,
+                    "an earlier put of this key got no reply; it may still be applied, and would then overwrite this one",
                     "wait until the site is healthy again");
             }
         }

@@ -110,7 +110,8 @@ public sealed partial class RegattaNode : IAsyncDisposable
         // A disk failure also makes the other tasks fail, so report it in preference to their errors.
         string cause = _groups.Failure.IsCompleted ? await _groups.Failure
             : ended == loopFailure ? await loopFailure
-            : $"the catalogue cannot be read: {_reconciling.Exception?.GetBaseException().Message ?? "its group has stopped"}";
+            : "the catalogue (the list of tables) "
+                + $"cannot be read: {_reconciling.Exception?.GetBaseException().Message ?? "its group has stopped"}";
         _served.Close("the node has failed and is stopping: " + cause);
         LogFailed(cause);
         // Awaiting the shutdown here would deadlock, because the shutdown awaits the current task.

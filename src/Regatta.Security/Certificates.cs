@@ -177,7 +177,8 @@ public sealed class Certificates
         X509Certificate2 remote = (X509Certificate2)certificate!;
         return (CertificateNames.JoinedSite(remote), IsJoinAuthority(chain!.ChainElements[^1].Certificate)) switch
         {
-            (null, true) => $"the certificate of {CertificateNames.Subject(remote)} is from the join CA, but not for a joined node",
+            (null, true) => $"the certificate of {CertificateNames.Subject(remote)} is from the join CA, "
+                + "but was not issued to a node that joined with a token",
             (not null, false) when expected is null =>
                 $"the certificate of {CertificateNames.Subject(remote)} was issued for a join token, "
                     + "and is valid only between sites that trust it in tls.join-ca",

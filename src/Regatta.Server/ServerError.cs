@@ -53,7 +53,8 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
     public static ServerError Invalid(string message) => new(ErrorKind.InvalidArgument, message);
 
     public static ServerError OtherRing(long revision) =>
-        new(ErrorKind.Compacted, $"revision {revision} is not a revision of this site's ring; read the table at its latest revision");
+        new(ErrorKind.Compacted, $"revision {revision} does not belong to this site's ring (each release ring has its own revisions); "
+            + "read the table at its latest revision");
 
     public static ServerError GivenUp(long revision, HistoryBreak jump) => Precondition(jump.Skips(revision)
         ? $"a recovery has discarded or skipped revision {revision}: revisions jumped to {jump.Revision}, "

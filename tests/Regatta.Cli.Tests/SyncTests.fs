@@ -120,7 +120,7 @@ let private modes =
         shell.Fails(ExitCode.Ok, "sync ~/out --once --mode typo/=600", "--mode typo/=600 matches no file")
 
         for mode in [ "4755"; "rw"; "a=044"; "648" ] do
-            shell.Fails(ExitCode.Usage, $"sync ~/out --once --mode {mode}", "no octal mode"))
+            shell.Fails(ExitCode.Usage, $"sync ~/out --once --mode {mode}", "needs an octal mode"))
 
 let private ownership =
     oneSite "never touches other files, repairs its own, and refuses a second process or prefix" (fun shell ->

@@ -345,7 +345,7 @@ const steps = {
     const { release: second } = await release('Start', { insist: true })
     await see(`New release ${second}`)
     await click('Abort')
-    await see('the release has moved on')
+    await see('nothing was changed')
     await confirm('Cancel')
 
     await click('Abort release')

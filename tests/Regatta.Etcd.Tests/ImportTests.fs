@@ -413,7 +413,7 @@ let private mistakes =
                         scene.Site <- [ sites.Follower ]
                         scene.Refuses("migrate start default", "imported at the leader site"))
 
-                do! at otherPorts (fun scene -> scene.Refuses("migrate start default", "table default comes from etcd cluster"))
+                do! at otherPorts (fun scene -> scene.Refuses("migrate start default", "table default was imported from etcd cluster"))
 
                 // With the same addresses it has the same cluster id.
                 do!

@@ -46,7 +46,7 @@ let private lagging =
             edge.DelayCommits("catalogue", TimeSpan.FromMinutes 1.)
             let tables = V1.Tables.TablesClient edge.V1
             let! created = fullStatusOf (tables.CreateAsync(V1.CreateTableRequest(Name = "young")).ResponseAsync)
-            Expect.stringContains created.Detail "was created at the leader site, but has not arrived" "Create"
+            Expect.stringContains created.Detail "was created at the leader site, but has not been replicated" "Create"
             let! deleted = fullStatusOf (tables.DeleteAsync(V1.DeleteTableRequest(Name = "default")).ResponseAsync)
             Expect.stringContains deleted.Detail "was deleted at the leader site, but this node still has it" "Delete"
         })

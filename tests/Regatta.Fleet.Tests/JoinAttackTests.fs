@@ -53,7 +53,7 @@ let private strangers =
             do! fleet.Logs "was issued for a join token"
             let! forged = listTables home (issue tls "join-ca" "home")
             Expect.notEqual forged.StatusCode StatusCode.OK "a certificate that a thief of the join CA's key has made"
-            do! fleet.Logs "from the join CA, but not for a joined node"
+            do! fleet.Logs "from the join CA, but was not issued to a node that joined"
         })
 
 let private impostor =

@@ -149,7 +149,7 @@ let private releasesAndForget =
                     [ "table create flags"; "limit set site-tables eu-* flags --yes"; "limit set site-tables us-* default --yes" ]
 
             let! gone = fleet.Follower(home, named "us-1")
-            do! untilPrints "still reports" (fun () -> home.Run "site forget us-1 --dry-run")
+            do! untilPrints "is still running" (fun () -> home.Run "site forget us-1 --dry-run")
             do! gone.Stop()
             let! edge = fleet.Follower(home, named "eu-1")
 

@@ -60,7 +60,7 @@ let private behind =
             do! shop.Stop()
             direct.Close()
             do! shop.Start(upstreams [ relay ])
-            do! waitsBecause "the relay 'relay' has an older state of table 'default'" shop
+            do! waitsBecause "the relay 'relay' is behind this site in replicating table 'default'" shop
             let! added = below fleet "added" [ relay ] (blindTo [ home ])
             let! values = Task.WhenAll [| for site in [ shop; added ] -> site.Run "kv get key" |> output |]
             Expect.equal values [| "later"; "earlier" |] "the values"

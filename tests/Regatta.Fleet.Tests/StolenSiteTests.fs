@@ -34,7 +34,7 @@ let private answering =
                 "etcdserverpb.Auth", "AuthStatus Authenticate" ] do
               for name in names.Split ' ' -> $"{service}.{name}" ]
 
-let private refusal = "the site may not"
+let private refusal = "the site is not allowed to"
 let private secret = "top-secret"
 
 /// A CA with certificates for an administrator and some sites.

@@ -69,7 +69,7 @@ module Followers =
                     return Some(reply.Kvs |> Seq.tryHead |> Option.map (fun pair -> pair.Value.ToStringUtf8()))
                 with :? RpcException as e when
                     e.StatusCode = StatusCode.NotFound
-                    || e.Status.Detail.Contains "has not arrived at this node yet"
+                    || e.Status.Detail.Contains "has not been replicated to this node yet"
                     || e.Status.Detail.StartsWith(
                         "this node of a new follower site has not received the access rules",
                         StringComparison.Ordinal

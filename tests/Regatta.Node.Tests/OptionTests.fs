@@ -78,7 +78,7 @@ let private refused =
       "api.address https://127.0.0.1:8443 asks for TLS, and there is no certificate: set tls.cert and tls.key"
       "api.address",
       "http://0.0.0.0:9000",
-      "api.address http://0.0.0.0:9000 can be reached from other machines, and has no TLS, so that everybody there could read and write all data: set tls.cert, tls.key and tls.ca (`regatta certs create` makes them for a trial), or --insecure if nobody else is on that network"
+      "api.address http://0.0.0.0:9000 can be reached from other machines, and has no TLS, so anyone on that network could read and write all data: set tls.cert, tls.key and tls.ca (`regatta certs create` makes them for a trial), or --insecure if nobody else is on that network"
       "tls.cert",
       "node.crt",
       "tls.key must be set together with tls.cert; tls.ca must be set: it verifies the certificates of clients and follower sites; or set tls.client-auth and replication.client-cert-auth to false"
@@ -136,10 +136,10 @@ let private refused =
       "tables.names: table name must be 1 to 128 characters of A-Z, a-z, 0-9, '.', '_' and '-', the first one a letter or a digit; character 2 is '/'"
       "limits.max-request-bytes",
       "64KiB",
-      "limits.max-request-bytes must be at least limits.max-key-bytes + limits.max-value-bytes + 1024, which is 2099200, or the largest pairs could not be written"
+      "limits.max-request-bytes must be at least limits.max-key-bytes + limits.max-value-bytes + 1024, which is 2099200, so that the largest key and value fit in a request"
       "limits.page-bytes",
       "8KiB",
-      "limits.page-bytes must be at least limits.max-key-bytes + limits.max-value-bytes + 256, which is 2098432, or the largest pairs could not be read"
+      "limits.page-bytes must be at least limits.max-key-bytes + limits.max-value-bytes + 256, which is 2098432, so that the largest key and value fit in a response"
       "replication.advertise-address",
       "db1:8444",
       "replication.advertise-address must be http://HOST:PORT or https://HOST:PORT, not \"db1:8444\""

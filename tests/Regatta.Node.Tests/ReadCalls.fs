@@ -179,7 +179,7 @@ let private sessions =
           Plain
           "the session has seen the table at another leader site"
           StatusCode.FailedPrecondition
-          "the session has seen the table with history id ..., but here it has ...: this is another leader site, or it was created again; to continue, use the token in the trailer regatta-session of this reply"
+          "the session has seen the table with history id ..., but here it has ...: the session token is from another deployment, or the leader site was created again; to continue, use the token in the trailer regatta-session of this reply"
           (inSession
               [ "regatta-session",
                 (fun _ ->

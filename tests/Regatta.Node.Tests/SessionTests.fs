@@ -191,7 +191,7 @@ let private oneNode =
                       Expect.isNone other "a table that was not seen there"
                       let! status, token = refused (range two [ token ] "t" "k")
                       Expect.equal status.StatusCode StatusCode.FailedPrecondition "another history"
-                      Expect.stringContains status.Detail "another leader site, or it was created again" "why"
+                      Expect.stringContains status.Detail "another deployment, or the leader site was created again" "why"
                       let! value, _ = get two [ Option.get token ] "t" "k"
                       Expect.equal value (Some "two") "goes on"
                   }))) ]

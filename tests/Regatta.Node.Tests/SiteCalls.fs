@@ -67,14 +67,14 @@ let private hashes =
           ShortDeadline
           "no node reached `revision` before the deadline"
           StatusCode.Unavailable
-          "this node has revision ... of the table, not 1000000; it did not arrive within the deadline"
+          "this node has revision ... of the table, not 1000000; it did not catch up within the deadline"
           (hash (TableHashRequest(Table = t, Revision = 1000000UL)))
       row
           "TableHash"
           (Table Endless)
           "no node could hash the whole table before the deadline"
           StatusCode.DeadlineExceeded
-          "the deadline passed before the whole table was read; set a later one"
+          "the deadline passed before the whole table was read; use a longer timeout"
           (hash (TableHashRequest(Table = t)))
       row
           "TableHash"

@@ -10,7 +10,7 @@ open Regatta.Protocol
 open Regatta.Testing
 open Regatta.Testing.Sites
 
-let private notArrived = "has not arrived at this node yet"
+let private notArrived = "has not been replicated to this node yet"
 
 /// A value that a thin link never carries, also when it is compressed.
 let large () =
@@ -86,7 +86,7 @@ let private firstFetch =
             site |> List.iter _.Launch()
 
             for node in site do
-                do! says node "status --all" $"'default' {notArrived}: it has revision {early} of {last}"
+                do! says node "status --all" $"'default' {notArrived}: the node is at revision {early} of {last}"
                 do! isUnavailable "a read of etcd's API" (etcdRead node "always")
                 let request = V1.RangeRequest(Table = bytes "default", Key = bytes "always")
                 do! isUnavailable "a read" (V1.KV.KVClient(node.V1).RangeAsync(request, patiently ()).ResponseAsync)

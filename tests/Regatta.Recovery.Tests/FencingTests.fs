@@ -246,7 +246,10 @@ let private fencing =
           (fun _ back follower ->
               task {
                   let! early = refusal (adopt follower)
-                  Expect.equal early (StatusCode.FailedPrecondition, "the table is not fenced: there is nothing to adopt") "no reason yet"
+                  let notFenced =
+                      "the table is not fenced: there is nothing to adopt, because no conflict with the leader site has stopped its replication"
+
+                  Expect.equal early (StatusCode.FailedPrecondition, notFenced) "no reason yet"
                   do! back.Start()
                   do! fencedBy back follower
                   let! stream = watch follower (CreateWatch())

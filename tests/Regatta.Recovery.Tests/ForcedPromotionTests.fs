@@ -112,7 +112,7 @@ let private missing =
             do! fill "lost"
             thin leader
             next.Launch()
-            do! says next "kv get last --table lost" "has not arrived"
+            do! says next "kv get last --table lost" "has not been replicated"
             do! leader.Stop()
 
             let isRefused (options: string) (lacking: string) =
@@ -153,7 +153,7 @@ let private replaced =
             let! next = fleet.Follower leader
             thin leader
             do! leader.Run $"""backup restore {fleet.Path "backups"} --replace --yes""" |> succeeds
-            do! says next "kv get key --consistency site" "has not arrived"
+            do! says next "kv get key --consistency site" "has not been replicated"
             do! leader.Stop()
             do! next.Run "site promote --force --yes --give-up-tables default" |> succeeds
             do! says next "site surplus --table default" "the-last-copy"
@@ -267,7 +267,7 @@ let private unfinished =
 
             for command in $"backup restore {backups} --tables default --as copy --token={token}" :: commands do
                 let! refused = next.Run command
-                Expect.stringContains refused.Errors "has not handed over table 'default'" command
+                Expect.stringContains refused.Errors "erase table 'default', whose last writes" command
 
             do! succeeds promoting
             do! runAll next.Run commands

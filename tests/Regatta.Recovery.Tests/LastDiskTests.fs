@@ -159,7 +159,7 @@ let private lastNode =
 
             survivor.Launch()
             do! logs survivor "--give-up-tables gone"
-            do! survivor.Run "kv get -t gone a" |> fails "has not arrived"
+            do! survivor.Run "kv get -t gone a" |> fails "has not been replicated"
             do! survivor.Run "site promote --force --give-up-tables gone --yes" |> succeeds
             do! survivor.Ready()
             do! survivor.Run "kv get a" |> prints "1"

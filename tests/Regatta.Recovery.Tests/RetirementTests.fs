@@ -71,7 +71,7 @@ let private abort =
             do! fleet.Logs "Aborted"
             do! node.Run $"backup restore {place} --replace --yes" |> succeeds
             let! outcome = aborting
-            Expect.stringContains outcome.Errors "the step could not be confirmed" "the abort"
+            Expect.stringContains outcome.Errors "the release step could not be confirmed" "the abort"
         })
 
 let private draft =

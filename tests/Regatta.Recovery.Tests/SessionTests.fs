@@ -229,7 +229,7 @@ let private undone =
             File.WriteAllText(both, string ((tokenIn lost).Join(tokenIn kept)))
 
             for session in [ kept; both ] do
-                do! lagging.Run $"kv get key -t recreated --session {session} --timeout 2s" |> fails "does not know yet"
+                do! lagging.Run $"kv get key -t recreated --session {session} --timeout 2s" |> fails "has not reached this node yet"
 
             do! lagging.Run $"kv get key -t deleted --session {kept} --timeout 2s" |> fails "leader site"
             next.Reconnect()

@@ -131,7 +131,7 @@ let private revoked =
             do! run home "site forget edge --force --yes" |> succeeds
             do! untilPrints "its reports cannot reach this node" (fun () -> run edge "status")
             let! status = run edge "status"
-            Expect.stringContains status.Output "may not connect" "the cause"
+            Expect.stringContains status.Output "is not allowed to connect" "the cause"
             Expect.isFalse (status.Output.Contains "is down" || status.Output.Contains "site promote") status.Output
         })
 

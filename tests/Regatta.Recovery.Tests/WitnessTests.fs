@@ -251,8 +251,8 @@ let private ignorantCandidate =
             do! standby.Start()
             do! ca.Root standby force |> succeeds
             [ home; edge ] |> List.iter _.Reconnect()
-            do! untilPrints "this one does not know" (fun () -> ca.Root standby "kv put tea lost --timeout 1s")
-            do! ca.Root standby force |> fails "this one does not know"
+            do! untilPrints "that this site has missed" (fun () -> ca.Root standby "kv put tea lost --timeout 1s")
+            do! ca.Root standby force |> fails "that this site has missed"
             do! untilPrints "--bump-revision 1` at the leader site" (fun () -> ca.Root home "status")
             do! runAll (ca.Root home) [ "kv put milk 1"; $"{force} --bump-revision 1" ]
             do! untilPrints "confirmed" (fun () -> ca.Root standby "kv get tea")
@@ -263,7 +263,7 @@ let private ignorantLeader =
         task {
             let! ca, home, standby, _ = withOldCopy fleet true
             do! home.Start()
-            do! ca.Root home "kv put tea lost --timeout 1s" |> fails "this one does not know"
+            do! ca.Root home "kv put tea lost --timeout 1s" |> fails "that this site has missed"
             do! runAll (ca.Root home) [ $"{force} --without-witnesses --skip-sites standby,edge"; "kv put tea later" ]
             do! untilPrints "later" (fun () -> ca.Root standby "kv get tea")
         })
@@ -279,7 +279,7 @@ let private forkedLeader =
             do! eu.Stop()
             restore ()
             do! eu.Start()
-            do! untilPrints "knows a later state" (fun () -> eu.Run "status")
+            do! untilPrints "a witness has seen a newer promotion" (fun () -> eu.Run "status")
             let! refused = eu.Run force
             let skip = Text.RegularExpressions.Regex.Match(refused.Errors, @"--skip-sites \S+")
             Expect.isTrue skip.Success $"the advice: {refused}"
@@ -301,7 +301,7 @@ let private forgottenCandidate =
             do! lab.Start()
             do! lab.Run force |> succeeds
             [ eu; us; asia ] |> List.iter _.Reconnect()
-            do! untilPrints "this one does not know" (fun () -> lab.Run "kv put tea lost --timeout 1s")
+            do! untilPrints "that this site has missed" (fun () -> lab.Run "kv put tea lost --timeout 1s")
             do! untilPrints "confirmed" (fun () -> us.Run "kv get tea --consistency global")
             do! eu.Run "kv put milk 1 --wait-for us,asia" |> succeeds
         })

@@ -98,8 +98,8 @@ let private limits =
               [ "a" ], RequiredAccess.OfSite Right.Forward, "allowed"
               [ "a" ], RequiredAccess.Replicate "a", "allowed"
               [ "a" ], RequiredAccess.Replicate "b", "may not replicate table 'b'"
-              [ "a" ], RequiredAccess.OfSite Right.Promote, "may not lead"
-              [], RequiredAccess.OfSite Right.Follow, "may not connect" ] do
+              [ "a" ], RequiredAccess.OfSite Right.Promote, "is not allowed to be promoted"
+              [], RequiredAccess.OfSite Right.Follow, "is not allowed to connect" ] do
             says expected (AccessPolicy.Objection(Placement("eu", array tables), access)))
 
 let private commands =

@@ -21,7 +21,7 @@ type Witnesses(fleet: Fleet, oracle: Oracle) =
     let complaint () =
         task {
             let! status = fleet.Run(oracle.Leaders.Head, "status --all")
-            return Some status.Output |> Option.filter (Regex "no majority of (its|the) witnesses|a witness has promised").IsMatch
+            return Some status.Output |> Option.filter (Regex "no majority of (its|the) witnesses|a witness has already voted").IsMatch
         }
 
     let name (choice: int) =
@@ -50,7 +50,7 @@ type Witnesses(fleet: Fleet, oracle: Oracle) =
                 let! lasting = fleet.Await(8.0, complaint)
                 let leader, mayBeLost = oracle.Leaders.Head, journal.Steps.Exists(fun step -> destructive.Contains step.Kind)
 
-                if lasting |> Option.exists (fun status -> mayBeLost || status.Contains "a witness knows a later state") then
+                if lasting |> Option.exists (fun status -> mayBeLost || status.Contains "a witness has seen a newer promotion") then
                     history.Add("operator", history.Now, Split)
                     oracle.Forcing.Add leader |> ignore
                     let! first = fleet.Run(leader, "site promote --force --yes")

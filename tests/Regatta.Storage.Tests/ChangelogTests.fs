@@ -140,16 +140,16 @@ let tests =
 
                   Expect.throwsC (fun () -> read 0L |> ignore) (fun e -> (e :?> StorageCorruptionException).Message)
 
-              Expect.stringContains (missing 1L ChangeParts.All) "misses revision 7 part 2" "a part"
-              Expect.stringContains (missing 1L ChangeParts.Effects) "misses revision 7 part 2" "a part that was not asked for"
+              Expect.stringContains (missing 1L ChangeParts.All) "is missing revision 7 part 2" "a part"
+              Expect.stringContains (missing 1L ChangeParts.Effects) "is missing revision 7 part 2" "a part that was not asked for"
 
               Expect.stringContains
                   (missing 8L ChangeParts.All)
-                  "misses revision 11 part 4"
+                  "is missing revision 11 part 4"
                   "a whole revision, told by the end of the one before"
 
-              Expect.stringContains (missing 12L ChangeParts.All) "misses revision 12 part 0" "the first one asked for"
-              Expect.stringContains (missing 13L ChangeParts.All) "misses revision 15 part 4" "a revision without parts")
+              Expect.stringContains (missing 12L ChangeParts.All) "is missing revision 12 part 0" "the first one asked for"
+              Expect.stringContains (missing 13L ChangeParts.All) "is missing revision 15 part 4" "a revision without parts")
 
           test "compaction by count is exact, also when repeated" (fun directory environment _ ->
               use store = Store.openAt directory environment

@@ -62,6 +62,6 @@ internal sealed class EtcdForwardedService(EtcdServices services, FollowerReques
             { LeaseKeepAlive: { } renew } => await leases.KeepAliveAsync([renew.ID, .. call.MoreLeases], context),
             { LeaseTimeToLive: { } get } => new() { LeaseTimeToLive = await leases.LeaseTimeToLive(get, context) },
             { LeaseLeases: { } list } => new() { LeaseLeases = await leases.LeaseLeases(list, context) },
-            _ => throw ServerError.Invalid("the message has no call").ToException(),
+            _ => throw ServerError.Invalid("the forwarded etcd request is empty or of an unknown type").ToException(),
         };
 }

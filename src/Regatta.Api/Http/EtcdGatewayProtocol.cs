@@ -19,7 +19,7 @@ namespace Regatta.Api.Http;
 internal sealed class EtcdGatewayProtocol : IJsonProtocol
 {
     private static readonly ServerError FromBrowser =
-        new(ErrorKind.PermissionDenied, "web pages may not call this port: send the request without the header Origin");
+        new(ErrorKind.PermissionDenied, "web pages are not allowed to call this port: send the request without the header Origin");
 
     private static readonly JsonFormatter Formatter = new(JsonFormatter.Settings.Default.WithPreserveProtoFieldNames(true));
 

@@ -36,7 +36,7 @@ internal sealed partial class GrpcRemoteSites
                     read, deadline: In(AnswerTimeout), cancellationToken: cancellationToken);
                 return reply.Header?.ShardId is > 0 and <= long.MaxValue and var shard
                     ? (long)shard
-                    : throw new LeaderSiteException(LeaderSiteFailure.Refused, "the leader site's answer to a read names no shard");
+                    : throw new LeaderSiteException(LeaderSiteFailure.Refused, "the leader site's answer to a read has no shard ID");
             }
             catch (RpcException e)
             {

@@ -171,7 +171,8 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
 
     private static ServerException DoneElsewhere(ChannelRoute route) => new(
         ErrorKind.Unknown,
-        $"the write was applied at a leader site that this site does not follow, at {route.Address.Authority}, and will not be read here; "
+        $"the write was applied at a leader site that this site does not follow, at {route.Address.Authority}, "
+        + "so reads at this site will not see it; "
         + "`regatta status` shows what this site is waiting for",
         WriteOutcome.Applied);
 

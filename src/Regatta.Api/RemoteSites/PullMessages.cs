@@ -62,7 +62,8 @@ internal static class PullMessages
             { ErrorResponse.Error: ReplicateError.UseSnapshot } => new FeedItem.UseSnapshot(),
             { ErrorResponse.Error: ReplicateError.LeaderBehind } => new FeedItem.LeaderBehind(),
             { ErrorResponse.Error: ReplicateError.Diverged } => new FeedItem.Diverged(
-                incarnation ?? throw new InvalidDataException("the leader site reports a different history, but not which one")),
+                incarnation ?? throw new InvalidDataException(
+                    "the leader site reports that the table has diverged, but its reply is incomplete")),
             { ErrorResponse: { } error } =>
                 throw new InvalidDataException($"the leader site sent the unknown error {(int)error.Error}"),
             _ => new FeedItem.End(),

@@ -76,7 +76,7 @@ internal static class SiteMetadata
             && long.TryParse(epoch, NumberStyles.None, CultureInfo.InvariantCulture, out long number)
             && Guid.TryParse(site, out Guid leading) && Guid.TryParse(by, out Guid beginning)
             ? new RelayOrder(count, kind == Repeatable, new SiteEpoch(number, leading, beginning))
-            : throw ServerError.Invalid($"{OrderName} cannot be read").ToException();
+            : throw ServerError.Invalid($"the header {OrderName} is malformed").ToException();
     }
 
     /// <summary>Parses the header with the state of the follower site's copy of the table. Null if the header is absent.</summary>
@@ -112,7 +112,7 @@ internal static class SiteMetadata
         }
         catch (FormatException)
         {
-            throw ServerError.Invalid($"{name} cannot be read").ToException();
+            throw ServerError.Invalid($"the header {name} is malformed").ToException();
         }
     }
 }

@@ -37,7 +37,7 @@ internal sealed class LeaseService(LeaseOperations leases, WaitQueue queue) : Le
     public override async Task<LockResponse> Lock(LockRequest request, ServerCallContext context)
     {
         if (request.Name.IsEmpty)
-            throw ServerError.Invalid("name must be set: callers with the same name wait for each other").ToException();
+            throw ServerError.Invalid("name must be set: it identifies the lock").ToException();
         if (request.Lease == 0)
             throw ServerError.Invalid("lease must be set: grant one first").ToException();
         (ReplyHeader header, QueuePlace place) =

@@ -109,7 +109,7 @@ internal static class LimitCommands
                 }
                 catch (RegattaException e) when (e.Status == StatusCode.PermissionDenied && limit == SiteTables && run.Get(kind) is null)
                 {
-                    run.Warn($"{SiteTables} is not listed: {e.Message}");
+                    run.Warn($"the limit {SiteTables} is not listed: {e.Message}");
                 }
             }
             await run.PrintRowsAsync(["limit", "subject", "value", "used"], rows);

@@ -21,7 +21,7 @@ internal static class SessionFile
         catch (FormatException e)
         {
             throw CommandException.Usage(
-                $"--session: {path} is not a session: {e.Message}", "use another file, or delete this one to start a new session");
+                $"--session: {path} is not a session file: {e.Message}", "use another file, or delete this one to start a new session");
         }
     }
 

@@ -143,7 +143,7 @@ internal static class SitePromoteCommand
         {
             Confirmation.Show(run, lines);
             (string problem, string remedy) = request.FromGoRegatta
-                ? ("this site cannot have", "copy the data to a table with another name")
+                ? ("this site cannot take over these tables from Go Regatta:", "copy the data to a table with another name")
                 : ("no reachable site has a complete copy of", "start a site that has the data");
             throw new CommandException(
                 ExitCode.Failed, $"{problem} {string.Join(", ", missing)}; nothing was changed",

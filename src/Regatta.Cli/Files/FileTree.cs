@@ -65,7 +65,7 @@ internal sealed class FileTree
         HashSet<string> folders = [.. layout.Values.SelectMany(KeyPaths.Folders)];
         HashSet<string> files = [.. layout.Values];
         if (Ignored.Find(path => folders.Contains(path) || KeyPaths.Folders(path).Append(path).Any(files.Contains)) is { } obstacle)
-            throw Refused(obstacle, "is ignored, and is in the way of another file", "move it away");
+            throw Refused(obstacle, "matches an ignore rule, and is in the way of a file to export", "move it away");
         Dictionary<ByteString, ByteString?> writes = changes.ToDictionary(static change => change.Key, static change => change.New);
         foreach ((ByteString key, string path) in _paths)
         {
@@ -74,7 +74,7 @@ internal sealed class FileTree
             // The key's file clashes with a directory of the same name, so rewrite the file at its new path.
             writes[key] = layout.ContainsKey(key)
                 ? Values[key]
-                : throw Refused(path, "has no key, and is in the way of another file", "delete it, or add --prune");
+                : throw Refused(path, "matches no key in the table, and is in the way of a file to export", "delete it, or add --prune");
         }
 
         ThrowOnLinks(writes.Keys.Select(key => layout.GetValueOrDefault(key) ?? _paths[key]));
@@ -161,7 +161,9 @@ internal sealed class FileTree
         Count(file.Length);
         ByteString key = KeyPaths.KeyOf(path);
         if (!KeyPaths.IsPathOf(key, path))
-            throw Refused(path, $"would be synced as {Printable(KeyPaths.PathOf(key.Span))}", $"rename it, {OrIgnore}");
+            throw Refused(
+                path, $"has a name that cannot be preserved: its key would be synced as {Printable(KeyPaths.PathOf(key.Span))}",
+                $"rename it, {OrIgnore}");
         _paths.Add(key, path);
         Values[key] = UnsafeByteOperations.UnsafeWrap(File.ReadAllBytes(file.FullName));
     }

@@ -278,7 +278,7 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
         if (status.Source.Length == 0)
             throw Failed($"there is no import into table {table}", "check the name, or run `regatta migrate start`");
         if (status.Source != etcd.Source)
-            throw Failed($"table {table} comes from {status.Source}, but this is {etcd.Source}", "check --from");
+            throw Failed($"table {table} was imported from {status.Source}, but you are connected to {etcd.Source}", "check --from");
         if (status.Obstacle.Length > 0)
             throw Failed(status.Obstacle, "run `regatta migrate start --restart`");
     }

@@ -19,10 +19,12 @@ internal static class OptionRules
             yield return "data-dir must be set: the directory for the node's data";
         if (options.MaxKeyBytes + options.MaxValueBytes + RequestOverhead > options.MaxRequestBytes)
             yield return $"limits.max-request-bytes must be at least limits.max-key-bytes + limits.max-value-bytes + {RequestOverhead}, "
-                + $"which is {options.MaxKeyBytes + options.MaxValueBytes + RequestOverhead}, or the largest pairs could not be written";
+                + $"which is {options.MaxKeyBytes + options.MaxValueBytes + RequestOverhead}, "
+                + "so that the largest key and value fit in a request";
         if (options.MaxKeyBytes + options.MaxValueBytes + PageOverhead > options.PageBytes)
             yield return $"limits.page-bytes must be at least limits.max-key-bytes + limits.max-value-bytes + {PageOverhead}, "
-                + $"which is {options.MaxKeyBytes + options.MaxValueBytes + PageOverhead}, or the largest pairs could not be read";
+                + $"which is {options.MaxKeyBytes + options.MaxValueBytes + PageOverhead}, "
+                + "so that the largest key and value fit in a response";
         if (options.Groups.HeartbeatInterval * 2 >= options.Groups.ElectionTimeout)
             yield return $"raft.heartbeat-interval must be less than half of raft.election-timeout, "
                 + $"which is {DurationText.Format(options.Groups.ElectionTimeout)}; otherwise healthy leaders would be replaced";

@@ -85,7 +85,7 @@ internal static class SecurityRules
                 yield return $"{option} {address} asks for TLS, and there is no certificate: set tls.cert and tls.key";
             else if (isOpen && !hasTls && !tls.IsInsecure)
                 yield return $"{option} {address} can be reached from other machines, and has no TLS, "
-                    + $"so that everybody there could read and write all data: {Remedy}";
+                    + $"so anyone on that network could read and write all data: {Remedy}";
         }
     }
 }

@@ -44,7 +44,7 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
             {
                 // The store was closed during the read. Wait if a snapshot is replacing it, or fail if the table was deleted.
                 if ((await group.ReadBarrierAsync(cancellationToken).ConfigureAwait(false)).Failure == GroupFailure.Stopped)
-                    throw new TableClosedException("The table was deleted, or the node stops.");
+                    throw new TableClosedException("The table was deleted, or the node is stopping.");
             }
             else if (item is FeedItem.Commands)
             {

@@ -25,9 +25,11 @@ public sealed partial class TablePuller
         if (revision == 0 || Volatile.Read(ref _forkedAt) != revision)
         {
             return _current.State == PullState.Fenced
-                ? "the table cannot be adopted, because the leader site's table has a different incarnation; "
+                ? "the table cannot be adopted, because the leader site's table has a different incarnation (same name, but created "
+                    + "separately); "
                     + "to follow another leader site, start the nodes with empty data directories"
-                : "the table is not fenced: there is nothing to adopt";
+                : "the table is not fenced: there is nothing to adopt, because no conflict with the leader site has stopped "
+                    + "its replication";
         }
 
         Volatile.Write(ref _adopts, revision);
@@ -76,13 +78,14 @@ public sealed partial class TablePuller
         _ when !comparesHistory && item.Incarnation is { } other => new Interruption(
             PullState.Fenced,
             "fenced: this site has followed a leader site that runs Go Regatta, "
-                + $"but the one at this address does not (its history is {other.History:N})"),
+                + $"but the one at this address does not (its history is {other.History:N}); check replication.leader-address"),
         FeedItem.Diverged { Theirs: var same } when revision == 0 && same == incarnation =>
             new Interruption(PullState.Snapshot, "the table began as a copy, such as a backup or a ring; fetching a snapshot"),
         FeedItem.Diverged { Theirs: var theirs } => Difference(theirs, revision),
         _ when comparesHistory && item.Incarnation is null =>
             new Interruption(PullState.Fenced,
-                "fenced: the leader site sends no history id, because it runs Go Regatta, but this site has followed one that does not"),
+                "fenced: the leader site sends no history id, because it runs Go Regatta, but this site's data came from a leader site "
+                + "that does not; check replication.leader-address"),
         _ when comparesHistory && item.Incarnation is { } theirs && theirs != incarnation => Difference(theirs, revision),
         _ when group.Reader.IsErased => new Interruption(PullState.Snapshot, "this site had erased the table; fetching a snapshot"),
         FeedItem.UseSnapshot when revision > 0 && revision == Volatile.Read(ref _forkedAt) => new Interruption(
@@ -118,7 +121,8 @@ public sealed partial class TablePuller
 
         if (theirs.Number > incarnation.Number)
             return new Interruption(
-                PullState.CatchingUp, "the leader site has deleted the table and created it again; waiting for its catalogue");
+                PullState.CatchingUp,
+                    "the leader site has deleted the table and created it again; waiting for its catalogue (list of tables)");
         return theirs.Number < incarnation.Number
             ? new Interruption(PullState.Fenced,
                 $"{Fenced}its incarnation {theirs.Number} is older than {incarnation.Number} at this site: "

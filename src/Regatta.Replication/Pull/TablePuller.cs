@@ -83,7 +83,8 @@ public sealed partial class TablePuller(
             catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.NoTable && name == LeaderSiteTables.Catalogue)
             {
                 SetState(PullState.Fenced,
-                    "fenced: the leader site has no catalogue, because it runs Go Regatta, but this site has followed one that does not");
+                    "fenced: the leader site has no catalogue, because it runs Go Regatta, but this site's data came from a leader site "
+                    + "that does not; check replication.leader-address");
                 wait = backoff.Next();
             }
             catch (LeaderSiteException e)

@@ -55,9 +55,10 @@ internal sealed partial record AccessPolicy
         bool isOfNoTable = access is { Right: AccessRights.Follow or AccessRights.Forward, Table: AccessRule.AllTables };
         if (limit is null || (isOfNoTable ? !limit.IsForgotten : limit.Covers(access.Table)))
             return null;
-        string what = limit.IsForgotten ? "connect" : access.Right == AccessRights.Promote ? "lead" : access.ToString();
+        string what = limit.IsForgotten ? "connect" : access.Right == AccessRights.Promote ? "be promoted" : access.ToString();
         string command = limit.IsForgotten ? "regatta limit set site-tables SITE unlimited" : "regatta limit set site-tables";
-        return new(ErrorKind.PermissionDenied, $"the site may not {what}: {limit}; an administrator can change that with `{command}`");
+        return new(ErrorKind.PermissionDenied, $"the site is not allowed to {what}: {limit}; "
+            + $"an administrator can change that with `{command}`");
     }
 
     /// <summary>

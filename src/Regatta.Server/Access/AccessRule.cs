@@ -67,7 +67,7 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
         if ((Rights & AccessRights.OfReleases) != 0 && StagedName.IsDraft(Tables))
             return $"release, hotfix and reject do not apply to a draft: grant them on '{table}'";
         if (Rights.HasFlag(AccessRights.Release) && !Prefix.IsEmpty)
-            return "release applies to whole tables: leave the prefix out";
+            return "the right to release applies to whole tables: leave the prefix out";
         if ((Rights & AccessRights.OfSites) != 0 && (Tables != AllTables || !Prefix.IsEmpty))
             return "follow, forward and promote apply to all tables: write '*', and leave the prefix out";
         return Rights.HasFlag(AccessRights.Admin) && !Prefix.IsEmpty ? "admin applies to whole tables: leave the prefix out" : null;

@@ -40,7 +40,7 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
     /// <summary>An authenticated caller. The names come from a CA or an identity provider, so control characters are refused.</summary>
     public static Caller Of(string name, ImmutableArray<string> groups) =>
         name.Any(char.IsControl) || groups.Any(static group => group.Any(char.IsControl))
-            ? Refused("your name or a group of yours has control characters: use another certificate or token")
+            ? Refused("your name or one of your group names contains control characters: use another certificate or token")
             : new Caller(name, groups);
 
     /// <summary>Returns the identity in a certificate that has already been validated.</summary>

@@ -32,7 +32,8 @@ internal static class Failures
 
     public static ServerError Of(TxnRefusal refusal) => refusal switch
     {
-        TxnRefusal.KeyNotFound => new(ErrorKind.KeyNotFound, "the key does not exist, so it has no value or lease to keep"),
+        TxnRefusal.KeyNotFound => new(ErrorKind.KeyNotFound, "the key does not exist, "
+            + "so ignore_value and ignore_lease have no value or lease to keep"),
         TxnRefusal.FutureRevision => new(ErrorKind.FutureRevision, "the table has not reached this revision"),
         TxnRefusal.LeaseNotFound => ServerError.LeaseNotFound,
         TxnRefusal.LeaseExists => new(ErrorKind.LeaseExists, "a lease with this id exists"),

@@ -49,6 +49,6 @@ internal sealed record Placement(string Sites, ImmutableArray<string> Tables)
 
     /// <summary>Formats the placement for error messages and the audit log.</summary>
     public override string ToString() => IsForgotten
-        ? $"site '{Sites}' was forgotten"
-        : $"'{Sites}' has only {string.Join(',', Tables.Take(MostShown))}{(Tables.Length > MostShown ? ",..." : "")}";
+        ? $"site '{Sites}' was forgotten (removed with `regatta site forget`)"
+        : $"'{Sites}' is limited to the tables {string.Join(',', Tables.Take(MostShown))}{(Tables.Length > MostShown ? ",..." : "")}";
 }

@@ -60,9 +60,9 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     }
 
     /// <summary>The error message for requests that come before this node has finished its initial sync of the table.</summary>
-    public string NotArrived => $"table '{Name}' has not arrived at this node yet: " + (CompleteAt < Arrival.Unknown
-        ? $"it has revision {Group.Reader.Revision} of {CompleteAt}"
-        : "it waits for the leader site's first answer");
+    public string NotArrived => $"table '{Name}' has not been replicated to this node yet: " + (CompleteAt < Arrival.Unknown
+        ? $"the node is at revision {Group.Reader.Revision} of {CompleteAt}"
+        : "the node is waiting for the leader site to answer");
 
     private long CompleteAt => Math.Max(First, Arrival.Revision);
 

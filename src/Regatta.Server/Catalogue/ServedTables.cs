@@ -57,7 +57,7 @@ internal sealed class ServedTables
     {
         ThrowIfClosed();
         if (!HasCatalogue)
-            throw ServerError.Unavailable($"the list of tables has not arrived at this node yet; {Elsewhere}").ToException();
+            throw ServerError.Unavailable($"the list of tables has not been replicated to this node yet; {Elsewhere}").ToException();
     }
 
     /// <exception cref="ServerException">

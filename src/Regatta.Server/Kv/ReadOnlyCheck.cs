@@ -84,7 +84,7 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
         if (table.IsReadOnly)
         {
             throw ServerError.Precondition(
-                $"table '{table.Name}' is being imported, and accepts no writes and no calls for leases until `regatta migrate finish`")
+                $"table '{table.Name}' is being imported, and accepts no writes or lease requests until you run `regatta migrate finish`")
                 .ToException();
         }
     }

@@ -126,7 +126,7 @@ internal sealed partial class ReleaseController(
         Task TakeStepAsync(NextDecision next)
         {
             if (next.Table.ReadDecision()?.Mark != judged.Mark)
-                throw new ServerException(ErrorKind.Aborted, "another step was committed while the release was being judged");
+                throw new ServerException(ErrorKind.Aborted, "the release changed while its health was being evaluated; try again");
             step(next);
             return Task.CompletedTask;
         }

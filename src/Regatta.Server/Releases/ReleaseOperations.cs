@@ -242,7 +242,7 @@ internal sealed class ReleaseOperations(
     private ServerError? ObjectionToStaging(ServedTable table) =>
         table.IsReadOnly ? ServerError.Precondition($"table '{table.Name}' is being imported; run `regatta migrate finish` first")
         : table.Group.Reader.ReadLeases(withKeys: false).Count > 0 ? ServerError.Precondition(
-            $"table '{table.Name}' has leases, and a staged table cannot; move locks and expiring keys to another table")
+            $"table '{table.Name}' has leases, which staged releases do not support; move locks and expiring keys to another table")
         : drafts.FindDraft(table.Name) is { } draft
             ? new(ErrorKind.DraftExists, $"table '{draft.Name}' is left from an earlier setup; delete it first")
         : null;

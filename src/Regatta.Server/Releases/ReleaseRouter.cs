@@ -43,7 +43,8 @@ internal sealed class ReleaseRouter(
         {
             ForwardedCall forwarded = router.PrepareAdmin(call, table, comparesHistory: true);
             if (forwarded.IsToGoRegatta)
-                throw ServerError.Precondition("the leader site runs Go Regatta, which has no releases; promote this site").ToException();
+                throw ServerError.Precondition("the leader site runs Go Regatta, which has no releases; to use them, "
+                    + "promote this site first").ToException();
             IMessage reply = await leaderSite.ReleaseAsync(forwarded, request, deadline);
             using TimeLimit limit = new(ArrivalWait, time, deadline.Token);
             await staged.TryUntilAsync(name, () => Shows(name, reply), time, limit.Token);

@@ -36,7 +36,8 @@ internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership
                 if (deadline.Token.IsCancellationRequested)
                 {
                     throw deadline.Expired(
-                        $"the step is recorded, but ring '{target.Name}' does not have it yet; see `regatta release status {table.Name}`",
+                        $"the release step is recorded, but ring '{target.Name}' does not have it yet; "
+                        + $"see `regatta release status {table.Name}`",
                         WriteOutcome.Applied);
                 }
 
@@ -52,7 +53,7 @@ internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership
         {
             throw new ServerException(
                 ErrorKind.Unknown,
-                $"the step could not be confirmed, and may be lost ({failed.Reason?.TrimEnd('.')}); "
+                $"the release step could not be confirmed, and may be lost ({failed.Reason?.TrimEnd('.')}); "
                     + $"see `regatta release status {table.Name}`");
         }
     }

@@ -68,7 +68,7 @@ internal sealed class StagedRestores(
     public async Task FenceAsync(ServedTable table, CallDeadline deadline)
     {
         if (!(await catalogue.Group.ReadBarrierAsync(deadline.Token)).Succeeded)
-            throw Unconfirmed("the catalogue cannot be read");
+            throw Unconfirmed("the list of tables cannot be read");
         if (catalogue.Read().Restores.FirstOrDefault(one => one.Name == table.Name) is { } restore
             && await catalogue.GiveUpRestoreAsync(restore, deadline.Token) is not { Result: TxnResult })
             throw Unconfirmed("a restore is running");

@@ -15,7 +15,7 @@ internal sealed class SiteLease(TableCatalogue catalogue, TimeProvider time)
 {
     /// <summary>The operator's instructions for when <see cref="HasMissedWitnesses"/> is true.</summary>
     public const string Missed =
-        "other sites have witnesses that this one does not know. Promote one of those sites with `--force --bump-revision`, "
+        "other sites have a witness configuration that this site has missed. Promote one of those sites with `--force --bump-revision`, "
             + "or discard the writes that only they have: `regatta site promote --force --without-witnesses`";
 
     /// <summary>

@@ -369,7 +369,7 @@ public sealed class NodeDirectory : IDisposable
                 "Check the node id and the data directory.");
         if (history is { } wanted && wanted != stored.History)
             throw new StorageRefusedException(
-                $"{root} belongs to history {stored.History:N} and cannot be started in history {wanted:N}: that is another leader site. " +
+                $"{root} holds data from another leader site (history id {stored.History:N}, expected {wanted:N}). " +
                 "Choose another data directory.");
     }
 

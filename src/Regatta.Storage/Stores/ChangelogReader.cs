@@ -42,7 +42,7 @@ public sealed class ChangelogReader(TableStore store, long from, ChangeParts par
         if (_revision < store.ChangelogFloor) return new ChangelogRead.Compacted(store.ChangelogFloor);
         throw RocksError.Corrupt(
             store.Directory,
-            $"the changelog misses revision {_revision} part {_part}, "
+            $"the changelog is missing revision {_revision} part {_part}, "
                 + $"although its oldest is {store.ChangelogFloor} and its newest {newest}");
     }
 

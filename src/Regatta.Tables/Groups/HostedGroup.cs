@@ -22,7 +22,7 @@ internal sealed class HostedGroup(TableGroup group) : ITableGroup
 
     public long LeaderNodeId => _current.LeaderNodeId;
 
-    public string? Fault => _swap is null ? _current.Fault : "The table's group is being restarted on this node; try again.";
+    public string? Fault => _swap is null ? _current.Fault : "The table is being restarted on this node; try again.";
 
     public string? Withheld => _current.Withheld;
 

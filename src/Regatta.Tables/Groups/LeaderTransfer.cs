@@ -54,7 +54,7 @@ internal sealed class LeaderTransfer(GroupContext context, IConsensus consensus,
         if (!peer.IsConnected)
             return $"Node {nodeId} is not reachable.";
         if (Interlocked.Exchange(ref _isRunning, 1) != 0)
-            return "The leadership is being moved already.";
+            return "A leadership transfer is already in progress.";
         try
         {
             batcher.Hold();

@@ -52,6 +52,6 @@ internal static class MembersRequest
     /// <exception cref="IOException">This node's commit index is below the requested index.</exception>
     public static ReadOnlyMemory<byte> Answer(ReadOnlyMemory<byte> request, GroupMembers? members, long commit) =>
         PeerMessages.DecodeNumber(request) > commit
-            ? throw new IOException("this node lags")
+            ? throw new IOException("this node lags too far behind to know the current members")
             : members is null ? new byte[] { Format } : (byte[])[Format, .. members.Encode()];
 }

@@ -22,7 +22,7 @@ public sealed class SiteMembership : ISiteMembership
     private const int MostNodes = 7;
 
     /// <summary>A temporary refusal: changes are idempotent, so the caller tries again.</summary>
-    internal static readonly Refusal LeaderChanged = new("the leader of the catalogue's group has changed", MayPass: true);
+    internal static readonly Refusal LeaderChanged = new("the Raft leader that manages membership has changed", MayPass: true);
 
     /// <summary>Marks a group's membership as only assumed by this node, because no entry of the group's log records it yet.</summary>
     private static readonly byte[] Assumed = [0];
@@ -90,7 +90,7 @@ public sealed class SiteMembership : ISiteMembership
     {
         NodeChange change = NodeChange.Decode(request);
         if (Catalogue is not { } catalogue || !catalogue.Leads())
-            return PeerMessages.EncodeOutcome(GroupFailure.NoLeader, "this node does not lead the catalogue's group", []);
+            return PeerMessages.EncodeOutcome(GroupFailure.NoLeader, "this node is not the Raft leader that manages membership", []);
         Refusal? refusal = await ChangeAsync(catalogue, change, cancellationToken).ConfigureAwait(false);
         return PeerMessages.EncodeOutcome(
             refusal is null ? GroupFailure.None : refusal.MayPass ? GroupFailure.NoLeader : GroupFailure.Cancelled, refusal?.Reason, []);
@@ -283,7 +283,8 @@ public sealed class SiteMembership : ISiteMembership
             Membership members = MembershipOf(group.Entries.Members);
             if (members.Voters.Without(except) != list.Ids.Without(except) || (Committed is not null && !IsInLog(group.Entries.Members)))
                 return new Refusal(
-                    $"the last change of the site's nodes is not complete: table '{group.Spec.Name}' has the nodes {members.Voters}",
+                    "the last change of the site's nodes is not complete: "
+                    + $"table '{group.Spec.Name}' still has the voting members {members.Voters}",
                     MayPass: true);
         }
 

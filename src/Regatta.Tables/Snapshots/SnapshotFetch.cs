@@ -61,13 +61,14 @@ internal sealed partial class SnapshotFetch(
         SnapshotOpenReply reply = await calls.OpenAsync(least, cancellationToken).ConfigureAwait(false);
         if (reply.Status == SnapshotOpenStatus.Busy)
             throw new SnapshotUnavailableException(
-                SnapshotRefusal.Busy, $"Group {group}: node {node} already sends the maximum number of snapshots.");
+                SnapshotRefusal.Busy, $"Group {group}: node {node} is already sending the maximum number of snapshots.");
         if (reply.Manifest is not { } manifest || !least.IsMetBy(manifest))
             throw new SnapshotUnavailableException(SnapshotRefusal.Behind,
                 $"Group {group}: node {node} has not reached index {least.LeastIndex} and revision {least.LeastRevision} itself.");
         if (manifest.Applied.Incarnation != incarnation)
             throw new InvalidDataException(
-                $"Group {group}: node {node} has the table in incarnation {manifest.Applied.Incarnation}, and it should be {incarnation}.");
+                $"Group {group}: node {node} has the table in incarnation {manifest.Applied.Incarnation}, and it should be {incarnation} "
+                + "(a table gets a new incarnation when it is recreated).");
         _files.Begin(manifest);
         LogBegun(group, manifest.Id, manifest.Applied.Index, node, manifest.Files.Count, manifest.Bytes);
         return manifest;

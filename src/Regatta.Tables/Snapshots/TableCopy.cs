@@ -26,7 +26,7 @@ internal sealed class TableCopy : ITableFiles
                 return reply.Manifest is { } manifest
                     ? new TableCopy(calls, manifest, keep(manifest.Id))
                     : throw new SnapshotUnavailableException(SnapshotRefusal.Busy,
-                        "the node already sends the maximum number of copies and snapshots; try again later, or ask another node");
+                        "the node is already sending the maximum number of copies and snapshots; try again later, or ask another node");
             }
             catch (TimeoutException)
             {

@@ -182,7 +182,7 @@ internal sealed class StoredGroupState : IGroupState
         {
             Quarantine();
             if (ReplacedHistory.IsIn(_states.PathOf(hash)))
-                throw new IOException("a former state that came from the same snapshot is still being read");
+                throw new IOException("an earlier copy of the table from the same snapshot is still being read");
             _hasOthers = true;
             _states.Stage(hash, directory);
         }

@@ -70,7 +70,10 @@ internal static class ApplyCommand
                 // For a staged table, "no changes" could be wrong, because the plan read only the version released to this site. The server
                 // would reject a write, but none is sent, so check here.
                 if (!hasChanges && run.Table == staged.Name && await staged.IsStagedAsync(token))
-                    throw new CommandException(ExitCode.Failed, $"table {run.Table} is staged, so other rings may differ", "add --release");
+                    throw new CommandException(
+                        ExitCode.Failed,
+                        $"table {run.Table} is staged: the files match this site's version, but sites in other rings may differ",
+                        "add --release");
                 if (!await report.ConfirmAsync(confirmation, [.. plan.Notes, $"{plan.Seen}: {report.Summary}"], ask: hasChanges, token))
                     return;
                 ulong revision = await CommitAsync();

@@ -25,7 +25,8 @@ internal sealed class ConditionalWrite(Invocation run, ByteString key) : IDispos
             new RangeRequest { Table = run.TableBytes, Key = key, Consistency = Consistency.Global }, token);
         return reply.Kvs is [{ Lease: not 0 }]
             ? throw new CommandException(
-                ExitCode.Failed, $"{Name} has a lease, and changing it would make it permanent", "use `regatta kv put --lease` instead")
+                ExitCode.Failed, $"{Name} has a lease, which this write would detach, so the key would never expire",
+                "use `regatta kv put --lease` instead")
             : reply.Kvs.FirstOrDefault();
     }
 

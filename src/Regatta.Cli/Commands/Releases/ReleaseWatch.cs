@@ -83,7 +83,9 @@ internal sealed class ReleaseWatch(Invocation run, StagedTable table)
             }
 
             if (run.Context.Clock.GetUtcNow().ToUnixTimeMilliseconds() >= last.DeadlineMs)
-                throw new CommandException(ExitCode.OutcomeUnknown, $"no node reported on release {last.Release} before its deadline");
+                throw new CommandException(
+                    ExitCode.OutcomeUnknown,
+                    $"the outcome of release {last.Release} is unknown: no node reported its status before its deadline");
         }
     }
 }

@@ -78,9 +78,10 @@ internal static class ReviewCommands
     /// </summary>
     private static CommandException? Refusal(ReleaseDiff diff, StartReleaseRequest request) =>
         diff.Violations.Count > 0 && !request.OverrideGuards
-            ? new(ExitCode.Failed, "a guard refused the release", "fix the draft, or add --override-guards")
+            ? new(ExitCode.Failed, "a guard refused the release: the changes break a safety rule of the release plan",
+                "fix the draft, or add --override-guards")
         : diff.RepeatedFailure.Length > 0 && !request.Insist
             ? new(ExitCode.Failed, $"these changes have failed before: {FileTree.Printable(diff.RepeatedFailure)}",
-                "fix them, or add --insist")
+                "fix them, or add --insist to release them anyway")
         : null;
 }

@@ -87,7 +87,7 @@ internal sealed class Acknowledgements(
         { Revision: <= 0 } => "revision must be set; send the revision of the read or the watch event",
         { Application: "" } => "application must be set; use a name that identifies the instance, such as shop@host-3",
         { Rejected: true, Reason: "" } => "a rejection needs a reason",
-        { Rejected: false, Reason: not "" } => "only a rejection has a reason; set rejected, or leave the reason out",
+        { Rejected: false, Reason: not "" } => "only a rejection can have a reason; set rejected, or leave the reason out",
         _ => null,
     };
 }

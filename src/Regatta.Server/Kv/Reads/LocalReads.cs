@@ -22,7 +22,7 @@ internal sealed class LocalReads(
 {
     private static readonly ServerError NotKept = new(
         ErrorKind.Compacted,
-        "this revision cannot be read: it was compacted, or the table is not in etcd.listen, which reads at a revision require; "
+        "this revision cannot be read: it was compacted, or the table has no port in etcd.listen (required to read past revisions); "
             + "`regatta kv history KEY -o json` prints the earlier values that the changelog still has");
 
     private readonly int _pageBytes = (int)options.PageBytes;

@@ -176,7 +176,7 @@ internal sealed class ReadPipeline(
     private async Task<ServedTable?> AwaitAsync(Call call, ByteString table, Query query, CallDeadline deadline)
     {
         ForwardedCall question = router.Prepare(call, table, comparesHistory: false) with { IgnoresSession = true };
-        string why = "the leader site has it";
+        string why = "it exists at the leader site";
         try
         {
             await leaderSite.ReadAsync(question, query, minRevision: 0, deadline);
@@ -194,7 +194,7 @@ internal sealed class ReadPipeline(
 
         return await NextChange.TryUntilAsync(IsKnown, time, deadline.Token)
             ? tables.Find(table)
-            : throw deadline.NotArrived($"the table has not arrived at this node, and {why}");
+            : throw deadline.NotArrived($"the table has not been replicated to this node yet, and {why}");
     }
 
     /// <returns>

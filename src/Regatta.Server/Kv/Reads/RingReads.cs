@@ -133,7 +133,8 @@ internal sealed class RingReads(
         }
         catch (ServerException e) when (e.Error.Kind == ErrorKind.Unavailable)
         {
-            throw ServerError.Unavailable("this node lacks the revision, and cannot catch up with the leader site now; try again")
+            throw ServerError.Unavailable("this node does not have the requested revision, and cannot catch up with the leader site now; "
+                + "try again")
                 .ToException();
         }
     }

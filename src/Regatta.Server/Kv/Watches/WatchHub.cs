@@ -155,7 +155,7 @@ internal sealed class WatchHub(
                 watch.Source.Group.Reader.Staging.CanWatchFrom(oldest) ? oldest : watch.Newest.Revision),
         WatchEnd.OtherHistory =>
             new(watch.Id, ServerError.Precondition(
-                $"the table was replaced by one with a different history before start_revision; {ReadAgain}")),
+                $"the table was replaced by one whose changes before start_revision are different; {ReadAgain}")),
         WatchEnd.Failed failed => new(watch.Id, new ServerError(ErrorKind.DataLoss, failed.Cause.Message)),
         _ when tables.Snapshot.Find(watch.Table.Name)?.Incarnation == watch.Table.Incarnation =>
             new(watch.Id, ServerError.Unavailable(
@@ -199,10 +199,11 @@ internal sealed class WatchHub(
     private ServerError OtherIncarnation(Incarnation known, Incarnation here) =>
         known.History == here.History && known.Number > here.Number && !IsLost(known)
             ? ServerError.Unavailable(
-                $"the table was created again as {known}, and this node does not know it yet; start the watch again at the same revision")
+                $"the table was created again (as {known}), and this node does not have the new table yet; "
+                + "start the watch again at the same revision")
             : ServerError.Precondition(
-                $"the watched table had the incarnation {known}, but here it is {here}: it was recreated, discarded in a recovery, "
-                    + $"or belongs to another leader site; {ReadAgain}");
+                $"the watched table (incarnation {known}) is not the one that has its name here ({here}): it was recreated, "
+                    + $"discarded in a recovery, or belongs to another leader site; {ReadAgain}");
 
     /// <summary>Returns the table's chain hash (the hash of all changes) up to a revision, or null if it is not available.</summary>
     private static ChainHash? ChainAt(ServedTable table, long revision)

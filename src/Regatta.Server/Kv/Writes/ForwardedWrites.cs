@@ -47,7 +47,7 @@ internal sealed class ForwardedWrites(
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
-            throw deadline.Expired($"{applied}, but has not arrived at this node yet", WriteOutcome.Applied);
+            throw deadline.Expired($"{applied}, but has not been replicated to this node yet", WriteOutcome.Applied);
         }
     }
 

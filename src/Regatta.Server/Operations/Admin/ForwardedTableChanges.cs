@@ -28,7 +28,7 @@ internal sealed class ForwardedTableChanges(Router router, IForwarder leaderSite
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
-            throw deadline.Expired($"{created}, but has not arrived at this node yet", WriteOutcome.Applied);
+            throw deadline.Expired($"{created}, but has not been replicated to this node yet", WriteOutcome.Applied);
         }
 
         return served.Snapshot.Fault(forwarded.Table.Span) is { } fault

@@ -29,7 +29,8 @@ internal sealed class NodeChanges(
         tables.ThrowIfClosed();
         // A site that was recovered from one node's disk must not write until it is promoted, and a newly added node would not know that.
         if (leadership.Role == SiteRole.Recovered)
-            throw ServerError.Precondition("this site was recovered, and is not promoted yet; /readyz says why").ToException();
+            throw ServerError.Precondition("nodes cannot be added or removed: this site was recovered, and is not promoted yet; "
+                + "/readyz says why").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         if (request.NodeId is 0 or > NodeSet.MaxNodeId)
             throw ServerError.Invalid($"node_id must be from 1 to {NodeSet.MaxNodeId}").ToException();

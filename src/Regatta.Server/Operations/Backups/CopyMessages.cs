@@ -45,7 +45,7 @@ internal static class CopyMessages
             throw new InvalidDataException($"{mismatch}: {FormatVersion.HowToMove}");
         Guid history = message.HistoryId.Length == HashBytes
             ? new Guid(message.HistoryId.Span, bigEndian: true)
-            : throw new InvalidDataException("the copy's history_id must have 16 bytes");
+            : throw new InvalidDataException("the backup's history_id must have 16 bytes");
         AppliedState state = new(
             Natural(message.LogIndex), Natural(message.LogTerm), Natural(message.Revision),
             new Incarnation(history, Natural(message.Incarnation)), new ChainHash(Hash(message.ChainHash)));
@@ -56,12 +56,13 @@ internal static class CopyMessages
     private static UInt128 Hash(ByteString bytes) =>
         bytes.Length == HashBytes
             ? BinaryPrimitives.ReadUInt128BigEndian(bytes.Span)
-            : throw new InvalidDataException("a hash of the copy must have 16 bytes");
+            : throw new InvalidDataException("each hash in the backup must have 16 bytes");
 
     // Bounds each file's size, so that the sum cannot overflow.
     private static long Size(ulong bytes) =>
-        bytes <= MostBytes ? (long)bytes : throw new InvalidDataException($"the copy has a file of {bytes} bytes, which is too large");
+        bytes <= MostBytes ? (long)bytes : throw new InvalidDataException($"the backup has a file of {bytes} bytes, which is too large");
 
     private static long Natural(ulong value) =>
-        value <= long.MaxValue ? (long)value : throw new InvalidDataException($"the copy has the number {value}, which is too large");
+        value <= long.MaxValue ? (long)value : throw new InvalidDataException($"the backup's metadata contains the number {value}, "
+            + "which is too large");
 }

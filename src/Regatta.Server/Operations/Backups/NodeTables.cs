@@ -26,7 +26,7 @@ internal sealed class NodeTables(
     public async Task<CatalogueCopy> CopyCatalogueAsync(CancellationToken cancellationToken)
     {
         BarrierOutcome barrier = await catalogue.Group.ReadBarrierAsync(cancellationToken);
-        return barrier.Succeeded ? ReadCatalogue() : throw new TryAgainException($"the catalogue cannot be read: {barrier.Reason}");
+        return barrier.Succeeded ? ReadCatalogue() : throw new TryAgainException($"the list of tables cannot be read: {barrier.Reason}");
     }
 
     /// <summary>
@@ -62,7 +62,7 @@ internal sealed class NodeTables(
         long epoch = table.Group.Reader.Epoch.Number;
         long revision = table.Group.Reader.Revision;
         if (table.Group.Reader.IsErased)
-            throw new IOException($"table '{table.Name}' was erased here, because this site may no longer have it");
+            throw new IOException($"table '{table.Name}' was erased here, because this site is no longer allowed to store it");
         long purged = groups.Purges.PurgedThrough(table.Group.GroupId) ?? 0;
         ITableFiles copy = await groups.CopyAsync(table.Group.GroupId, revision, cancellationToken);
         TableFiles files = CopyMessages.Write(copy.Manifest, epoch);

@@ -78,7 +78,7 @@ internal sealed partial class TableRestores(
         access.CheckTablesToken(call);
         if (StagedName.IsRing(name))
         {
-            throw ServerError.Invalid("a ring cannot be restored; restore its staged table, or choose another name with --as")
+            throw ServerError.Invalid("a ring cannot be restored on its own; restore its staged table, or choose another name with --as")
                 .ToException();
         }
 

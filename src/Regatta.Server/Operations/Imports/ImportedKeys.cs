@@ -33,7 +33,7 @@ internal static class ImportedKeys
     public static ReplicatedBatch Batch(Incarnation incarnation, IReadOnlyList<ImportedKey> changes, Limits limits)
     {
         if (changes.Count == 0 || Checked(changes[0], limits).ModRevision is not (> 1 and < HistoryBreak.HighestRequested and var first))
-            throw Invalid("there must be changes, and their revisions must be above 1");
+            throw Invalid("a batch must contain at least one change, and its revisions must be above 1");
         List<ImmutableArray<TxnOp>.Builder> revisions = [];
         foreach (ImportedKey change in changes)
         {

@@ -134,7 +134,8 @@ internal sealed partial class TableImports(
         if (leases.FirstOrDefault(lease => known.GetValueOrDefault(lease.Id, lease.TtlSeconds) != lease.TtlSeconds) is { } other)
         {
             throw ServerError.Precondition(
-                $"lease {other.Id:x} lasts {known[other.Id]} seconds here, not {other.TtlSeconds}: restart the import").ToException();
+                $"lease {other.Id:x} has a TTL of {known[other.Id]} seconds here, not {other.TtlSeconds}: "
+                + "restart the import").ToException();
         }
 
         foreach (ProposalOutcome outcome in await Task.WhenAll(leases.Where(lease => !known.ContainsKey(lease.Id)).Select(

@@ -106,15 +106,16 @@ internal sealed partial class TablePurger(
     private bool IsPurged(ServedTable table, long through) => host.Purges.PurgedThrough(table.Group.GroupId) >= through;
 
     /// <summary>
-    /// Returns the reason why the table must not be purged yet, or null. The table must first be known to match its leader, because in a
+    /// Returns the reason why the table must not be purged yet, or null. The table must first be known to match the leader site, as in a
     /// diverged copy the same revision would cover different writes.
     /// </summary>
     private string? Objection(ServedTable table, long through) => table.Group.Reader.Revision switch
     {
-        > 0 when !leadership.IsCurrent(table) => "the table predates the current leader site, and may have surplus writes",
+        > 0 when !leadership.IsCurrent(table) => "this copy of the table predates the current leader site, "
+            + "and may have surplus writes (writes that the leader site lacks)",
         > 0 when through == 0 => "the site is no longer allowed to have the table, but has not erased it yet",
         var revision when revision < through => $"the table has not reached revision {through}",
-        _ => table.Group.Withheld is null ? null : "the table has not been compared with its Raft leader",
+        _ => table.Group.Withheld is null ? null : "this node's copy of the table has not been verified against its Raft leader's",
     };
 
     private async Task<string?> PurgeAsync(ServedTable table, long through, CancellationToken stopping)

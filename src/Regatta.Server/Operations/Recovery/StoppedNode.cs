@@ -93,7 +93,8 @@ public sealed class StoppedNode : IDisposable
     {
         OfflineGroups groups = _cloned ?? throw new InvalidOperationException("The tables cannot be read after a recovery.");
         if (_catalogue.Revision < _arrivals.Of(CatalogueKeys.CatalogueGroup).Revision)
-            throw new StorageRefusedException($"the list of tables had not arrived at the node of {_directory.Root}: use another node");
+            throw new StorageRefusedException($"the list of tables had not been replicated to the node of {_directory.Root}: "
+                + "use another node");
         CatalogueCopy catalogue = groups.Read(CatalogueSpec, store =>
         {
             using ITableView view = store.OpenView();
@@ -149,7 +150,8 @@ public sealed class StoppedNode : IDisposable
             if (await groups.DetachAsync(group) is { } state)
             {
                 bool isErased = groups.Read(group, static store => ((ITableReader)store).IsErased);
-                return new DiskTable(group.Name, state.Revision, isErased ? "it was erased, because this site may no longer have it" : null)
+                return new DiskTable(group.Name, state.Revision, isErased ? "it was erased, "
+                    + "because the site is no longer allowed to store it" : null)
                 {
                     HasDiverged = groups.HasDiverged(group.GroupId),
                     Epoch = groups.Read(group, static store => store.Epoch.Number),
@@ -168,7 +170,7 @@ public sealed class StoppedNode : IDisposable
     /// <summary>Marks a table that was only partly fetched or restored, so that it is not mistaken for a complete one.</summary>
     private DiskTable Checked(CatalogueTable table, DiskTable found) =>
         found.Problem is null && found.Revision < Math.Max(table.First, _arrivals.Of(table.GroupId).Revision)
-            ? found with { Problem = "it had not arrived at this node yet, or its site may not have it" }
+            ? found with { Problem = "it had not been fully replicated to this node, or the site is not allowed to store it" }
             : found;
 
     /// <summary>

@@ -36,7 +36,7 @@ internal sealed partial class NextDecision
         if (_actor.Name is not null)
             RequireSecondPerson("promote it");
         else if (Decision.Phase == ReleasePhase.Paused)
-            throw Refusal("is waiting for a person");
+            throw Refusal("is paused; to continue it, run `regatta release resume`");
         Log(_actor.Name is null ? EventKind.Passed : EventKind.Promoted);
         Advance();
     }
@@ -62,7 +62,7 @@ internal sealed partial class NextDecision
     {
         RequireRunning();
         if (Decision.Ring.Length == 0)
-            throw Refusal("has not reached any ring yet");
+            throw Refusal("has not reached any ring yet, so there is nothing to pause");
         Wait(ReleasePhase.Paused);
         Log(EventKind.Paused);
     }
@@ -90,7 +90,7 @@ internal sealed partial class NextDecision
     {
         Decision.Kept = Decision.CopyKept();
         if (Decision.Kept.Readers.All(static group => group.Missing == 0))
-            throw Refusal("is not paused, and is not waiting for missing readers");
+            throw Refusal("is not paused, and is not waiting for missing readers, so there is nothing to resume");
         RequireSecondPerson("resume it without its readers");
         foreach (ExpectedReaders group in Decision.Kept.Readers)
             (group.Excused, group.Missing) = (group.Excused + group.Missing, 0);

@@ -45,7 +45,8 @@ internal sealed class FollowerStream(Call call, Authorizer access, AccessControl
         {
             Subscription added = new(wanted.Id, wanted.Credit, MarkDue);
             if (_subscriptions.Count >= MostSubscriptions || !_subscriptions.TryAdd(wanted.Id, added))
-                throw ServerError.Invalid($"a stream may have {MostSubscriptions} subscriptions, each with its own id").ToException();
+                throw ServerError.Invalid(
+                    $"a stream may have at most {MostSubscriptions} subscriptions, each with its own id").ToException();
             // Fail only this subscription and not the stream, because a follower can legitimately know more tables than this node.
             if (_subscriptions.Count > gate.TableCount + SpareSubscriptions)
                 added.Fail(ServerError.Unavailable("the stream has more subscriptions than this node has tables"));

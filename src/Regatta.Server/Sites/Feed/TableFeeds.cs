@@ -175,7 +175,9 @@ internal sealed class TableFeeds(
         access.Authorize(call, Needed(name));
         ServedTable table = isForPromotion ? FindForPromotion(name) : Find(name, followed);
         if (asked != table.Incarnation)
-            throw ServerError.Precondition($"the table's incarnation here is {table.Incarnation}, not {asked}").ToException();
+            throw ServerError.Precondition(
+                $"the table's incarnation here is {table.Incarnation}, not {asked}: it is a different table with "
+                + "the same name").ToException();
         try
         {
             ReadOnlyMemory<byte> reply = await groups.ServeFilesAsync(fetch, table.Group.GroupId, method, request, cancellationToken);

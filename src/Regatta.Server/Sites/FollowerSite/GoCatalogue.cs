@@ -65,7 +65,7 @@ internal sealed partial class GoCatalogue(
             {
                 Become(PullState.Fenced,
                     "fenced: this site has followed a leader site that runs Go Regatta, "
-                        + $"but the one at this address does not (its history is {history:N})");
+                        + $"but the one at this address does not (its history is {history:N}); check replication.leader-address");
                 return AskAgain;
             }
 

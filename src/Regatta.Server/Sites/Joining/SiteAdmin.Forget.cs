@@ -70,13 +70,13 @@ internal sealed partial class SiteAdmin
         if (named.Any(site => CommandMessages.Id(site.Id) == leadership.Site))
             return $"'{name}' is the leader site: promote another site first";
         if (placements.Own.HasName(name))
-            return $"the leader site has '{name}' in its certificate, too";
+            return $"the leader site has '{name}' in its certificate, too, and would lock itself out";
         if (isForced)
             return null;
         if (others.Any(other => other.HasName(name)))
             return $"another site has '{name}' in its certificate, too: use --force to lock out both";
         if (!named.All(Diagnosis.IsSilent))
-            return $"site '{name}' still reports: stop it first, or use --force if it is compromised";
+            return $"site '{name}' is still running: stop it first, or use --force if it is compromised";
         return latest.Now.TotalMilliseconds < Diagnosis.SilentMilliseconds
             ? "this node has just started, and cannot tell yet whether the site is gone: try again in a few seconds"
             : null;

@@ -63,7 +63,8 @@ internal sealed partial class SiteAdmin(
     {
         if (after.LimitOf(call) is not null)
             throw ServerError.Precondition(
-                "this would limit the site certificate that you are using, so you could not undo this: "
+                "you are connected with the certificate of a site whose tables this change restricts, so you would lose the right "
+                + "to undo it: "
                     + "use a client certificate").ToException();
     }
 

@@ -83,7 +83,8 @@ internal sealed class SiteInviter(
         if (request.TtlMs == 0 || request.TtlMs > MaxTtl.TotalMilliseconds)
             return "ttl must be from 1ms to 24h";
         if (request.Add && (request.Forward || request.Tables.Count > 0))
-            return "an added node has the tables and rights of its site: change them with `regatta limit set` and `regatta access grant`";
+            return "--add cannot set tables or rights, because an added node has the tables and rights of its site: change them with "
+                + "`regatta limit set` and `regatta access grant`";
         return request.Tables.Count > 0 ? new Placement(request.Site, [.. request.Tables]).Problem() : null;
     }
 

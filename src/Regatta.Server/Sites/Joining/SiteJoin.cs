@@ -93,7 +93,7 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
         // The operator may have deleted the file after the first start.
         { TokenFile: { Length: > 0 } file } when File.Exists(file) => JoinTokenText.Parse(File.ReadAllText(file).Trim()),
         // Keep the path out of the message: it might be the secret token itself, passed to the wrong option.
-        { TokenFile.Length: > 0 } when !hasJoined => throw new JoinException("the file that join-file names does not exist"),
+        { TokenFile.Length: > 0 } when !hasJoined => throw new JoinException("the file given in join-file does not exist"),
         _ => null,
     };
 
@@ -101,12 +101,13 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
     {
         if (options.ClusterName != ServerOptions.DefaultClusterName && options.ClusterName != token.Site)
             throw new JoinException(
-                $"the join token is for the site '{token.Site}', but site-name is '{options.ClusterName}': remove it");
+                $"the join token is for the site '{token.Site}', but site-name is '{options.ClusterName}': remove the site-name setting");
         if (directory.Identity.State == NodeState.New)
             return;
         if (directory.Identity.History != CommandMessages.Id(token.HistoryId) || (stored is not null && stored.Token.Site != token.Site))
             throw new JoinException(
-                $"{directory.Root} belongs to another site or leader site than the join token for '{token.Site}': use an empty directory");
+                $"{directory.Root} belongs to another site or deployment, and does not match the join token for '{token.Site}': use an "
+                + "empty directory");
     }
 
     private async Task RedeemPatientlyAsync(JoinedFiles files, IEnumerable<Uri> preferred, CancellationToken cancellationToken)
@@ -146,7 +147,8 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
                 if (files.UsesTls && Validity.Of(reply.Certificate) is var valid && !valid.Covers(time.GetUtcNow()))
                 {
                     throw ServerError.Unavailable(
-                        $"the node at {node.Authority} has issued a certificate for {valid.NotBefore:u} to {valid.NotAfter:u}: "
+                        $"the node at {node.Authority} has issued a certificate for {valid.NotBefore:u} to {valid.NotAfter:u}, which is "
+                        + "not valid now: "
                             + "correct its clock, or that of this node").ToException();
                 }
 

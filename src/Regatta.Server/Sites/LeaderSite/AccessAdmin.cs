@@ -29,9 +29,10 @@ internal sealed partial class AccessAdmin(
 
     private static readonly ServerError NoRule = ServerError.NotFound("there is no such rule; `regatta access list` shows them");
 
-    private static readonly ServerError NoTokens = ServerError.NotFound("that identity has no tokens, or only the one that you use");
+    private static readonly ServerError NoTokens = ServerError.NotFound(
+        "that identity has no tokens, except possibly the one that you are using, which cannot revoke itself");
 
-    private static readonly ServerError NoName = ServerError.Invalid("who must be the name of an identity");
+    private static readonly ServerError NoName = ServerError.Invalid("the field 'who' must be the name of an identity");
 
     public async Task<AccessChanged> GrantAsync(Call call, AccessRule rule)
     {
@@ -142,7 +143,8 @@ internal sealed partial class AccessAdmin(
                 ? "This node cannot open the table to check that: use another node, or delete the table"
                 : "Wait until this site is ready, or give up the missing writes with `regatta site promote --force`";
             throw ServerError.Precondition(
-                $"site '{former.SiteName}' has not handed over table '{awaited.Name}' yet, and could erase it; nothing was changed. "
+                $"this change would make the former leader site '{former.SiteName}' erase table '{awaited.Name}', whose last writes may "
+                + "not have been copied here yet; nothing was changed. "
                     + remedy).ToException();
         }
 

@@ -98,7 +98,8 @@ internal sealed class FollowerRequests(
         return request.HistoryId == CommandMessages.Id(catalogue.History)
             ? Task.FromResult(inventory.Local(access.TablesOf(call)))
             : throw ServerError.Precondition(
-                $"the calling site follows different data: this site's history id is {catalogue.History:N}").ToException();
+                $"the calling site holds data of another deployment than the site it called (history id {catalogue.History:N}): check "
+                + "replication.leader-address, and whether the leader site was recreated").ToException();
     }
 
     public Task<VoteResponse> VoteAsync(Call call, VoteRequest request) => ReadableAsync(() =>
@@ -157,7 +158,8 @@ internal sealed class FollowerRequests(
     {
         if (CommandMessages.Id(history) != catalogue.History)
             throw ServerError.Precondition(
-                $"the calling site follows different data: this site's history id is {catalogue.History:N}").ToException();
+                $"the calling site holds data of another deployment than the site it called (history id {catalogue.History:N}): check "
+                + "replication.leader-address, and whether the leader site was recreated").ToException();
     }
 
     /// <summary>Runs a request handler, and converts malformed ids in the request to an invalid-argument error.</summary>

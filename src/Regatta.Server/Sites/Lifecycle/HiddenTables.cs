@@ -178,7 +178,7 @@ internal sealed partial class HiddenTables(
         long other = catalogue.Read().Restores.FirstOrDefault(restore => restore.Name == name)?.NodeId ?? 0;
         throw new ServerError(
             ErrorKind.AlreadyExists,
-            $"a table of that name is being restored by node {other}; if that has ended, start that node again, "
+            $"a table of that name is being restored by node {other}; if that restore was interrupted, restart that node, "
                 + "or restore under another name").ToException();
     }
 

@@ -12,7 +12,7 @@ namespace Regatta.Server.Sites.Members;
 internal sealed class TableHashing(ServerOptions options)
 {
     private static readonly ServerError GivenUp = new(
-        ErrorKind.DeadlineExceeded, "the deadline passed before the whole table was read; set a later one");
+        ErrorKind.DeadlineExceeded, "the deadline passed before the whole table was read; use a longer timeout");
 
     private static readonly ServerError Closed = new(
         ErrorKind.Unavailable, "the table was closed on this node while it was read; try again");
@@ -92,7 +92,7 @@ internal sealed class TableHashing(ServerOptions options)
 
     private NodeHashes Missing(ServedTable table, long revision) => Failed(revision, new ServerError(
         ErrorKind.Unavailable,
-        $"this node has revision {table.Group.Reader.Revision} of the table, not {revision}; it did not arrive within the deadline"));
+        $"this node has revision {table.Group.Reader.Revision} of the table, not {revision}; it did not catch up within the deadline"));
 
     private NodeHashes Failed(long revision, ServerError failure) => NodeHashes.Failed(options.RaftNodeId, revision, failure);
 }

@@ -130,8 +130,9 @@ internal sealed class GoHandover(
         TableSnapshot here = served.Snapshot;
         string? obstacle = here.Faults.Values.FirstOrDefault()?.Message
             ?? isAllowed[true].Where(name => here.Find(name) is null)
-                .Select(static name => $"table '{name}' is not here yet").FirstOrDefault()
-            ?? here.Tables.Select(table => !isAllowed[true].Contains(table.Name) ? $"table '{table.Name}' is not deleted here yet"
+                .Select(static name => $"table '{name}' has not been replicated to this site yet").FirstOrDefault()
+            ?? here.Tables.Select(table => !isAllowed[true].Contains(table.Name)
+                ? $"table '{table.Name}' was deleted at the leader site, but still exists here"
                 : table.HasArrived ? null : table.NotArrived).FirstOrDefault(static reason => reason is not null);
         if (obstacle is not null)
             throw new LeaderSiteException(LeaderSiteFailure.Refused, obstacle);

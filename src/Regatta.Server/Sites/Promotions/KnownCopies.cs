@@ -61,7 +61,7 @@ internal sealed class KnownCopies(InventoryResponse own, IReadOnlyList<AskedNode
         if (ahead.Length == 0)
             return null;
         string tables = $"'{Best(ahead[0].State).State.Name}'{(ahead.Length > 1 ? $" and {ahead.Length - 1} more" : "")}";
-        return $"it is ahead in {tables}, but is not trusted, because it may not be promoted" + (
+        return $"it is ahead in {tables}, but is not trusted, because it lacks the right 'promote'" + (
             ahead.Any(copy => copy.Position.Epoch > Best(own.Catalogue).Position.Epoch)
                 ? "; it claims a promotion that no trusted site knows, so its data may be forged"
                 : $" (if you are sure that nobody has tampered with it, add --trust-sites {node.Site})");
@@ -86,7 +86,7 @@ internal sealed class KnownCopies(InventoryResponse own, IReadOnlyList<AskedNode
             FormerLeaderRevision = sameEpoch.Max(static state => Math.Max(state.Revision, state.LeaderRevision)),
             Missing = here is not null && faults.TryGetValue(table.Name, out ServerError? fault)
                 ? $"{fault.Message}; another node of this site may have it"
-                : CompleteAt(table) is null ? "it has not arrived here, nor at any trusted site that answers" : "",
+                : CompleteAt(table) is null ? "neither this site nor any reachable trusted site has a complete copy" : "",
         };
         if (sameEpoch.Where(static state => state.HasStalenessMs).Min(static state => (ulong?)state.StalenessMs) is { } staleness)
             row.StalenessMs = staleness;

@@ -114,7 +114,7 @@ internal sealed partial class Promotion(
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
-            throw deadline.Expired("this site may still become the leader site; `regatta status` shows it");
+            throw deadline.Expired("this site may still become the leader site; `regatta status` shows whether it has");
         }
         finally
         {
@@ -142,7 +142,9 @@ internal sealed partial class Promotion(
             throw ServerError.Precondition($"the leader site cannot serve all tables: {fault.Message}").ToException();
         // Refuse if this site, as a follower, would have to erase tables whose last writes the successor still needs.
         if (placements.OwnAsFollower is { } limit)
-            throw ServerError.Precondition($"the leader site would lose tables, because {limit}; see `regatta limit set`").ToException();
+            throw ServerError.Precondition(
+                $"the current leader site would have to erase tables once it becomes a follower, because {limit}; see "
+                + "`regatta limit set`").ToException();
         // Register the address before the epoch begins, so that every site that learns of the successor can reach it.
         await gossip.RegisterAsync(node, identity, deadline.Token);
         if (successor == leadership.Site || gossip.AddressesOf(successor).IsEmpty)

@@ -172,8 +172,10 @@ internal sealed partial class PromotionCatchUp(
                 if (keepsOwn && status.State == PullState.Snapshot)
                 {
                     throw ServerError.Precondition(
-                        $"site {node.Site} has followed a later leader site, which may lack this site's changes of tables and access "
-                            + $"rules; {NotPromoted}. Promote {node.Site} instead, or give up what only that site has: "
+                        $"site {node.Site} followed a promotion that this site missed, so catching up from it could undo this site's "
+                        + "changes to the table list and access "
+                            + $"rules; {NotPromoted}. Promote {node.Site} instead (which may lose those changes), or discard the writes "
+                            + "that only that site has: "
                             + $"--skip-sites {node.Site}").ToException();
                 }
 
@@ -181,7 +183,8 @@ internal sealed partial class PromotionCatchUp(
                 {
                     // A retry cannot help. Suggest skipping all these sites, because they usually have the same history.
                     throw ServerError.Precondition(
-                        $"site {node.Site} has another history of '{name}': one of the two sites was restored from older copies; "
+                        $"site {node.Site} and this site have conflicting writes in '{name}': one of the two sites was restored from "
+                        + "older copies; "
                             + $"{NotPromoted}. To keep that site's writes, promote {node.Site}. To keep this site's writes instead, "
                             + $"add --skip-sites {string.Join(',', others.Select(static one => one.Site).Distinct())}").ToException();
                 }
@@ -193,7 +196,7 @@ internal sealed partial class PromotionCatchUp(
                     throw ServerError.Precondition(
                         $"site {node.Site} has revision {best.Position.Revision} of '{name}', and this site got only "
                             + $"{group.Reader.Revision} ({(status.Reason.Length > 0 ? status.Reason : "the deadline passed")}); "
-                            + $"{NotPromoted}. Repeat the command to continue, or give up what only that site has: "
+                            + $"{NotPromoted}. Repeat the command to continue, or discard the writes that only that site has: "
                             + $"--skip-sites {node.Site}").ToException();
                 }
 

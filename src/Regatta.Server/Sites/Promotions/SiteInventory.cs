@@ -117,7 +117,7 @@ internal sealed class SiteInventory(
                 ? new AskedNode(address, site, null, $"it refuses this site ({e.Message})")
                 : throw ServerError.Precondition(
                     $"site {site} is running and refuses this site ({e.Message}); nothing was changed. It would not follow, so two sites "
-                        + $"could accept writes. Promote another site, or give that one up: "
+                        + $"could accept writes. Promote another site, or go on without that one: "
                         + $"`regatta site promote --force --skip-sites {site}`").ToException();
         }
         catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException)

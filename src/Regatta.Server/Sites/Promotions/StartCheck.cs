@@ -175,7 +175,7 @@ internal sealed partial class StartCheck(
         try
         {
             return CommandMessages.Read((await gossip.MeetAsync(node, cancellationToken))?.Epoch) is var epoch && epoch > leadership.Latest
-                ? $"it follows epoch {epoch.Number}, whose announcement this site cannot verify"
+                ? $"it follows epoch {epoch.Number}, a newer promotion that this site cannot verify"
                 : null;
         }
         catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)

@@ -62,8 +62,10 @@ internal sealed class RelayGate(
     {
         RelayRefusal.NotArrived => ServerError.Unavailable($"the relay '{options.ClusterName}' does not have table '{table}'"),
         RelayRefusal.Fenced => ServerError.Unavailable(
-            $"table '{table}' is fenced at the relay '{options.ClusterName}'; see `regatta status` there"),
-        RelayRefusal.Behind => ServerError.Unavailable($"the relay '{options.ClusterName}' has an older state of table '{table}'"),
+            $"table '{table}' is fenced at the relay '{options.ClusterName}' (replication stopped, because its copy conflicts with the "
+            + "leader site's); see `regatta status` there"),
+        RelayRefusal.Behind => ServerError.Unavailable(
+            $"the relay '{options.ClusterName}' is behind this site in replicating table '{table}'"),
         _ => ServerError.NotLeaderSite,
     };
 

@@ -35,7 +35,7 @@ internal static class Diagnosis
             && !others.Any(static site => site.Leads))
             health.Sites[0].Findings.Add(Findings.Of(Kind.LeaderSiteUnreachable, "no site reports that it leads, and no changes arrive"));
         else if (!own.Leads && !others.Any(static site => site.Leads || !site.HasAgeMs))
-            health.Sites[0].Findings.Add(Findings.Of(Kind.Unchecked, "no report of the leader site has arrived"));
+            health.Sites[0].Findings.Add(Findings.Of(Kind.Unchecked, "no status report received from the leader site"));
 
         // Reports travel through relays in both directions, so a silent relay also makes the sites beyond it look silent.
         ILookup<ByteString, SiteReport> silentRelays =
@@ -56,7 +56,7 @@ internal static class Diagnosis
         }
 
         if (isPartial && health.Sites.All(static site => site.Findings.All(static one => one.Kind == Kind.NotPermitted)))
-            health.Sites[0].Findings.Add(Findings.Of(Kind.Unchecked, "the leader site's list of sites has not arrived"));
+            health.Sites[0].Findings.Add(Findings.Of(Kind.Unchecked, "the leader site's list of sites has not been received"));
         foreach (SiteReport site in health.Sites)
             site.Verdict = VerdictOf(site.Findings);
         health.Verdict = VerdictOf(health.Sites.SelectMany(static site => site.Findings));

@@ -32,7 +32,8 @@ internal static class SitePatterns
         ThrowUnlessEachMatches(patterns, [.. all.Select(static site => site.Name)]);
         string[] eligible = [.. all.Where(static site => site.Presence != Presence.Excluded).Select(static site => site.Name)];
         if (FirstUnmatched(patterns, eligible) is { } useless)
-            throw ServerError.Precondition($"no site that matches '{useless}' may have table '{table}'; see `regatta limit set`")
+            throw ServerError.Precondition(
+                $"no site that matches '{useless}' is allowed to replicate table '{table}'; see `regatta limit set`")
                 .ToException();
 
         RevisionSitesResponse reply = new() { Sites = { all.Where(site => Include(patterns, site.Name)) } };

@@ -26,7 +26,8 @@ internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler 
         if (table.Incarnation.Number > theirs.Incarnation)
             return;
         if (table.Incarnation.Number < theirs.Incarnation)
-            throw Refused($"the leader site has an older incarnation of the table than this site: {RolledBack}");
+            throw Refused("the leader site has an older incarnation of the table than this site (an earlier table of the same name): "
+                + $"{RolledBack}");
         ITableReader reader = table.Group.Reader;
         // This node might merely lag within its site, so catch up before concluding that the follower site is ahead.
         if (reader.Revision < theirs.Revision)

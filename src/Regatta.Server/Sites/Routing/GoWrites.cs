@@ -45,14 +45,14 @@ internal sealed class GoWrites(
         catch (TableClosedException)
         {
             throw new ServerException(
-                ErrorKind.Unknown, $"{applied}, but did not arrive here: this node is stopping, or the table was deleted",
+                ErrorKind.Unknown, $"{applied}, but was not replicated here: this node is stopping, or the table was deleted",
                 WriteOutcome.Applied);
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
             if (tables.Find(call.Table)?.GoShard == written.Header.GroupId)
                 sessions.Note(call.Client, call.Table, written.Header);
-            throw deadline.Expired($"{applied}, but has not arrived at this node yet", WriteOutcome.Applied);
+            throw deadline.Expired($"{applied}, but has not been replicated to this node yet", WriteOutcome.Applied);
         }
     }
 

@@ -31,7 +31,9 @@ internal sealed class Sessions(
         if (!call.IsFromSite || call.Session is not { } session || session.OtherHistory(_history, name.Span) is not { } other)
             return;
         call.Session = session.Instead(name.Span, new SeenTable(_history, SeenTable.NoIncarnation, 0));
-        throw ServerError.Precondition($"the calling site follows history id {other:N}, but this site has {_history:N}").ToException();
+        throw ServerError.Precondition(
+            $"the forwarding site holds data of another deployment (history id {other:N}, but its upstream has {_history:N}): check its "
+            + "replication.leader-address, and whether the leader site was recreated").ToException();
     }
 
     /// <summary>The revision in the call's session, whichever incarnation it belongs to; 0: none.</summary>
@@ -124,8 +126,9 @@ internal sealed class Sessions(
         {
             throw Refused(
                 call, name, here,
-                $"the session has seen the table with history id {other:N}, but here it has {_history:N}: this is another leader site, "
-                    + "or it was created again");
+                $"the session has seen the table with history id {other:N}, but here it has {_history:N}: the session token is from "
+                + "another deployment, "
+                    + "or the leader site was created again");
         }
 
         return found?.Revision ?? 0;
@@ -176,7 +179,8 @@ internal sealed class Sessions(
 
         using CallDeadline deadline = deadlines.Start(call);
         if (!await NextChange.TryUntilAsync(IsKnown, time, deadline.Token))
-            throw deadline.NotArrived("the session has seen the table after a recovery that this node does not know yet");
+            throw deadline.NotArrived(
+                "the session has seen the table after a recovery or forced promotion that has not reached this node yet");
     }
 
     private async ValueTask<ServedTable?> FindAsync(Call call, ByteString name, long number)

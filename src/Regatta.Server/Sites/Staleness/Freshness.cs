@@ -168,7 +168,7 @@ internal sealed class Freshness(
         string missing = Staleness(table) is { } staleness
             ? $"the table is up to {Math.Ceiling(staleness.TotalMilliseconds)} ms stale on this node, but max_staleness_ms is {most}"
             : $"the staleness of the table on this node is unknown, but max_staleness_ms is {most}";
-        obstacle ??= "this node's history differs from the leader site's";
+        obstacle ??= "this node's copy of the table has diverged from the leader site's";
         throw deadline.CallerIsGone
             ? deadline.Expired(missing)
             : new ServerException(ErrorKind.Unavailable, $"{missing}; {obstacle}; try again later, or allow more staleness");

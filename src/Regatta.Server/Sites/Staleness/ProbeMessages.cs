@@ -54,7 +54,7 @@ internal sealed class ProbeMessages(ServedTables tables, Guid history, TimeProvi
     public void Take(ProbeResponse reply, long asked)
     {
         if (reply.HistoryId != _history)
-            throw new IOException("its history differs from this node's");
+            throw new IOException("its data belongs to another deployment (the history ids differ)");
         TableSnapshot here = tables.Snapshot;
         foreach (ProbedTable row in reply.Tables)
         {

@@ -58,7 +58,7 @@ internal sealed partial class Candidacy(
         if (!isOrdered && promised > leadership.Latest && promised.Site != leadership.Site)
         {
             throw ServerError.Precondition(
-                "a witness has promised a later epoch to another site; if that site is lost, run `regatta site promote --force`")
+                "a witness has already voted to promote another site; if that site is lost, run `regatta site promote --force`")
                 .ToException();
         }
 

@@ -45,7 +45,8 @@ internal sealed partial class LeaseRenewal(
         }
 
         if (IsOutranked)
-            yield return "a witness knows a later state than this site: unless another site leads, run `regatta site promote --force` here";
+            yield return "a witness has seen a newer promotion attempt or list of witnesses, and no longer votes for this site: unless "
+                + "another site leads, run `regatta site promote --force` here";
         // Report no problems for a poll that has only just started, because some witnesses have not had time to answer.
         if (Poll is { } poll && (poll.IsComplete || poll.Quorum is not { } held || time.GetElapsedTime(held.Since) > SiteLease.Duration))
         {

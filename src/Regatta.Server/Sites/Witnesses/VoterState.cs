@@ -16,7 +16,7 @@ internal sealed record VoterState(SiteEpoch Promised, WitnessSet Set)
     /// <summary>How long a voter honours a grant. The margin allows clock rates to differ by 8 %.</summary>
     public static readonly TimeSpan Hold = SiteLease.Duration + TimeSpan.FromMilliseconds(500);
 
-    private const string Waits = "it waits for an earlier lease to end";
+    private const string Waits = "it is waiting for an earlier lease to end";
 
     /// <summary>
     /// The site that holds this voter's lease, and the expiry as time since the node started. A null site means that the holder is unknown.
@@ -43,7 +43,7 @@ internal sealed record VoterState(SiteEpoch Promised, WitnessSet Set)
     {
         (Guid site, SiteEpoch epoch) = (CommandMessages.Id(request.Site), CommandMessages.Read(request.Epoch));
         if (request.Epoch is not null && (epoch < Promised || epoch < heard))
-            return (this, "it has promised a later epoch");
+            return (this, "it has seen a newer promotion attempt");
         if (request.Set.IsOlderThan(Set))
             return (this, "it knows a newer set of witnesses");
         return request.Kind switch
