@@ -27,8 +27,8 @@ public sealed record ReleaseCommand(Incarnation Incarnation, long Before, long R
     public bool Retracts { get; init; }
 
     /// <summary>
-    /// A site epoch (change of the leader site) that begins at this revision. Ignored unless it is later than the table's epoch. Staged
-    /// tables record epochs this way instead of with an <c>EpochCommand</c>.
+    /// The site epoch (the period of one leader site) that begins at this revision. Ignored unless it is later than the table's epoch.
+    /// Staged tables record epochs this way instead of with an <c>EpochCommand</c>.
     /// </summary>
     public SiteEpoch Epoch { get; init; }
 }

@@ -16,8 +16,8 @@ using Regatta.Tables.Site;
 namespace Regatta.Node.Startup;
 
 /// <summary>
-/// The startup step that opens the site's tables on this node. At the leader site it also creates the tables that the options
-/// <c>tables.names</c> and <c>etcd.listen</c> name, if they do not exist.
+/// The startup step that opens the site's tables on this node. At the leader site it also creates missing tables that are listed
+/// in <c>tables.names</c>, or have a port in <c>etcd.listen</c>.
 /// </summary>
 internal sealed partial class TablesStart(
     NodeDirectory directory, IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,

@@ -88,7 +88,7 @@ internal static class Revocations
     private static bool IsOfAdministrator(AccessRecord record, AccessPolicy policy) =>
         record is RuleRecord rule ? rule.Rule.IsFullAdmin : policy.Rules.Any(other => other.IsFullAdmin && other.Who == record.Who);
 
-    /// <summary>A record of this site that another site has revoked.</summary>
+    /// <summary>An access rule or token that is still stored here, although another site has revoked it.</summary>
     /// <param name="Remaining">The rights that a rule keeps. If there are none, the record is deleted.</param>
     private sealed record Revoked(ByteString Key, AccessRecord Record, AccessRights Remaining)
     {

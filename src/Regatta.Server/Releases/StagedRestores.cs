@@ -36,7 +36,8 @@ internal sealed class StagedRestores(
         {
             throw ServerError.Precondition(
                 $"table '{present.Name}' uses staged releases, and this node cannot read its plan and hotfixes; nothing was changed. "
-                    + $"Use another node, or discard them with `regatta table delete {present.Name}` first").ToException();
+                    + "A restore would keep them. Use another node, or first delete the whole table with "
+                    + $"`regatta table delete {present.Name}`").ToException();
         }
 
         using CallDeadline deadline = deadlines.StartUnlimited(cancellationToken);

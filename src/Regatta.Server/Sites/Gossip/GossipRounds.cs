@@ -17,8 +17,10 @@ internal sealed class GossipRounds(
     LatestReports reports, EpochGossip gossip, SiteLeadership leadership, TableCatalogue catalogue, IRemoteSites sites,
     PromotionRights rights, ServerOptions options, TimeProvider time, ILogger<GossipRounds> logger)
 {
-    // These two are numbers of gossip rounds.
+    // Without news, a node contacts other sites only once in this many rounds.
     private const int QuietInterval = 10;
+
+    // After a change of the leader site, a node spreads the news for this many rounds.
     private const int NewEpochRounds = 10;
 
     // How many times this node checks its registration in the catalogue during the first second after startup.

@@ -17,8 +17,8 @@ namespace Regatta.Server.Sites.LeaderSite;
 
 /// <summary>
 /// Answers the control requests of other sites: the list of tables, freshness watermarks (the revision and time from which staleness is
-/// calculated), which site leads, status reports, and the handover to a new leader site. <c>TableFeeds</c> sends the data. The port
-/// has checked the site's right to follow (<see cref="Authorizer.AdmitSite"/>). Thread-safe.
+/// calculated), which site leads, status reports, and the handover to a new leader site. <c>TableFeeds</c> sends the tables' contents.
+/// Before any method runs, <see cref="Authorizer.AdmitSite"/> has checked that the calling site may follow. Thread-safe.
 /// </summary>
 internal sealed class FollowerRequests(
     Authorizer access, Sessions sessions, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
