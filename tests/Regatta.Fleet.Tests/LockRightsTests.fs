@@ -6,19 +6,18 @@ open Grpc.Core
 open Regatta.Protocol
 open Regatta.Testing.Sites
 
-let private waiter (site: string) =
-    simulated $"a waiter at the {site} site whose token was deleted does not get the lock, and leaves the queue" (fun fleet ->
+let private waiter =
+    simulated "a waiter at a follower site whose token was deleted does not get the lock, and leaves the queue" (fun fleet ->
         task {
             let! leader = fleet.Leader()
             let! root = leader.Run "access token create root" |> output
             let run (line: string) = leader.Run $"{line} --token={root}"
             do! runAll run [ "access grant root * admin"; "access grant app default read,write"; "kv put door/holder x" ]
             let! app = run "access token create app" |> output
-            let! follower = fleet.Follower leader
-            let node = if site = "leader" then leader else follower
+            let! node = fleet.Follower leader
             let headers = Metadata()
             headers.Add("token", app)
-            let waiting = Etcd.Lock.LockClient(node.Etcd).LockAsync(Etcd.LockRequest(Name = bytes "door"), patiently().WithHeaders headers)
+            let waiting = Etcd.Lock.LockClient(node.Etcd).LockAsync(Etcd.LockRequest(Name = bytes "door"), headers, deadlineIn patience)
             let queue () = run "kv get --prefix door/ --count-only"
             do! untilPrints "2" queue
             do! run "access token delete app" |> succeeds
@@ -29,4 +28,4 @@ let private waiter (site: string) =
             Expect.equal (left.Output.Trim()) "0" "keys in the queue"
         })
 
-let tests = testList "locks and rights" [ waiter "leader"; waiter "follower" ]
+let tests = testList "locks and rights" [ waiter ]

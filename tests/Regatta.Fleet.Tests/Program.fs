@@ -12,7 +12,7 @@ let private relays: Test list =
     [ Regatta.Fleet.Tests.RelayRuleTests.tests
       Regatta.Fleet.Tests.RelayTests.tests
       Regatta.Fleet.Tests.RelayedCallTests.tests
-      LockRightsTests.tests
+      Regatta.Fleet.Tests.LockRightsTests.tests
       Regatta.Fleet.Tests.ForwardedTableTests.tests ]
 
 let private placement: Test list =

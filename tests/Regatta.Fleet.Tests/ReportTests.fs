@@ -197,7 +197,9 @@ let private placed =
                 let renewed = listed.Delta.Reports |> Seq.find (fun site -> site.Name = "us-1")
                 Expect.equal renewed.BehindBytes lag $"the report of us-1 after a renewal by {identity}"
 
-            do! run "kv put a 1 --wait-for eu-*" |> expect ExitCode.Failed [ "no site that matches .* is allowed to replicate table 'default'" ]
+            do!
+                run "kv put a 1 --wait-for eu-*"
+                |> expect ExitCode.Failed [ "no site that matches .* is allowed to replicate table 'default'" ]
 
             do!
                 run "kv put a 1 --wait-for * --wait-timeout 4s"

@@ -63,6 +63,11 @@ type private Restorable() =
                 let! answers = site.Clients |> Array.map (fun client -> client.Get(key, true)) |> Task.WhenAll
                 Expect.hasLength (answers |> Array.map snd |> Array.distinct) 1 $"linearizable reads of {key}"
 
+            // A restarted node is ready once it reaches the leader. The other follower may connect to it later.
+            let isConnected (reply: Regatta.Protocol.V1Ext.TableHashResponse) =
+                reply.Nodes |> Seq.forall (fun node -> not (node.Error.Contains "did not answer"))
+
+            do! eventually "node 1 reaches the others" isConnected site.Clients[0].Hashes
             let! hashes = site.Clients[0].Hashes()
             Expect.hasLength (hashes.Nodes |> Seq.map _.Hash |> Seq.distinct |> List.ofSeq) 1 $"content at revision {revision}: {hashes}"
         }

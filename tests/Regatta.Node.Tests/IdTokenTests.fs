@@ -64,7 +64,9 @@ type private Rig() =
                         if rig.Hangs then do! Task.Delay(Timeout.Infinite, token)
                         let wantsKeys = (nonNull request.RequestUri).AbsolutePath = "/keys"
                         if wantsKeys then rig.Fetches <- rig.Fetches + 1
-                        return new HttpResponseMessage(rig.Status, Content = new StringContent(if wantsKeys then rig.Keys else rig.Metadata))
+
+                        return
+                            new HttpResponseMessage(rig.Status, Content = new StringContent(if wantsKeys then rig.Keys else rig.Metadata))
                     } }
 
         let options = OidcOptions(Issuer = defaultArg issuer url, ClientId = "regatta", NameClaim = defaultArg nameClaim "sub")

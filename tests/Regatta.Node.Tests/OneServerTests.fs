@@ -94,7 +94,7 @@ let private bearing (node: RunningNode) headers who =
     }
 
 let private lapsedWaiter =
-    Nodes.test "a caller whose token is deleted while it waits for a lock gets the lock, and does not block the queue unaware" (fun () ->
+    Nodes.test "a caller whose token is deleted while it waits for a lock is refused, and does not block the queue" (fun () ->
         Nodes.using [ "etcd.listen", "0=t" ] (fun node ->
             task {
                 let access, locks = V1Ext.Access.AccessClient node.Clients.Invoker, Etcd.Lock.LockClient node.Clients.Etcd
@@ -117,7 +117,9 @@ let private lapsedWaiter =
                 let! _ = access.DeleteTokensAsync(V1Ext.DeleteTokensRequest(Who = "waiter"), root)
                 let! _ = locks.UnlockAsync(Etcd.UnlockRequest(Key = held.Key), root)
                 let! status = Status.ofCall waiting
-                Expect.equal status.StatusCode StatusCode.OK status.Detail
+                Expect.equal status.StatusCode StatusCode.Unauthenticated status.Detail
+                let! left = node.Clients.Kv.RangeAsync(queued, root)
+                Expect.isEmpty left.Kvs "the queue"
             }))
 
 let private addedNode =

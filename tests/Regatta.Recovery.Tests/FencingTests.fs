@@ -246,6 +246,7 @@ let private fencing =
           (fun _ back follower ->
               task {
                   let! early = refusal (adopt follower)
+
                   let notFenced =
                       "the table is not fenced: there is nothing to adopt, because no conflict with the leader site has stopped its replication"
 

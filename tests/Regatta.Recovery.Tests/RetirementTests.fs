@@ -103,7 +103,10 @@ let private imported =
             Expect.stringContains write.Errors "is being replaced" "the write"
 
             // This write came just early enough to stop the import.
-            do! load.ResponseStream.MoveNext Threading.CancellationToken.None |> expectStatus Grpc.Core.StatusCode.AlreadyExists "the import"
+            do!
+                load.ResponseStream.MoveNext Threading.CancellationToken.None
+                |> expectStatus Grpc.Core.StatusCode.AlreadyExists "the import"
+
             do! node.Run "kv put b later" |> succeeds
         })
 

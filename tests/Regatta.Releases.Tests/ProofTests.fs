@@ -29,7 +29,7 @@ let private retry =
             do! init fleet node "rings: [{ name: canary, sites: [lab], deadline: 3s }, { name: world }]"
             do! succeeds (node.Run "release start default --insist --yes")
             do! node.Run "release status default --watch" |> exits 8 "(?s)is stuck.*release promote.*release abort"
-            do! node |> statusSays "unknown +readers that have the change, but not yet for the bake time: 0"
+            do! node |> statusSays "unknown +readers that have the change: 0"
             do! prints "stuck" node "release log default"
             do! prints "missed its deadline" node "status"
             do! job fleet node [ "pay", "100" ] |> exits 1 "still in progress"

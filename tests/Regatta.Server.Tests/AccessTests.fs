@@ -97,7 +97,7 @@ let private limits =
             [ [ "a" ], RequiredAccess.OfSite Right.Follow, "allowed"
               [ "a" ], RequiredAccess.OfSite Right.Forward, "allowed"
               [ "a" ], RequiredAccess.Replicate "a", "allowed"
-              [ "a" ], RequiredAccess.Replicate "b", "may not replicate table 'b'"
+              [ "a" ], RequiredAccess.Replicate "b", "is not allowed to replicate table 'b'"
               [ "a" ], RequiredAccess.OfSite Right.Promote, "is not allowed to be promoted"
               [], RequiredAccess.OfSite Right.Follow, "is not allowed to connect" ] do
             says expected (AccessPolicy.Objection(Placement("eu", array tables), access)))

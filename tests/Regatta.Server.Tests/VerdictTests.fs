@@ -131,7 +131,10 @@ let private evidence =
           "awaited readers", ignore, group (ReaderGroup(Awaited = 2u, LeftEarly = 1u)), "for 2 of 2 readers of a changed key."
           "waived proof", waived, [ lab (ofTen 0u 3u) ], "Pass: 10 reading changed keys. canary Pass: none: the plan waives it"
           "enough proof", ignore, [ healthy ], "Pass: readers that have lived with the change: 1, 1 needed."
-          "young proof", ignore, proof (ProofCounts(Baking = 1u)), "Pass, pending: readers that have the change, but not yet for the bake time: 1, 1 needed."
+          "young proof",
+          ignore,
+          proof (ProofCounts(Baking = 1u)),
+          "Pass, pending: readers that have the change, but not yet for the bake time: 1, 1 needed."
           "a missing answer", ignore, proof (ProofCounts(Unanswered = 1u)), "pending: waiting for applications; 1 yet to answer."
           "a reader without rights", ignore, proof (ProofCounts(Unauthorized = 1u)), "0, 1 needed; 1 not counted for lack of" ]
 
