@@ -66,6 +66,7 @@ export const sections = {
     'docs/reference/api-errors.md': 'Status codes and limits',
     'docs/reference/metrics.md': 'Metrics',
     'docs/reference/compatibility.md': 'Compatibility',
+    'docs/reference/test-results.md': 'Test results',
     'docs/reference/etcd-test-suites.md': 'etcd and Kubernetes test suites',
     'docs/reference/glossary.md': 'Glossary',
     'SECURITY.md': 'Threat model',
