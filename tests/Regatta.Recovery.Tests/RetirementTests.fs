@@ -54,6 +54,26 @@ let private lagging (operation: string) (command: string -> string) (opened: int
             Expect.isTrue hasLagged "a command ended while other nodes lagged"
         })
 
+let private overtaken =
+    onlySimulated "a session's write is refused if its table is created again while the write waits" (fun fleet ->
+        task {
+            let nodes = fleet.LeaderSite(3, [])
+            do! Fleet.Start nodes
+
+            // The write waits only at a node that is not the catalogue's Raft leader.
+            for index, node in List.indexed nodes do
+                let session = fleet.Path $"session{index}"
+                let put = $"kv put a 1 -t t{index} --session {session}"
+                do! runAll node.Run [ $"table create t{index}"; put; $"table delete t{index} --yes" ]
+                node.DelayCatalogue lag
+                let creating = node.Run $"table create t{index}"
+                do! sleep 500.
+                let! write = node.Run put
+                Expect.stringContains write.Errors "deleted and created again" "the write"
+                do! succeeds creating
+                do! sleep lag.TotalMilliseconds
+        })
+
 let private writePlan (fleet: Fleet) =
     let plan = fleet.Path "plan.yaml"
     File.WriteAllText(plan, "rings: [{ name: canary, sites: [default], bake: 1m }, { name: world, bake: 1m }]")
@@ -134,6 +154,7 @@ let tests =
         "retirement"
         [ lagging "a deletion" (fun _ -> "table delete default --yes") 0
           lagging "a restore" (fun place -> $"backup restore {place} --replace --yes") 3
+          overtaken
           imported
           Tier.medium abort
           Tier.medium draft

@@ -25,7 +25,8 @@ internal sealed class LocalWrites(
         await readOnly.ThrowIfReadOnlyAsync(table, deadline);
         if (command is GrantLeaseCommand && StagedName.IsDraft(table.Name))
             throw ServerError.Precondition("a draft cannot have leases; keep locks and expiring keys in another table").ToException();
-        // Check the session again: a forced promotion might have discarded its revision while the write was waiting.
+        // Check the session again: while the write waited, the table might have been replaced, or the session's revision discarded.
+        sessions.ThrowIfReplaced(call, name, table);
         sessions.ThrowIfGivenUp(call, name, seen);
         ITableReader reader = table.Group.Reader;
         Validation.ThrowOnLimits(command, table.Limits);

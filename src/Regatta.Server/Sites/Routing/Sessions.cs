@@ -88,6 +88,16 @@ internal sealed class Sessions(
             ThrowIfGivenUp(call, name, read.MinRevision);
     }
 
+    /// <summary>Refuses the call if its session has seen a different table under this name.</summary>
+    public void ThrowIfReplaced(Call call, ByteString name, ServedTable table)
+    {
+        if (call.Session?.Find(_history, name.Span) is not { Number: > SeenTable.NoIncarnation } seen
+            || seen.Number == table.Incarnation.Number)
+            return;
+        string fate = table.Incarnation.Number > seen.Number ? "deleted and created again" : "discarded in a recovery";
+        throw Refused(call, name, table, $"the table that the session has seen was {fate}");
+    }
+
     private async ValueTask<long> SeenAsync(Call call, SessionToken session, ByteString name)
     {
         if (!session.HasRoomFor(_history, name.Span))
@@ -110,12 +120,7 @@ internal sealed class Sessions(
             // If the table was deleted or cannot be served, the call itself reports that.
             if (await FindAsync(call, name, seen.Number) is not { } table)
                 return catalogue.IsAfterDeletion(name.ToStringUtf8(), seen.Revision) ? seen.Revision : 0;
-            if (table.Incarnation.Number != seen.Number)
-            {
-                string fate = table.Incarnation.Number > seen.Number ? "deleted and created again" : "discarded in a recovery";
-                throw Refused(call, name, table, $"the table that the session has seen was {fate}");
-            }
-
+            ThrowIfReplaced(call, name, table);
             ThrowIfGivenUp(call, name, table, seen.Revision);
             if (session.FindLowest(_history, name.Span) is { } lowest)
                 await CheckJoinedAsync(call, name, table, lowest, seen);
