@@ -155,6 +155,7 @@ let private revocations =
                         [ for who in [ "leaked"; "revoked"; "reduced"; "regranted"; "restored" ] -> who, "default read,write" ]
                     )
 
+                do! tokens.Run(leader, "root", "access grant demoted default admin") |> succeeds
                 let! next = fleet.Follower leader
                 let! third = fleet.Follower leader
                 let root node line = tokens.Run(node, "root", line)
@@ -185,6 +186,7 @@ let private revocations =
                     [ "access token delete leaked"
                       "access revoke revoked default"
                       "access grant reduced default read"
+                      "access grant demoted default read,release"
                       "access revoke regranted default"
                       "access revoke restored default"
                       "access grant restored default read,write"
@@ -231,6 +233,7 @@ let private revocations =
                     do! put node "restored" |> expectStatus StatusCode.OK "granted again at the former one"
 
                 let! rules = root next "access list" |> output
+                Expect.isMatch rules "demoted .* read, ?release\\b" "an administrator keeps the rights that were left"
                 Expect.isFalse (rules.Contains "newcomer") "grants are only listed"
                 do! untilPrints "$catalogue" (fun () -> root leader "site surplus")
                 let! surplus = root leader "site surplus" |> output

@@ -3,6 +3,7 @@ module Regatta.Server.Tests.AccessTests
 
 open System
 open System.Collections.Immutable
+open System.Security.Cryptography
 open Expecto
 open Google.Protobuf
 open Regatta.Core
@@ -179,4 +180,15 @@ let private prefixes =
         Expect.isTrue (covers ""B [| 0uy |] [| 0uy |]) "all keys"
     }
 
-let tests = testList "access" [ decisions; strangers; lockOut; advice; placements; limits; commands; validity; prefixes ]
+let private reservedNames =
+    test "a certificate cannot have the name or a group of a signed-in user" {
+        let isAccepted (subject: string) =
+            use key = ECDsa.Create ECCurve.NamedCurves.nistP256
+            let request = X509Certificates.CertificateRequest(subject, key, HashAlgorithmName.SHA256)
+            use certificate = request.CreateSelfSigned(DateTimeOffset.UnixEpoch, DateTimeOffset.UnixEpoch.AddDays 1.)
+            Caller.Of(certificate).IsKnown
+
+        Expect.equal (List.map isAccepted [ "CN=bob, O=ops"; "CN=oidc:bob"; "CN=bob, O=oidc:ops" ]) [ true; false; false ] "accepted"
+    }
+
+let tests = testList "access" [ reservedNames; decisions; strangers; lockOut; advice; placements; limits; commands; validity; prefixes ]
