@@ -58,8 +58,8 @@ let private screen =
                   "eu (here)   leader     ok       1/1     -           -     10m old         none"
                   "us          follower   silent   ?       15s         ?     not scheduled   none"
                   ""
-                  "NODE   ADDRESS   STATE   LEADS"
-                  "1      eu:8445   up      1"
+                  "NODE   RAFT ADDRESS   STATE   LEADS"
+                  "1      eu:8445        up      1"
                   ""
                   "TABLE   STATE   REVISION   SIZE    LEADER   STALENESS"
                   "a       ok      7          2 KiB   1        -" ]

@@ -129,7 +129,7 @@ let private revoked =
             let run = SiteRightsTests.runAs (files "home")
             do! untilPrints "home" (fun () -> run edge "site list")
             do! run home "site forget edge --force --yes" |> succeeds
-            do! untilPrints "its reports cannot reach this node" (fun () -> run edge "status")
+            do! untilPrints "its reports cannot reach this node, because" (fun () -> run edge "status")
             let! status = run edge "status"
             Expect.stringContains status.Output "is not allowed to connect" "the cause"
             Expect.isFalse (status.Output.Contains "is down" || status.Output.Contains "site promote") status.Output

@@ -30,7 +30,7 @@ internal sealed class StatusScreen(StatusView view, OutputSink output, bool show
         WriteFindings("NOT CHECKED", [.. view.Findings.Where(static one => !one.IsProblem)], MostUnchecked);
         output.WriteLine("");
         new SiteTable(view.Tree, now).Write(output, view.Sites, showsAll ? view.Sites.Count : MostSites);
-        WriteTable(["node", "address", "state", "leads"], health.Nodes.Select(Row), health.Nodes.Count);
+        WriteTable(["node", "raft address", "state", "leads"], health.Nodes.Select(Row), health.Nodes.Count);
         WriteTable(["table", "state", "revision", "size", "leader", "staleness"], WorstFirst(health.Tables).Select(Row), MostTables);
     }
 

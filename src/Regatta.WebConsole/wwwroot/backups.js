@@ -22,7 +22,7 @@ function nodeRow({ nodeId, details, missing }) {
   if (!details?.backups) return [`Node ${nodeId}`, ...Array(3).fill(missing || 'none')]
   const { storage, intervalMs, keep, newestId, newestBytes } = details.backups
   return [`Node ${nodeId}`, storage, `every ${duration(Number(intervalMs))}, keeps ${keep ? count(keep, 'backup') : 'all'}`,
-    newestId ? twoLines(newestId, size(newestBytes)) : 'none yet']
+    newestId ? twoLines(newestId, newestBytes ? size(newestBytes) : 'empty: the site had no tables yet') : 'none yet']
 }
 
 export function backups() {

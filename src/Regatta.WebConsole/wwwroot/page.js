@@ -30,7 +30,7 @@ export const icon = name => svg('svg', { class: `icon ${name}`, viewBox: '0 0 16
 /** A message that is hidden while it has no text. */
 export function notice(kind) {
   const node = element('p', { class: `notice ${kind}`, role: 'alert' })
-  return { node, show: text => write(node, text || '') }
+  return { node, show: text => writeMessage(node, text || '') }
 }
 
 function form(properties, onSubmit, ...children) {
@@ -61,6 +61,12 @@ export function modal(title, onSubmit, ...children) {
 /** Sets the text only if it differs: a change would end the user's selection, and be read out again. */
 export function write(target, text) {
   if (target.textContent !== `${text}`) target.textContent = text
+}
+
+/** Like `write`, for a message from the server, which puts commands in backticks. */
+export function writeMessage(target, text) {
+  const parts = text.split(/`([^`]+)`/)
+  if (target.textContent !== parts.join('')) target.replaceChildren(...parts.map((part, index) => index % 2 ? element('code', {}, part) : part))
 }
 
 /**

@@ -3,7 +3,7 @@
 import { call } from './api.js'
 import { graphs } from './graphs.js'
 import { has, sentence } from './health.js'
-import { button, element, list, searchBox, write } from './page.js'
+import { button, element, list, searchBox, write, writeMessage } from './page.js'
 import { count, duration, size } from './text.js'
 import { arrange, link, pathFrom, tally } from './tree.js'
 
@@ -46,7 +46,7 @@ function card() {
     word.className = `badge ${look.color}`
     write(name, site.name)
     write(word, look.word)
-    write(why, site.findings.map(sentence).join(' '))
+    writeMessage(why, site.findings.map(sentence).join(' '))
     write(lag, lagOf(site))
     const isCurrent = !has(site, 'SITE_SILENT', 'NO_REPORT')
     write(facts, [

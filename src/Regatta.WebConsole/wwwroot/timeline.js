@@ -44,7 +44,8 @@ export function timeline() {
   async function refresh(signal) {
     const { events = [], nodeId, electionsSinceMs, lacksOlderPromotions, unreadTables } = await call('regatta.v1ext.Site/Timeline', {}, signal)
     write(coverage, `Elections: the new leaders that node ${nodeId} has seen at this site since ${exactTime(electionsSinceMs)}. `
-      + 'Promotions and releases: those that have reached this node, up to 200 release steps and 100 per table.')
+      + 'Promotions and releases: those that have reached this node, up to 200 release steps and 100 per table. '
+      + 'The audit log says who promoted a site.')
     gaps.show([lacksOlderPromotions && 'Older promotions may be missing.',
       unreadTables && `This node cannot read ${unreadTables.join(', ')}, so releases may be missing.`].filter(Boolean).join(' '))
     all = events

@@ -47,9 +47,11 @@ internal static class Diagnosis
             SiteReport judged = site.Clone();
             judged.Findings.Clear();
             bool isNear = site.Leads ? !nearest.Any(silentRelays.Contains) : !site.Id.IsEmpty && nearest.Contains(site.Id);
-            bool isCutOff = lacksMajority || isRefused || (lacksLeaderSite && !isNear);
+            string? obstacle = lacksMajority ? "this site has no majority"
+                : isRefused ? "this site's upstream refuses it"
+                : lacksLeaderSite && !isNear ? "this site is cut off from the leader site" : null;
             SiteReport? relay = isNear ? null : silentRelays[site.Upstream].FirstOrDefault();
-            judged.Findings.AddRange(IsSilent(site) ? [Silence(site, relay, isCutOff, uptime, sincePromotion)] : site.Findings);
+            judged.Findings.AddRange(IsSilent(site) ? [Silence(site, relay, obstacle, uptime, sincePromotion)] : site.Findings);
             if (site.Leads && isInterrupted && !IsSilent(site))
                 judged.Findings.Add(Findings.Of(Kind.NoReport, "replication from it is interrupted, so its last report may be outdated"));
             health.Sites.Add(judged);
@@ -70,16 +72,18 @@ internal static class Diagnosis
         _ => Verdict.Unknown,
     };
 
-    private static HealthFinding Silence(SiteReport site, SiteReport? silentRelay, bool isCutOff, TimeSpan uptime, TimeSpan? sincePromotion)
+    /// <param name="obstacle">Why this node could not receive the site's reports even if it sent them, or null if it could.</param>
+    private static HealthFinding Silence(
+        SiteReport site, SiteReport? silentRelay, string? obstacle, TimeSpan uptime, TimeSpan? sincePromotion)
     {
         if (!site.HasAgeMs && uptime.TotalMilliseconds <= SilentMilliseconds)
             return Findings.Of(Kind.NoReport, "its first report has not arrived yet");
-        if (silentRelay is not null && !isCutOff)
+        if (obstacle is not null)
+            return Findings.Of(Kind.NoReport, $"its reports cannot reach this node, because {obstacle}");
+        if (silentRelay is not null)
             return Findings.Of(Kind.NoReport, $"its upstream {silentRelay.Name} is silent");
-        if (!isCutOff && !site.Leads && sincePromotion?.TotalMilliseconds <= SilentMilliseconds)
+        if (!site.Leads && sincePromotion?.TotalMilliseconds <= SilentMilliseconds)
             return Findings.Of(Kind.SiteSilent, "the site has not reported since the promotion; that can take a few seconds");
-        return isCutOff
-            ? Findings.Of(Kind.NoReport, "its reports cannot reach this node")
-            : Findings.Of(Kind.SiteSilent, $"the {(site.Leads ? "leader site" : "site")} is down, cut off, or has lost its majority");
+        return Findings.Of(Kind.SiteSilent, $"the {(site.Leads ? "leader site" : "site")} is down, cut off, or has lost its majority");
     }
 }
