@@ -30,7 +30,8 @@ public sealed class Certificates
         _authorityKeys = authorities?.Concat(joinAuthorities).Select(static authority => authority.GetPublicKey()).ToArray();
         if (authorities?.FirstOrDefault(IsJoinAuthority) is { } both)
             throw new CertificateException(
-                $"the join CA {CertificateNames.Subject(both)} is also a main CA: use a separate one (`regatta certs create --join-ca`)");
+                $"the join CA {CertificateNames.Subject(both)} is also a main CA (such as tls.ca): tls.join-ca needs a separate one "
+                + "(`regatta certs create --join-ca`)");
     }
 
     /// <summary>The certificates in <see cref="CertificateFiles.Authorities"/>, in PEM format.</summary>

@@ -59,7 +59,8 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
     public static ServerError GivenUp(long revision, HistoryBreak jump) => Precondition(jump.Skips(revision)
         ? $"a recovery has discarded or skipped revision {revision}: revisions jumped to {jump.Revision}, "
             + $"and the last one before the jump is {jump.Previous}"
-        : $"an earlier recovery may have discarded revision {revision}; choose a time, or a revision from {jump.Earlier} on");
+        : $"an earlier recovery (such as a restore or forced promotion) may have discarded revision {revision}; choose a time, or a "
+            + $"revision from {jump.Earlier} on");
 
     public static ServerError Precondition(string message) => new(ErrorKind.FailedPrecondition, message);
 

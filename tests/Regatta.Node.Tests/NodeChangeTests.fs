@@ -54,7 +54,7 @@ let tests =
                 2UL,
                 "elsewhere:8445",
                 StatusCode.FailedPrecondition,
-                "this node must be restarted with other options first: raft.address 0.0.0.0:18445 can be reached from other machines, and has no TLS"
+                "this node must be restarted with different settings before a node can be added: raft.address 0.0.0.0:18445 can be reached from other machines, and has no TLS"
                 "the only node stays", at, 1UL, "", StatusCode.FailedPrecondition, "node 1 is the only node of the site"
                 "DotNext's engine cannot do it",
                 at @ [ "raft.engine", "dotnext" ],

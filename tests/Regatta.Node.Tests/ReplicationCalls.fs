@@ -172,7 +172,7 @@ let private fileCalls =
           Plain
           "the table has another incarnation"
           StatusCode.FailedPrecondition
-          "the table's incarnation here is ..., not .../7: it is a different table with the same name"
+          "the site that was asked for a snapshot has a different table with the same name: its incarnation (table id) is ..., not .../7"
           (files (fun request -> request.Incarnation <- 7UL))
       refused "`call` is not a call for files" "Call 5 is not a call for files." (asks 5u [||])
       refused "`call` is unknown" "Call 255 is not a call for files." (asks UInt32.MaxValue [||])

@@ -115,7 +115,7 @@ let private adoptions =
           Plain
           "at the leader site"
           StatusCode.FailedPrecondition
-          "this is the leader site: there is nothing to adopt; ask a node of a follower site"
+          "this is the leader site: there is nothing to adopt; `regatta table adopt` replaces a follower site's copy of a table, so run it at that site"
           (adopt t)
       row "Adopt" WithToken "without the token" StatusCode.Unauthenticated "Request unauthenticated with bearer" (adopt t) ]
     @ siteCalls "Adopt" adopt

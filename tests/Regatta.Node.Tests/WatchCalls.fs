@@ -91,7 +91,7 @@ let rows: Row list =
           Plain
           "`chain_hash` is not that of the revision before `start_revision`"
           StatusCode.FailedPrecondition
-          "the table was replaced by one whose changes before start_revision are different; read the table, then watch from the revision after that read"
+          "the table was replaced by one whose changes before start_revision are different from those that this watch has seen; read the table, then watch from the revision after that read"
           (fun node ->
               task {
                   let! revision = node.Put("t", "a", "once more")
@@ -139,7 +139,7 @@ let rows: Row list =
           Plain
           "the table is not the one that the client has watched"
           StatusCode.FailedPrecondition
-          "the watched table (incarnation ...) is not the one that has its name here (...): it was recreated, discarded in a recovery, or belongs to another leader site; read the table, then watch from the revision after that read"
+          "the watch began on a different table of the same name (id ...; here it is ...): the table was recreated, discarded in a recovery, or belongs to another leader site; read the table, then watch from the revision after that read"
           (watch (fun request ->
               request.HistoryId <- ByteString.CopyFrom(Guid.NewGuid().ToByteArray())
               request.Incarnation <- 1UL))
@@ -148,7 +148,7 @@ let rows: Row list =
           Plain
           "the client has watched a newer table of that name than this node knows"
           StatusCode.Unavailable
-          "the table was created again (as ...), and this node does not have the new table yet; start the watch again at the same revision"
+          "the table was created again (with the id ...), and this node does not have the new table yet; start the watch again at the same revision"
           watchLater
       row
           "Watch"

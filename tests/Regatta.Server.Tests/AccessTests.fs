@@ -74,7 +74,7 @@ let private advice =
             [ rule "node-1" "t" Right.Read, [], Right.Follow, "copy all tables, an administrator can run `regatta access grant group:"
               rule "group:eu-west" "*" Right.Follow, [], Right.Forward, "grant group:eu-west '*' follow,forward`"
               rule "node-1" "*" Right.Read, [], Right.Follow, "grant node-1 '*' read,follow`"
-              rule "node-1" "*" Right.Follow, [ "*", [ "t" ] ], Right.Forward, "act as any client but an administrator on its tables"
+              rule "node-1" "*" Right.Follow, [ "*", [ "t" ] ], Right.Forward, "any client except administrators to its tables"
               rule "node-1" "*" Right.Follow, [], Right.Promote, "'promote', which is only for sites that are trusted" ] do
             says expected ((policy [ given ] placements).Objection(node, RequiredAccess.OfSite right)))
 

@@ -171,9 +171,8 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
 
     private static ServerException DoneElsewhere(ChannelRoute route) => new(
         ErrorKind.Unknown,
-        $"the write was applied at a leader site that this site does not follow, at {route.Address.Authority}, "
-        + "so reads at this site will not see it; "
-        + "`regatta status` shows what this site is waiting for",
+        $"the write was applied at a leader site that this site does not follow, at {route.Address.Authority}, so reads at this site will "
+        + "not see it; `regatta status` shows the state of this site's replication",
         WriteOutcome.Applied);
 
     private static ServerException ReadFailed(RpcException e, ChannelRoute route, ForwardedCall call) =>
@@ -193,9 +192,9 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
             if (theirs.OtherHistory(call.History, call.Table.Span) is { } other)
             {
                 return ServerError.Precondition(
-                    $"the leader site at {route.Address.Authority} has history id {other:N}, but this site follows {call.History:N}: "
-                        + "it is a different leader site, or was recreated; nothing was written there; "
-                        + "`regatta status` shows what this site is waiting for").ToException();
+                    $"the leader site at {route.Address.Authority} is not the source of this site's data: it is a different leader site, "
+                    + $"or was recreated (it has history id {other:N}, but this site follows {call.History:N}); nothing was written there; "
+                    + "`regatta status` shows the state of this site's replication").ToException();
             }
 
             // The leader site has recreated the table, or discarded writes that the session has seen. Update the session from the leader

@@ -51,7 +51,8 @@ internal sealed class MaintenanceService(TableFeeds feeds, TableRestores restore
     }
 
     public override Task<ResetResponse> Reset(ResetRequest request, ServerCallContext context) => throw new ServerException(
-        ErrorKind.Unimplemented, "a follower site fetches snapshots by itself; for a table that has diverged, use `regatta table adopt`");
+        ErrorKind.Unimplemented, "Reset is not supported, because a follower site fetches snapshots by itself; for a table that has "
+            + "diverged, use `regatta table adopt`");
 
     private async IAsyncEnumerable<ReadOnlyMemory<byte>> ChunksAsync(
         IAsyncStreamReader<RestoreMessage> requests, [EnumeratorCancellation] CancellationToken token)

@@ -91,7 +91,8 @@ internal static class BackupCommands
             StoredBackup backup = run.Get(id).Length > 0
                 ? await backups.FindAsync(run.Get(id), token)
                 : Newest(await backups.ListAsync(token)) ?? throw new CommandException(
-                    ExitCode.Failed, "there are no backups", "check the location and this machine's clock: future backups are ignored");
+                    ExitCode.Failed, "there are no backups", "check the location and this machine's clock: backups dated in the future "
+                        + "are ignored");
             IReadOnlyList<string> problems = await BackupProgressDisplay.ShowAsync(
                 run.Context, progress => backups.VerifyAsync(backup, progress, token));
             if (problems.Count > 0)

@@ -132,7 +132,7 @@ internal static class SitePromoteCommand
         if (plan.Leads)
         {
             run.Warn("this site is the leader site and accepts writes; nothing was changed"
-                + (request is { Force: true, BumpRevision: > 0 } ? ". To begin another epoch, choose another --bump-revision" : ""));
+                + (request is { Force: true, BumpRevision: > 0 } ? ". To advance revisions again, use a different --bump-revision" : ""));
             WarnOfUnconfirmed(run, plan.UnconfirmedAddresses);
             return false;
         }

@@ -47,8 +47,8 @@ internal static class TxnText
             else
                 throw new FormatException(section < 0
                     ? "start with a section heading: compares:, success: or failure:"
-                    : "this would be a fourth section; empty lines separate compares, success and failure, "
-                        + "or write compares:, success: and failure: above them");
+                    : "this would be a fourth section, because each empty line starts a new one; remove the extra empty lines, or use the "
+                        + "headings compares:, success: and failure:");
         }
         catch (FormatException e)
         {

@@ -71,8 +71,8 @@ internal sealed partial record AccessPolicy
         && sites.FirstOrDefault(site => !Grants(site, AccessRights.Promote)) is { } untrusted
             ? new ServerError(
                 ErrorKind.RightMissing,
-                $"{client} may {access} only as an administrator, and the node {untrusted} is not trusted to forward such calls (it lacks "
-                    + "the right 'promote'); send the call to the leader site")
+                $"{client} is allowed to {access} only as an administrator, but the node {untrusted} is not trusted to forward such calls "
+                + "(it lacks the right 'promote'); send the call to the leader site")
             : null;
 
     /// <summary>Whether a rule gives a site this right.</summary>
@@ -87,7 +87,7 @@ internal sealed partial record AccessPolicy
         if (right == AccessRights.Promote)
             return $"{lack}, which is only for sites that are trusted to read and replace all tables and access rules";
         string who = site.Groups.IsEmpty || RightsOf(site.Name) != AccessRights.None ? site.Name : AccessRule.GroupPrefix + site.Groups[0];
-        string action = right == AccessRights.Follow ? "copy" : "act as any client but an administrator on";
+        string action = right == AccessRights.Follow ? "copy" : "forward the calls of any client except administrators to";
         // A grant replaces the existing rule, so the suggested command also lists the rights that the rule already has.
         return $"{lack}; to let it {action} {(LimitOf(site) is null ? "all" : "its")} tables, an administrator can run "
             + $"`regatta access grant {who} '*' {AccessRule.Text(RightsOf(who) | right)}` at the leader site";

@@ -93,8 +93,8 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
             : new ServerError(
                 ErrorKind.FailedPrecondition,
                 caller.IsKnown
-                    ? $"this change would lock {caller} out of the access rules: grant {caller} admin on '*' first, "
-                        + "and let another administrator revoke it"
+                    ? $"this change would lock {caller} out of the access rules: grant {caller} admin on '*' first, and let another "
+                        + "administrator revoke it if you want to give it up"
                     : "this change would lock you out of the access rules: identify yourself with a client certificate or a token "
                         + "(`regatta access token create YOU`), and grant that name admin on '*' first");
 

@@ -100,7 +100,8 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
         Authorize(call, RequiredAccess.Admin(table));
         CheckTablesToken(call);
         if (!options.TablesEnabled)
-            throw ServerError.Precondition("this node does not create or delete tables; use one with tables.enabled").ToException();
+            throw ServerError.Precondition(
+                "this node does not create or delete tables; use a node where tables.enabled is true").ToException();
     }
 
     /// <summary>Authorizes a change of the rules or tokens.</summary>

@@ -15,7 +15,7 @@ internal sealed class StagedTables(ServedTables served)
     public static StagedView Open(ServedTable table) => new(table.Group.Reader, table.Incarnation);
 
     public static ServerError NotStaged(string name) => new(ErrorKind.TableNotStaged, StagedName.IsCompanion(name)
-        ? $"'{name}' is a draft or a ring; use the name '{StagedName.TableOf(name)}'"
+        ? $"'{name}' is a draft or a ring of a table with staged releases; use the name '{StagedName.TableOf(name)}'"
         : $"table '{name}' does not use staged releases; set them up with `regatta release init {name} --plan FILE`");
 
     /// <param name="ring">A ring table that has finished its initial sync on this node.</param>

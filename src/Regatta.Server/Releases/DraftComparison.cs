@@ -77,5 +77,6 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
         decision.Hotfixes.Where(fix => (fix.MissedDraft || jump.MaySkip(fix.DraftRevision))
                 && changes.Exists(change => change.Key == fix.Key)
                 && !(draft.TryGetHeader(fix.Key.Span, out RecordHeader header) && header.ModRevision > fix.DraftRevision))
-            .Select(static fix => $"the draft lost the hotfix of {Excerpt.Quoted(fix.Key)}; write that key to the draft again");
+            .Select(static fix => $"the draft lost the hotfix of {Excerpt.Quoted(fix.Key)}, so releasing it would undo the hotfix; write "
+                + "that key to the draft again");
 }

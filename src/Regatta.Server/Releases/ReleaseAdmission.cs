@@ -28,7 +28,8 @@ internal sealed class ReleaseAdmission(
         int existing = served.Snapshot.Tables.Count(one => StagedName.IsCompanion(one.Name) && StagedName.TableOf(one.Name) == table);
         int more = plan.Rings.Count + 1 - existing;
         if (more > 0 && await tables.ShortageAsync(more, deadline.Token) is { } shortage)
-            throw ServerError.Precondition($"there is no room for the plan's tables ({more} more): {shortage}").ToException();
+            throw ServerError.Precondition(
+                $"there is no room for the plan's tables ({more} more; the draft and each ring need one): {shortage}").ToException();
 
         long began = time.GetTimestamp();
         while (PlanRules.EmptyRing(plan, [.. reports.Local().Sites.Select(static site => site.Name)]) is { } problem)

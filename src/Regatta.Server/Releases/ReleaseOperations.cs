@@ -42,13 +42,15 @@ internal sealed class ReleaseOperations(
             // Catch up with the catalogue, because this node might not have seen the draft's deletion yet.
             if (!(await catalogue.Group.ReadBarrierAsync(deadline.Token)).Succeeded)
                 throw deadline.Expired(
-                    "staged releases are removed, but the draft may still exist; check with `regatta table list`", WriteOutcome.Applied);
+                    "staged releases are turned off, but the draft may still exist; check with "
+                    + "`regatta table list`", WriteOutcome.Applied);
             return request.DiscardDraft || catalogue.Find(StagedName.DraftOf(table.Name)) is not { } kept
                 || table.Group.Reader.Staging.IsStaged
                 ? new RemoveReleasesResponse()
                 : throw new ServerException(
                     ErrorKind.DraftExists,
-                    $"staged releases are removed, but '{kept.Name}' changed meanwhile and is kept; copy what you need, then delete it",
+                    $"staged releases are turned off, but the draft '{kept.Name}' changed meanwhile, so it was not deleted; copy what you "
+                    + "need, then delete it",
                     WriteOutcome.Applied);
 
             async Task BeginAsync(NextDecision next)
@@ -107,7 +109,8 @@ internal sealed class ReleaseOperations(
         // Refuse a repeated approval that names no ring: it would accidentally approve the ring after the intended one.
         if (request.Ring.Length == 0 && next.Decision is { Phase: ReleasePhase.Baking or ReleasePhase.Paused, IsApproved: false } now
             && now.Log.Any(entry => entry.Kind == ReleaseEvent.Types.Kind.Approved && entry.Release == now.Release))
-            throw Conflict($"the release was approved, and is in ring '{now.Ring}'; to approve the next ring too, add --from {now.Ring}");
+            throw Conflict(
+                $"the release was already approved, and is now in ring '{now.Ring}'; to approve the next ring too, add --from {now.Ring}");
         next.Approve();
     });
 
@@ -134,8 +137,8 @@ internal sealed class ReleaseOperations(
         // Aborting a rollback requires its id, so that a script that aborts its own release cannot abort the rollback that replaced it.
         if (request.Release == 0 && next.Decision.IsRollingBack())
         {
-            throw ServerError.Precondition("the release in progress is a rollback, and an abort would bring back what it undoes; "
-                + $"if you mean that, add --release {next.Decision.Release}").ToException();
+            throw ServerError.Precondition("the release in progress is a rollback, and aborting it would bring back the changes being "
+                + $"rolled back; to abort it anyway, add --release {next.Decision.Release}").ToException();
         }
 
         next.Abort();
@@ -244,7 +247,7 @@ internal sealed class ReleaseOperations(
         : table.Group.Reader.ReadLeases(withKeys: false).Count > 0 ? ServerError.Precondition(
             $"table '{table.Name}' has leases, which staged releases do not support; move locks and expiring keys to another table")
         : drafts.FindDraft(table.Name) is { } draft
-            ? new(ErrorKind.DraftExists, $"table '{draft.Name}' is left from an earlier setup; delete it first")
+            ? new(ErrorKind.DraftExists, $"table '{draft.Name}' is left from an earlier setup of staged releases; delete it first")
         : null;
 
     private Actor ActorOf(Call call) => new(access.NameOf(call), call.Message, time.GetUtcNow());

@@ -35,9 +35,9 @@ internal sealed class StagedRestores(
         if (table is not { HasArrived: true })
         {
             throw ServerError.Precondition(
-                $"table '{present.Name}' uses staged releases, and this node cannot read its plan and hotfixes; nothing was changed. "
-                    + "A restore would keep them. Use another node, or first delete the whole table with "
-                    + $"`regatta table delete {present.Name}`").ToException();
+                $"table '{present.Name}' uses staged releases, and this node cannot read its plan and hotfixes, which a restore must "
+                + "preserve; nothing was changed. Use another node, or first delete the whole table with "
+                + $"`regatta table delete {present.Name}`").ToException();
         }
 
         using CallDeadline deadline = deadlines.StartUnlimited(cancellationToken);

@@ -69,7 +69,8 @@ internal sealed partial class EpochGossip(
     public void ThrowUnlessMayLead()
     {
         if (rights.Objection(rights.Own) is { } objection)
-            throw ServerError.Precondition($"other sites would not follow this one: {objection.Message}").ToException();
+            throw ServerError.Precondition(
+                $"this site cannot be promoted, because other sites would not follow this one: {objection.Message}").ToException();
     }
 
     /// <summary>Returns warnings for the operator about problems that affect a change of the leader site.</summary>

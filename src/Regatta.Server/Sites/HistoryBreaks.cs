@@ -22,9 +22,9 @@ internal sealed partial class HistoryBreaks(
 
     // Suggests a higher bump, because the same value would be ignored as a retry of the last command.
     private ServerError NotTrusted => ServerError.Precondition(
-        "the follower site has revisions that the leader site lacks, and is not trusted to make the leader site advance its revision "
-        + "numbers past them. "
-            + $"If you trust it, run `regatta site promote --force --bump-revision {catalogue.Bump + 1}` at the leader site");
+        "the follower site has revisions that the leader site lacks. The leader site must skip those revision numbers, but does not do so "
+        + "at the request of an untrusted site. If you trust the follower site, run "
+        + $"`regatta site promote --force --bump-revision {catalogue.Bump + 1}` at the leader site");
 
     /// <summary>Returns the revision to which a history break should jump in order to get past a known revision.</summary>
     /// <param name="bump">An extra number of revisions to skip, from the operator's <c>--bump-revision</c>.</param>

@@ -130,7 +130,8 @@ internal sealed partial class SiteLeadership
         ProposalOutcome outcome = await proposal;
         return outcome.Result is null or NotLeadingResult || await HoldsLeaseAsync(deadline)
             ? outcome
-            : new ProposalOutcome(Result: null, GroupFailure.Unknown, "the leader site has lost its lease");
+            : new ProposalOutcome(Result: null, GroupFailure.Unknown, "the leader site has lost its lease (its witnesses' permission to "
+                + "accept writes)");
     }
 
     /// <summary>

@@ -150,8 +150,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
         AppliedState flushed = FlushedFile.Read(full);
         if (flushed.Incarnation != incarnation)
             throw new StorageRefusedException(
-                $"{full} has incarnation {flushed.Incarnation}, not {incarnation}: it belongs to another table, "
-                    + "or to a deleted one of the same name.");
+                $"{full} belongs to another table, or to a deleted one of the same name: it has incarnation {flushed.Incarnation}, not "
+                + $"{incarnation}.");
         TableDatabase database = TableDatabase.Open(full, environment, create: false);
         try
         {

@@ -72,7 +72,8 @@ internal static class ApplyCommand
                 if (!hasChanges && run.Table == staged.Name && await staged.IsStagedAsync(token))
                     throw new CommandException(
                         ExitCode.Failed,
-                        $"table {run.Table} is staged: the files match this site's version, but sites in other rings may differ",
+                        $"table {run.Table} is staged: the files match the version released to this site, but other sites may have a "
+                        + "different release",
                         "add --release");
                 if (!await report.ConfirmAsync(confirmation, [.. plan.Notes, $"{plan.Seen}: {report.Summary}"], ask: hasChanges, token))
                     return;
@@ -162,7 +163,7 @@ internal static class ApplyCommand
         { Kind: not FailureKind.Refused } => null,
         _ when size.Explain(e) is { } tooLarge => tooLarge,
         { Reason: ErrorReasons.TableStaged } => new CommandException(
-            ExitCode.Failed, e.Message, "nothing was written; add --release to do both in one step"),
+            ExitCode.Failed, e.Message, "nothing was written; add --release to write the draft and release it in one step"),
         { Status: StatusCode.FailedPrecondition } when sessionWasReset => new CommandException(
             ExitCode.Failed, "the table was replaced or recovered after the plan was made; nothing was written", PlanAgain),
         _ => null,

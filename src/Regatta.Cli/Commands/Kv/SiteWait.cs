@@ -45,7 +45,7 @@ internal sealed class SiteWait
         RevisionSitesResponse reply = await AskAsync(run, written?.Revision ?? 0, token);
         RevisionAtSite[] excluded = [.. reply.Sites.Where(static site => site.Presence == Presence.Excluded)];
         if (excluded.Length > 0)
-            run.Warn($"did not wait for {Amounts.Count(excluded.Length, "site")} that may not have table '{run.Table}'");
+            run.Warn($"did not wait for {Amounts.Count(excluded.Length, "site")} not allowed to store table '{run.Table}'");
         if (reply.IsConfirmed)
             return;
         RevisionAtSite[] missing = [.. reply.Sites.Where(static site => site.Presence is Presence.Absent or Presence.Unknown)];

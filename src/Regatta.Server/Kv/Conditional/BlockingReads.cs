@@ -28,7 +28,8 @@ internal sealed class BlockingReads(ReadPipeline reads, WatchHub watches, TimePr
             if (!mayWait || !isKnown(read))
                 return read;
             if (read.Page!.More)
-                throw ServerError.Invalid("cannot wait for more than one page of keys; raise the limit, or watch them").ToException();
+                throw ServerError.Invalid("cannot wait for changes to a listing of more than one page of keys; raise the request's limit, "
+                    + "or use a watch").ToException();
 
             WatchStart next = new(read.Header.Revision + 1, Skip: 0, Chain: null);
             WatchCommand.Create watch =

@@ -27,7 +27,7 @@ internal sealed class KeyReverts(
         Call call, ByteString table, ReadOnlyMemory<byte> key, EarlierState? state, long? plannedAt)
     {
         if (state is EarlierState.OfTable)
-            throw ServerError.Invalid("a single key cannot be reverted to another table; give a revision or a time").ToException();
+            throw ServerError.Invalid("a single key cannot be reverted to match another table; give a revision or a time").ToException();
         // Use a session, so that the later steps fail if the table is recreated in between and its revisions are no longer comparable.
         call.Session ??= SessionToken.Empty;
         Query.Paged query = new(new RangeQuery(KeyRange.Single(key), Limit: 0, KeysOnly: false, CountOnly: false), At: 0);
@@ -106,7 +106,8 @@ internal sealed class KeyReverts(
         if (last?.Revision > plannedAt)
             throw Changed.ToException();
         KeyChange found = chosen ?? throw ServerError.Precondition(
-            $"the key's history has no value before revision {oldest}; to remove the key, delete it; older values may be in a backup")
+            $"nothing to revert to: the key's history has no value before revision {oldest}. Older values may be in a backup; to remove "
+            + "the key, delete it")
             .ToException();
         return isTimeKnown
             ? found

@@ -54,8 +54,8 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
     private const int MostKeyBytes = 128 << 20;
 
     private readonly ServerError _tooMuch = ServerError.Precondition(
-        $"more than {MostKeys} keys have changed, or more than {options.MaxRequestBytes >> 20} MiB (limits.max-request-bytes) differ, "
-            + "which is too much for one revision: restore a backup instead");
+        $"the difference is too large for one revision: more than {MostKeys} keys have changed, or more than "
+        + $"{options.MaxRequestBytes >> 20} MiB (limits.max-request-bytes) differ; restore a backup instead");
 
     /// <summary>Limits concurrent comparisons, because each keeps its differences in memory.</summary>
     private SemaphoreSlim Turns { get; } = new(2);

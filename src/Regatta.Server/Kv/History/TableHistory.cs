@@ -39,7 +39,7 @@ internal sealed class TableHistory(
     private const int PageBytes = 1 << 20;
 
     private static readonly ServerError NoState = ServerError.Invalid(
-        "the earlier state must be given: a revision, a time or another table");
+        "specify the earlier state to revert to or compare with: a revision, a time or another table");
     private static readonly ServerError Elsewhere = ServerError.Precondition(
         "tables are reverted at the leader site, and all sites get the change from there; send this to a node of the leader site");
 
@@ -233,8 +233,8 @@ internal sealed class TableHistory(
         long revision = await RefineAsync(table.Group.Reader, Math.Min(known.Max(), table.Group.Reader.Revision), milliseconds, token);
         return revision > 0 ? revision : throw ServerError.Precondition(
             table.Group.Reader.Times is [var first, ..]
-                ? $"the changelog begins at {first.Time.UtcDateTime:yyyy-MM-dd'T'HH:mm:ss'Z'}; restore a backup under another name, "
-                    + "and revert to that table"
+                ? $"that time is too far back: the changelog begins at {first.Time.UtcDateTime:yyyy-MM-dd'T'HH:mm:ss'Z'}; restore a backup "
+                    + "under another name, and revert to that table"
                 : "the changelog has no timestamp that old; name a revision instead of a time").ToException();
     }
 

@@ -32,7 +32,8 @@ internal sealed class QuotaAdmin(
         if (quota.MaxBytes < 0)
             throw Negative.ToException();
         if (StagedName.IsCompanion(quota.Table))
-            throw ServerError.Invalid($"set the quota on '{StagedName.TableOf(quota.Table)}'; it applies to the draft").ToException();
+            throw ServerError.Invalid("a draft or release ring has no quota of its own: set the quota on "
+                + $"'{StagedName.TableOf(quota.Table)}'; it applies to the draft").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         // A quota outlives its table, so allow changing or removing it after the table was deleted.

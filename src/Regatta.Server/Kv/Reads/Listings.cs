@@ -36,8 +36,8 @@ internal sealed class Listings(ServedTables tables, Sessions sessions, RingAlias
         if ((tables.FindReplaced(table) ?? tables.Find(table)) is { } here && HasLeft(alias.Serving(here), cursor.Origin))
             throw OtherHistory.ToException();
         if (alias.Resolve(tables.Find(table))?.IsForeign(cursor.Origin.Start.Revision - 1) == true)
-            throw new ServerException(ErrorKind.Compacted, "the cursor is from a site in another ring, whose data may differ; "
-                + "start again at the first page");
+            throw new ServerException(ErrorKind.Compacted, "the cursor is from a site in another ring (stage of a release), whose data "
+                + "may differ; start again at the first page");
         // The next key is normally LastKey plus a zero byte. If that would exceed the key size limit, increment LastKey instead.
         ReadOnlyMemory<byte> successor = cursor.LastKey.Length == options.LimitsOf(table.ToStringUtf8()).KeyBytes
             ? KeyRange.WithPrefix(cursor.LastKey).End

@@ -21,7 +21,8 @@ internal sealed class RingReads(
 
     // Makes a read retry. No other read error uses Aborted, so a follower site can also recognize it in the leader site's reply.
     private static readonly ServerError NeedsRing =
-        new(ErrorKind.Aborted, "the table uses staged releases, and this read needs the table of this site's ring");
+        new(ErrorKind.Aborted, "the table uses staged releases, and this read must be answered from the version released to this site's "
+            + "ring");
 
     /// <summary>
     /// Chooses the ring table that serves a read. A read forwarded by another site is not redirected, because that site already names its
@@ -133,8 +134,8 @@ internal sealed class RingReads(
         }
         catch (ServerException e) when (e.Error.Kind == ErrorKind.Unavailable)
         {
-            throw ServerError.Unavailable("this node does not have the requested revision, and cannot catch up with the leader site now; "
-                + "try again")
+            throw ServerError.Unavailable(
+                "this node does not have the requested revision, and cannot catch up with the leader site now; try again")
                 .ToException();
         }
     }

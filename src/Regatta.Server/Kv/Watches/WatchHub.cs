@@ -148,14 +148,16 @@ internal sealed class WatchHub(
             && tables.Snapshot.Find(watch.Table.Name) is { } table => new(
                 watch.Id,
                 new ServerError(ErrorKind.Compacted,
-                    $"the watch began in another ring, which may have a different release than this site; {ReadAgain}"),
+                    "the watch began in another ring (group of sites in a staged release), whose data may differ from this site's; "
+                    + $"{ReadAgain}"),
                 Math.Max(1, alias.Newest(table).Revision)),
         WatchEnd.Compacted { Oldest: var oldest } =>
             new(watch.Id, new ServerError(ErrorKind.Compacted, $"the changes up to revision {oldest - 1} were compacted; {ReadAgain}"),
                 watch.Source.Group.Reader.Staging.CanWatchFrom(oldest) ? oldest : watch.Newest.Revision),
         WatchEnd.OtherHistory =>
             new(watch.Id, ServerError.Precondition(
-                $"the table was replaced by one whose changes before start_revision are different; {ReadAgain}")),
+                "the table was replaced by one whose changes before start_revision are different from those that this watch has seen; "
+                + $"{ReadAgain}")),
         WatchEnd.Failed failed => new(watch.Id, new ServerError(ErrorKind.DataLoss, failed.Cause.Message)),
         _ when tables.Snapshot.Find(watch.Table.Name)?.Incarnation == watch.Table.Incarnation =>
             new(watch.Id, ServerError.Unavailable(
@@ -199,11 +201,11 @@ internal sealed class WatchHub(
     private ServerError OtherIncarnation(Incarnation known, Incarnation here) =>
         known.History == here.History && known.Number > here.Number && !IsLost(known)
             ? ServerError.Unavailable(
-                $"the table was created again (as {known}), and this node does not have the new table yet; "
-                + "start the watch again at the same revision")
+                $"the table was created again (with the id {known}), and this node does not have the new table yet; start the watch again "
+                + "at the same revision")
             : ServerError.Precondition(
-                $"the watched table (incarnation {known}) is not the one that has its name here ({here}): it was recreated, "
-                    + $"discarded in a recovery, or belongs to another leader site; {ReadAgain}");
+                $"the watch began on a different table of the same name (id {known}; here it is {here}): the table was recreated, "
+                + $"discarded in a recovery, or belongs to another leader site; {ReadAgain}");
 
     /// <summary>Returns the table's chain hash (the hash of all changes) up to a revision, or null if it is not available.</summary>
     private static ChainHash? ChainAt(ServedTable table, long revision)

@@ -29,8 +29,8 @@ internal sealed class NodeChanges(
         tables.ThrowIfClosed();
         // A site that was recovered from one node's disk must not write until it is promoted, and a newly added node would not know that.
         if (leadership.Role == SiteRole.Recovered)
-            throw ServerError.Precondition("nodes cannot be added or removed: this site was recovered, and is not promoted yet; "
-                + "/readyz says why").ToException();
+            throw ServerError.Precondition("nodes cannot be added or removed: this site was recovered with `regatta site recover`, and "
+                + "has not become the leader site yet; /readyz says why").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         if (request.NodeId is 0 or > NodeSet.MaxNodeId)
             throw ServerError.Invalid($"node_id must be from 1 to {NodeSet.MaxNodeId}").ToException();
@@ -48,7 +48,8 @@ internal sealed class NodeChanges(
         IEnumerable<KeyValuePair<long, string>> all = membership.Nodes.Select(static node => KeyValuePair.Create(node.Id, node.Address))
             .Append(KeyValuePair.Create((long)request.NodeId, request.Address));
         if (exposedPort(all) is { } exposed)
-            throw ServerError.Precondition($"this node must be restarted with other options first: {exposed}").ToException();
+            throw ServerError.Precondition(
+                $"this node must be restarted with different settings before a node can be added: {exposed}").ToException();
         try
         {
             int id = (int)request.NodeId;

@@ -78,7 +78,8 @@ internal sealed partial class TableRestores(
         access.CheckTablesToken(call);
         if (StagedName.IsRing(name))
         {
-            throw ServerError.Invalid("a ring cannot be restored on its own; restore its staged table, or choose another name with --as")
+            throw ServerError.Invalid("a ring (the copy of a staged table for one group of sites) cannot be restored on its own; restore "
+                + "the staged table itself, or choose another name with --as")
                 .ToException();
         }
 

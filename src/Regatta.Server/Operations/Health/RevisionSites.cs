@@ -52,7 +52,8 @@ internal sealed class RevisionSites(
     public static string? Objection(ITableReader table, ulong requested)
     {
         if (!table.Staging.Owns((long)requested))
-            return $"revision {requested} is not a revision of this site's ring; ask at the site where you read it";
+            return $"revision {requested} is not a revision of this site's ring (each release ring has its own revisions); ask at the site "
+                + "where you read it";
         if (requested > (ulong)table.Revision)
             return $"this node has the table only up to revision {table.Revision}; check the number, or ask at the leader site";
         return table.MayHaveGivenUp((long)requested)

@@ -39,12 +39,13 @@ internal sealed partial class ImportLoads(
         if (first.Revision > catalogue.BreakAbove(0) + RevisionClock.Skew)
         {
             throw ServerError.Precondition(
-                $"revision {first.Revision} is too high: a recovery derives new revisions from the clock, and could reuse it; "
-                    + "check this node's clock, or copy the keys without their revisions").ToException();
+                $"revision {first.Revision} is too high to import: after a disaster recovery, revisions continue from a number based on "
+                + "the clock, which must be higher; check this node's clock, or copy the keys without their revisions").ToException();
         }
 
         if (first is { Revision: 1 } and ({ More: true } or { Keys.Count: > 0 }))
-            throw ServerError.Invalid("an import at revision 1 must have no keys").ToException();
+            throw ServerError.Invalid(
+                "an import at revision 1 must have no keys, because revision 1 is an empty etcd store").ToException();
         NewTable table = new(
             first.Table, first.Revision, new TableImport(first.Source, Finished: 0),
             (restore, group) => FillAsync(restore, group, PagesAsync(first, next, cancellationToken), cancellationToken),

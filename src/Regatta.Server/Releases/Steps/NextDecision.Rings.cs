@@ -91,7 +91,7 @@ internal sealed partial class NextDecision
         Decision.Kept = Decision.CopyKept();
         if (Decision.Kept.Readers.All(static group => group.Missing == 0))
             throw Refusal("is not paused, and is not waiting for missing readers, so there is nothing to resume");
-        RequireSecondPerson("resume it without its readers");
+        RequireSecondPerson("resume it without waiting for the missing readers");
         foreach (ExpectedReaders group in Decision.Kept.Readers)
             (group.Excused, group.Missing) = (group.Excused + group.Missing, 0);
         Wait(Decision.Phase);

@@ -28,8 +28,8 @@ internal sealed partial class NextDecision
     private void Replace(Release rollback, IReadOnlyList<ValueChange> changes)
     {
         if (changes.Count == 0 && Decision.IsRollingBack())
-            throw Refusal("is a rollback of the content that you asked for; to keep that content, "
-                + $"run `regatta release abort {Decision.Table} --release {Current.Id}`");
+            throw Refusal("is a rollback that is undoing the content you want to return to; to keep that content, run "
+                + $"`regatta release abort {Decision.Table} --release {Current.Id}`");
         RingTarget[] reached = [.. Decision.Rings.Where(ring => ring.Release != Decision.Stable)];
         if (Decision.Release != 0)
             Abort("replaced by a rollback");

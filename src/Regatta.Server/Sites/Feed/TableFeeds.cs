@@ -176,8 +176,8 @@ internal sealed class TableFeeds(
         ServedTable table = isForPromotion ? FindForPromotion(name) : Find(name, followed);
         if (asked != table.Incarnation)
             throw ServerError.Precondition(
-                $"the table's incarnation here is {table.Incarnation}, not {asked}: it is a different table with "
-                + "the same name").ToException();
+                "the site that was asked for a snapshot has a different table with the same name: its incarnation (table id) is "
+                + $"{table.Incarnation}, not {asked}").ToException();
         try
         {
             ReadOnlyMemory<byte> reply = await groups.ServeFilesAsync(fetch, table.Group.GroupId, method, request, cancellationToken);

@@ -77,7 +77,8 @@ internal sealed partial class RevokingSnapshots(
         // Never replace a catalogue with rules by one without: that would open this site to everybody.
         return hasRules && reply.HasNoRules
             ? throw new IOException(
-                "the leader site has no access rules, so this site keeps its own; add rules there with `regatta access grant`")
+                "the leader site has no access rules, so this site keeps its own rather than become open to everybody; add rules there "
+                + "with `regatta access grant`")
             : (long)reply.Revision;
     }
 

@@ -115,7 +115,8 @@ internal sealed class SiteFollower
     public ServerError? Adopt(long groupId)
     {
         if (_catalogue.FollowsGoRegatta)
-            return new ServerError(ErrorKind.FailedPrecondition, "tables cannot be adopted, because the leader site runs Go Regatta");
+            return new ServerError(ErrorKind.FailedPrecondition, "`regatta table adopt` is not supported, because the leader site runs Go "
+                + "Regatta");
         if (_leadership.Role == SiteRole.Recovered)
             return ServerError.Precondition(
                 "this site was recovered, and is becoming the leader site: there is nothing to adopt; see `regatta status`");

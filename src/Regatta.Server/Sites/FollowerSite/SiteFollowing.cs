@@ -97,7 +97,8 @@ internal sealed class SiteFollowing(
 
     /// <summary>As <see cref="AdoptAsync"/>, if this node pulls the table.</summary>
     public ServerError? AdoptHere(ServedTable table) => leadership.Leads
-        ? new ServerError(ErrorKind.FailedPrecondition, "this is the leader site: there is nothing to adopt; ask a node of a follower site")
+        ? new ServerError(ErrorKind.FailedPrecondition, "this is the leader site: there is nothing to adopt; `regatta table adopt` "
+            + "replaces a follower site's copy of a table, so run it at that site")
         : follower.Adopt(table.Group.GroupId);
 
     /// <returns>

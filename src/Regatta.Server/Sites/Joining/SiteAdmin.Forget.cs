@@ -70,7 +70,7 @@ internal sealed partial class SiteAdmin
         if (named.Any(site => CommandMessages.Id(site.Id) == leadership.Site))
             return $"'{name}' is the leader site: promote another site first";
         if (placements.Own.HasName(name))
-            return $"the leader site has '{name}' in its certificate, too, and would lock itself out";
+            return $"the leader site has '{name}' in its certificate, too, and would lock itself out by forgetting that name";
         if (isForced)
             return null;
         if (others.Any(other => other.HasName(name)))

@@ -52,7 +52,7 @@ internal sealed partial class SiteAdmin(
             AccessPolicy after = policy with { Placements = policy.Placements.Remove(pattern) };
             Plan(call, policy, after, sites, change);
             if (after.LimitOf(Caller.OfSiteName(pattern)) is null)
-                change.Plan.Add($"no wider placement limits '{pattern}', so such sites may have all tables");
+                change.Plan.Add($"no other site-tables limit matches '{pattern}', so these sites will be allowed to have all tables");
             return [TableCatalogue.Delete(AccessRecords.KeyOfPlacement(pattern))];
         });
 

@@ -51,7 +51,8 @@ internal sealed class TokenRedemption(
     private ServerError? Objection(InvitationRecord? invitation, string keyHash) => invitation switch
     {
         not null when invitation.KeyHash == keyHash => null,
-        _ when !leadership.Leads => ServerError.Precondition($"the join token is for a site that no longer leads: {Remedy}"),
+        _ when !leadership.Leads => ServerError.Precondition(
+            $"the join token was issued by a site that is no longer the leader site: {Remedy}"),
         null => Denied($"the join token is unknown: it was revoked, replaced, or lost in a recovery; {Remedy}"),
         { KeyHash.Length: > 0 } => Denied("the join token has already been used by another node. If that node is not yours, run `regatta "
             + $"site forget {invitation.Who}`. For a further node, run `regatta site invite {invitation.Who} --add`"),

@@ -19,9 +19,9 @@ internal sealed partial class AccessAdmin
         if (Suffices(before) && !Suffices(after))
         {
             throw ServerError.Precondition(
-                "the leader site would lose its lease and stop accepting writes: it needs the rights 'follow' and 'promote', and most of "
-                + "its witnesses must have "
-                    + "them and answer; nothing was changed. First name other witnesses, or run `regatta site witnesses --off`")
+                "after this change, the leader site would lose its lease and stop accepting writes: it and a majority of its witness "
+                + "sites must be reachable and have the rights 'follow' and 'promote'; nothing was changed. First name other witnesses, "
+                + "or run `regatta site witnesses --off`")
                 .ToException();
         }
 

@@ -30,7 +30,7 @@ internal sealed partial class AccessAdmin(
     private static readonly ServerError NoRule = ServerError.NotFound("there is no such rule; `regatta access list` shows them");
 
     private static readonly ServerError NoTokens = ServerError.NotFound(
-        "that identity has no tokens, except possibly the one that you are using, which cannot revoke itself");
+        "that identity has no tokens to delete (the token used for this call is never deleted)");
 
     private static readonly ServerError NoName = ServerError.Invalid("the field 'who' must be the name of an identity");
 

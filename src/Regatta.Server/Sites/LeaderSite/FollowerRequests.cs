@@ -41,7 +41,8 @@ internal sealed class FollowerRequests(
     {
         served.ThrowUnlessListed();
         if (catalogue.FollowsGoRegatta)
-            throw ServerError.Precondition("this site follows Go Regatta, and serves other sites only after its promotion").ToException();
+            throw ServerError.Precondition(
+                "this site follows Go Regatta, so other sites cannot replicate from it until it is promoted").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.BarrierAsync(deadline);
         CatalogueState state = catalogue.Read();
@@ -98,7 +99,7 @@ internal sealed class FollowerRequests(
         return request.HistoryId == CommandMessages.Id(catalogue.History)
             ? Task.FromResult(inventory.Local(access.TablesOf(call)))
             : throw ServerError.Precondition(
-                $"the calling site holds data of another deployment than the site it called (history id {catalogue.History:N}): check "
+                $"the calling site and the site it called belong to different deployments (history id {catalogue.History:N}): check "
                 + "replication.leader-address, and whether the leader site was recreated").ToException();
     }
 

@@ -28,7 +28,8 @@ internal sealed partial class HiddenTables(
 
     private static readonly ServerError Cancelled = new(
         ErrorKind.Aborted,
-        "the restore was cancelled by a new plan, a hotfix, a rollback or another restore of this table; nothing was changed: try again");
+        "the restore was cancelled by a new release plan, a hotfix, a rollback or another restore of this table; nothing was changed: try "
+        + "again");
 
     /// <summary>One restore at a time, so that nodes that lag can still get their snapshots.</summary>
     private SemaphoreSlim Turn { get; } = new(1);

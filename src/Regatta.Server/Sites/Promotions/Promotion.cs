@@ -44,7 +44,8 @@ internal sealed partial class Promotion(
     private static readonly ServerError Replaced = new(ErrorKind.Aborted, "another site was promoted meanwhile, and this one follows it");
 
     private static readonly ServerError Unleased = ServerError.Precondition(
-        "this site was promoted, but refuses writes until a majority of its witnesses grants its lease; see `regatta status`");
+        "this site was promoted, but refuses writes until a majority of its witnesses confirms it as the leader site; see "
+        + "`regatta status`");
 
     private SemaphoreSlim Turn { get; } = new(1);
 
@@ -71,7 +72,7 @@ internal sealed partial class Promotion(
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
-            throw deadline.Expired("not all sites could be asked; nothing was changed");
+            throw deadline.Expired("the other sites did not all answer in time; nothing was changed");
         }
     }
 
@@ -84,7 +85,8 @@ internal sealed partial class Promotion(
     {
         Admit(call);
         if (request is { Force: true, FromGoRegatta: true })
-            throw ServerError.Invalid("force and from_go_regatta exclude each other: force is for a lost leader site").ToException();
+            throw ServerError.Invalid("force and from_go_regatta exclude each other: use force alone if the leader site is lost, and "
+                + "from_go_regatta alone if it is running").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         return await RunAsync(request, isOrdered: true, deadline);
     }
@@ -139,12 +141,13 @@ internal sealed partial class Promotion(
         if (!leadership.Leads)
             throw ServerError.NotLeaderSite.ToException();
         if (served.Snapshot.Faults.Values.FirstOrDefault() is { } fault)
-            throw ServerError.Precondition($"the leader site cannot serve all tables: {fault.Message}").ToException();
+            throw ServerError.Precondition(
+                $"the promotion was refused, because the leader site cannot serve all tables: {fault.Message}").ToException();
         // Refuse if this site, as a follower, would have to erase tables whose last writes the successor still needs.
         if (placements.OwnAsFollower is { } limit)
             throw ServerError.Precondition(
-                $"the current leader site would have to erase tables once it becomes a follower, because {limit}; see "
-                + "`regatta limit set`").ToException();
+                "the promotion was refused: the current leader site would have to erase tables once it becomes a follower, because "
+                + $"{limit}; see `regatta limit set`").ToException();
         // Register the address before the epoch begins, so that every site that learns of the successor can reach it.
         await gossip.RegisterAsync(node, identity, deadline.Token);
         if (successor == leadership.Site || gossip.AddressesOf(successor).IsEmpty)
@@ -275,7 +278,8 @@ internal sealed partial class Promotion(
     private void ThrowIfLagging(FollowingResponse before)
     {
         if (served.Snapshot.Faults.Values.FirstOrDefault() is { } fault)
-            throw ServerError.Precondition($"this site cannot serve all tables: {fault.Message}").ToException();
+            throw ServerError.Precondition(
+                $"the promotion was refused, because this site cannot serve all tables: {fault.Message}").ToException();
         // Refuse while a table lags, because after the handover all writes to it would wait until this site has caught up.
         if (before.Tables.FirstOrDefault(Lags) is { } lagging)
         {

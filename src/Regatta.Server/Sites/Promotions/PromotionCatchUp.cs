@@ -50,7 +50,7 @@ internal sealed partial class PromotionCatchUp(
     {
         if (served.Snapshot.Placement is { } limit)
             throw ServerError.Precondition(
-                $"a leader site needs all tables, and {limit}; {NotPromoted}. Promote another site").ToException();
+                $"a leader site needs all tables, but {limit}; {NotPromoted}. Promote another site").ToException();
     }
 
     /// <summary>Waits until this node has applied everything that its site has committed, in the catalogue and in all tables.</summary>

@@ -83,7 +83,8 @@ internal sealed class SiteInventory(
         SiteTrust trust = Trust();
         AskedNode[] judged = [.. others.Select(node => trust.Judge(node, trusted))];
         return trusted.Except(judged.Select(static node => node.Site)).FirstOrDefault() is { } unknown
-            ? throw ServerError.Invalid($"there is no site '{unknown}' to trust: use the names in the plan").ToException()
+            ? throw ServerError.Invalid($"there is no site '{unknown}' to trust: --trust-sites takes the site names shown by "
+                + "`regatta site promote --force --dry-run`").ToException()
             : new KnownCopies(own, judged);
     }
 
@@ -116,9 +117,9 @@ internal sealed class SiteInventory(
             return trust.UntrustedName(address) is not null
                 ? new AskedNode(address, site, null, $"it refuses this site ({e.Message})")
                 : throw ServerError.Precondition(
-                    $"site {site} is running and refuses this site ({e.Message}); nothing was changed. It would not follow, so two sites "
-                        + $"could accept writes. Promote another site, or go on without that one: "
-                        + $"`regatta site promote --force --skip-sites {site}`").ToException();
+                    $"site {site} is running and refuses this site ({e.Message}); nothing was changed. That site would not accept this one "
+                    + "as the leader site, so two sites could accept writes. Promote another site, or go on without that one: "
+                    + $"`regatta site promote --force --skip-sites {site}`").ToException();
         }
         catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException)
         {

@@ -31,7 +31,8 @@ internal sealed class GoWrites(
     {
         // Go Regatta allows names that no table can have here, so the write could never be read.
         if (TableName.Problem(call.Table.ToStringUtf8()) is { } problem)
-            throw ServerError.NotFound($"this site does not replicate a table of that name: {problem}; write to the leader site")
+            throw ServerError.NotFound(
+                $"this site does not replicate a table of that name, which is not valid here: {problem}; write to the leader site directly")
                 .ToException();
         if (Volatile.Read(ref _heldSince) is not 0 and var since && time.GetElapsedTime(since) < LongestHold)
             throw ServerError.NotLeaderSite.ToException();

@@ -146,7 +146,8 @@ internal sealed class Sessions(
         using CallDeadline deadline = deadlines.Start(call);
         await Freshness.RevisionAsync(seen.Revision, group, deadline);
         if (!IsUnbroken(group.Reader, lowest, seen.Revision))
-            throw Refused(call, name, table, "some of the merged tokens are from before a recovery, which may have discarded their writes");
+            throw Refused(call, name, table, "some of the session tokens that you combined are from before a recovery, which may have "
+                + "discarded their writes");
         call.Session = call.Session!.Instead(name.Span, seen);
     }
 
@@ -221,7 +222,8 @@ internal sealed class Sessions(
         ITableReader reader = (choice?.Source ?? table).Group.Reader;
         string? why = reader.MayHaveGivenUp(revision)
             ? $"revision {revision} may have been discarded in a recovery: the table continues at revision {reader.Break.Revision}"
-            : choice?.IsForeign(revision) == true ? $"revision {revision} is from another ring, and this site may serve a different release"
+            : choice?.IsForeign(revision) == true ? $"revision {revision} is from another ring (group of sites in a staged release), and "
+                + "this site may serve a different release"
             : null;
         if (why is null)
             return;

@@ -47,7 +47,7 @@ internal sealed class LeaderSiteProbe(
         {
             ProbeResponse reply = await sites.ProbeAsync(request, timeout, cancellationToken);
             if (reply.Epoch is { } epoch && CommandMessages.Read(epoch) < leadership.Latest)
-                return "the upstream follows a former leader site";
+                return "the site that this one replicates from still follows a former leader site";
             messages.Take(reply, asked);
             return null;
         }

@@ -40,7 +40,7 @@ internal sealed partial class LeaseRenewal(
         {
             yield return "the leader site refuses writes, because " + (lease.HasMissedWitnesses
                 ? SiteLease.Missed
-                : "no majority of its witnesses grants its lease. If they are lost for good, and no other site leads, run "
+                : "no majority of its witnesses confirms it as the leader site. If they are lost for good, and no other site leads, run "
                     + "`regatta site promote --force --without-witnesses`");
         }
 

@@ -161,18 +161,20 @@ internal sealed class WitnessAdmin(
         if (poll.Nodes.Select(static node => node.Name).Except(names).FirstOrDefault(site => poll.AnswersOf(site) is []) is { } silent)
         {
             throw Refusal(
-                $"site {silent} does not answer, and could be promoted without knowing of the witnesses: start it. "
-                    + "If it will never run again, use `regatta site forget`");
+                $"site {silent} does not answer, and must learn of the witnesses, or it could later be promoted without their consent: "
+                + "start it. If it will never run again, use `regatta site forget`");
         }
 
         if (names.SelectMany(poll.AnswersOf).FirstOrDefault(static one => one.Refusal.Length > 0) is { } refusing)
         {
             throw Refusal(
-                $"site {refusing.Node.SiteName} would grant no lease, because {refusing.Refusal}: unless another site leads, begin a new "
-                    + $"epoch with `regatta site promote --force --bump-revision {catalogue.Bump + 1}`");
+                $"site {refusing.Node.SiteName} would not vote for this leader site as a witness, because {refusing.Refusal}: unless "
+                + "another site is the leader site now, promote this one again with "
+                + $"`regatta site promote --force --bump-revision {catalogue.Bump + 1}`");
         }
 
         return [.. names.Select(name => poll.VotersOf(name) ?? throw Refusal(
-            $"not all nodes of site {name} answer this one: check `regatta status`, and this site's rights 'follow' and 'promote'"))];
+            $"not all nodes of site {name} answer, so it cannot become a witness: check `regatta status`, and that this site has the "
+            + "rights 'follow' and 'promote'"))];
     }
 }
