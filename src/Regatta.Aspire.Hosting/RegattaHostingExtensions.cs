@@ -9,10 +9,10 @@ public static class RegattaHostingExtensions
     private const string DataDirectory = "REGATTA_DATA_DIR";
 
     /// <summary>
-    /// Runs a leader site: one node, with the table <c>default</c>. Its data lasts as long as the application runs, see
-    /// <see cref="WithDataVolume"/>. All options of a node can be set with <c>WithEnvironment</c>.
+    /// Adds a single-node leader site with a table named <c>default</c>. Its data is deleted when the application stops, unless you call
+    /// <see cref="WithDataVolume"/>. Use <c>WithEnvironment</c> to set any node option.
     /// </summary>
-    /// <param name="command">The command of the package Regatta.Tool, or its path.</param>
+    /// <param name="command">The name or path of the executable that the Regatta.Tool package installs.</param>
     public static IResourceBuilder<IRegattaSite> AddRegatta(
         this IDistributedApplicationBuilder builder, [ResourceName] string name, string command = "regatta")
     {
@@ -30,7 +30,8 @@ public static class RegattaHostingExtensions
     }
 
     /// <summary>
-    /// Runs a site that has all data of the leader site, and serves clients near it. It runs in a container if the leader site does.
+    /// Adds a follower site, which replicates all of the leader site's data and serves nearby clients. It runs in a container if the leader
+    /// site does.
     /// </summary>
     /// <returns>The follower site.</returns>
     public static IResourceBuilder<IRegattaSite> AddFollowerSite(this IResourceBuilder<IRegattaSite> leader, [ResourceName] string name)

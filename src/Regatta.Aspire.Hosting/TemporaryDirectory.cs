@@ -14,7 +14,7 @@ internal sealed class TemporaryDirectory : IDisposable
         }
         catch (IOException)
         {
-            // The node is still stopping and has written a file.
+            // Cleanup is best effort. It fails if the node is still shutting down and writes another file.
         }
     }
 }

@@ -1,6 +1,6 @@
 namespace Regatta.Backups;
 
-/// <summary>Base of streams that are only read or only written, and only asynchronously. Everything else is not supported.</summary>
+/// <summary>A base class for read-only or write-only streams that support only asynchronous I/O.</summary>
 public abstract class AsyncStream : Stream
 {
     public override bool CanRead => false;

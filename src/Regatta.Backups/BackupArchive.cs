@@ -5,8 +5,8 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Backups;
 
 /// <summary>
-/// Streams a backup of one table as a tar archive. Once unpacked, it is a backup directory that <see cref="BackupSet"/> can read. For one
-/// caller at a time. Disposing deletes the temporary snapshot of the table.
+/// Streams a backup of one table as a tar archive, which unpacks to a directory that <see cref="BackupSet"/> can read. Disposing deletes
+/// the temporary snapshot of the table. Not thread-safe.
 /// </summary>
 public sealed class BackupArchive : IAsyncDisposable
 {
@@ -31,7 +31,7 @@ public sealed class BackupArchive : IAsyncDisposable
 
     public ulong Revision => _table.Revision;
 
-    /// <returns>Null: there is no such table.</returns>
+    /// <returns>The archive, or null if the table does not exist.</returns>
     /// <exception cref="TryAgainException">The table cannot be read now.</exception>
     public static async Task<BackupArchive?> OpenAsync(ITableSource source, string table, DateTimeOffset created, CancellationToken token)
     {

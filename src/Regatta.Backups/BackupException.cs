@@ -4,8 +4,8 @@ namespace Regatta.Backups;
 public sealed class BackupException(string message, Exception? cause = null) : Exception(message, cause)
 {
     /// <summary>
-    /// Whether the cause is a key mismatch rather than damage: the file has another encryption key, or only one of the file and the reader
-    /// has a key.
+    /// Whether the cause is an encryption key mismatch rather than damage. Either the key is wrong or missing, or a key was given for an
+    /// unencrypted file.
     /// </summary>
     internal bool IsOfOtherKey { get; private init; }
 

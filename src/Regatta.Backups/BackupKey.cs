@@ -18,8 +18,11 @@ internal sealed class BackupKey
     /// <summary>A public fingerprint of the key. It is stored in each file, so that a wrong key can be distinguished from damage.</summary>
     public byte[] Id { get; }
 
-    /// <summary>Reads a file with 32 random bytes in base64. Passwords are refused: they could be guessed from a stolen backup.</summary>
-    /// <exception cref="BackupException">The file cannot be read, or has no such key.</exception>
+    /// <summary>
+    /// Reads a key file, which must contain 32 random bytes in base64. Passwords are not accepted, because an attacker with a stolen backup
+    /// could brute-force them.
+    /// </summary>
+    /// <exception cref="BackupException">The file cannot be read, or does not contain a valid key.</exception>
     public static BackupKey Read(string path)
     {
         string text;
@@ -38,7 +41,9 @@ internal sealed class BackupKey
             : throw new BackupException($"{path} is not a backup key, which must be {KeyBytes} random bytes in base64; {HowToCreate}");
     }
 
-    /// <summary>The cipher of one file. It depends on the name, so a file that is moved to another name cannot be read.</summary>
+    /// <summary>
+    /// Creates the cipher for one file. The file name is part of the key derivation, so a renamed file cannot be decrypted.
+    /// </summary>
     /// <param name="salt">Must be newly generated each time a file is written, so that no pair of key and nonce is ever reused.</param>
     public AesGcm CipherOf(string name, byte[] salt) =>
         new(HKDF.DeriveKey(HashAlgorithmName.SHA256, _secret, KeyBytes, salt, Encoding.UTF8.GetBytes(name)), EncryptedFile.TagBytes);

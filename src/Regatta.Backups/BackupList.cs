@@ -1,12 +1,12 @@
 namespace Regatta.Backups;
 
-/// <summary>A backup whose manifest is damaged, or needs another key or version.</summary>
+/// <summary>A backup whose manifest cannot be read, because it is damaged or uses a different encryption key or format version.</summary>
 public sealed record UnreadableBackup(string Id, string Problem);
 
 /// <summary>An immutable listing of the backups in one storage, which also determines which backups are the newest.</summary>
 /// <remarks>
-/// A backup from a later site epoch (a later leader site) always counts as newer, because a deposed leader site keeps backing up writes
-/// that will be discarded. Backups that a wrong clock has dated in the future never count as the newest.
+/// Time alone does not decide which backup is newest, because a deposed leader site keeps backing up writes that will be discarded. A
+/// backup made under a later leader site therefore always counts as newer. Backups dated in the future never count as the newest.
 /// </remarks>
 public sealed class BackupList
 {
@@ -21,10 +21,12 @@ public sealed class BackupList
 
     public IReadOnlyList<UnreadableBackup> Unreadable { get; }
 
-    /// <summary>The backups from newest to oldest: by site epoch (change of the leader site), then by the time of their data.</summary>
+    /// <summary>
+    /// The backups from newest to oldest. Those made under a later leader site come first, and ties are ordered by the time of their data.
+    /// </summary>
     public IReadOnlyList<StoredBackup> NewestFirst { get; }
 
-    /// <summary>The backup with the latest state of the access rules; null: none records them.</summary>
+    /// <summary>The backup with the newest access rules, or null if no backup includes access rules.</summary>
     public StoredBackup? NewestRules => Counted.Reverse().Where(static backup => backup.Manifest.Catalogue is not null)
         .MaxBy(static backup => (backup.Manifest.Catalogue!.Epoch, backup.Manifest.Catalogue.Revision));
 

@@ -12,7 +12,9 @@ namespace Regatta.Backups;
 /// <param name="Node">Name of the node that made this backup automatically; null if a user requested the backup.</param>
 public sealed record BackupManifest(int Format, DateTimeOffset Created, string? Node, ImmutableArray<BackedUpTable> Tables)
 {
-    /// <summary>The backup contains every write that was acknowledged before this time. The Unix epoch if no such time is known.</summary>
+    /// <summary>
+    /// The time up to which the backup contains every acknowledged write. If that time is unknown, the value is the Unix epoch.
+    /// </summary>
     public required DateTimeOffset AsOf { get; init; }
 
     /// <summary>The site's access rules, tokens and quotas. Null if the backup covers only selected tables.</summary>
@@ -47,9 +49,13 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
     }
 
     /// <summary>
-    /// Raises <c>AsOf</c> to that of an earlier backup if this backup contains all its writes. The computed <c>AsOf</c> can be too early:
-    /// it comes from an upper bound on staleness, and a node that restarted while its site was cut off has no bound at all.
+    /// Returns this manifest with the <c>AsOf</c> time of a previous backup, if that time is later and this backup contains all of that
+    /// backup's writes.
     /// </summary>
+    /// <remarks>
+    /// This corrects an <c>AsOf</c> that is too pessimistic. It is computed from an upper bound on staleness, and a node that restarted
+    /// while its site was cut off knows no bound at all.
+    /// </remarks>
     internal BackupManifest NoOlderThan(BackupManifest earlier)
     {
         if (earlier.AsOf <= AsOf || earlier.AsOf > Created || !(Catalogue?.Revision >= earlier.Catalogue?.Revision))
@@ -87,7 +93,7 @@ public sealed record BackedUpCatalogue(ulong Revision, ImmutableArray<string> Ru
     /// <summary>The site epoch when the tables were listed. The epoch increases with each change of the leader site.</summary>
     public ulong Epoch { get; init; }
 
-    /// <summary>A <see cref="QuotaList"/> as JSON; null: the site had no quotas.</summary>
+    /// <summary>The site's <see cref="QuotaList"/> as JSON, or null if the site had no quotas.</summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
     public string? Quotas { get; init; }
 
@@ -106,7 +112,9 @@ public sealed record BackedUpTable(
     /// <summary>The <c>StalenessMs</c> value that means that the table's data could be arbitrarily old.</summary>
     public const ulong UnknownStaleness = ulong.MaxValue;
 
-    /// <summary>Upper bound of the table's staleness when it was copied. Null: it was not measured, and counts as 0.</summary>
+    /// <summary>
+    /// An upper bound on the table's staleness when it was copied. Null means that it was not measured, and is treated as 0.
+    /// </summary>
     public ulong? StalenessMs { get; init; }
 
     /// <summary>The table's site epoch when it was copied. The epoch increases with each change of the leader site.</summary>

@@ -56,9 +56,10 @@ public sealed partial class BackupSet
         while (true)
         {
             IReadOnlyList<string> before = await NamesAsync(token);
-            // List pending backups first: one that completes in between then appears in the second list.
+            // List pending backups before completed ones, so that a backup that completes between the two listings is not missed.
             IEnumerable<StoredBackup> found = [.. await ListPendingAsync(token), .. await ListSoundAsync(token)];
-            // Retry if another process deleted a backup meanwhile, because a new backup that the listing missed might reuse its files.
+            // Start over if another process has deleted a backup in the meantime. The deleted backup's files might be reused by a new
+            // backup that we have not seen.
             if (!before.Except(await NamesAsync(token)).Any())
                 return [.. FilesOf(found)];
         }

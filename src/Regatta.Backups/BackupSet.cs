@@ -20,13 +20,13 @@ public sealed record CreatedBackup(StoredBackup Backup, long Sent);
 public sealed record DeletedBackups(int Backups, long Bytes);
 
 /// <summary>
-/// Creates, lists, verifies, restores and prunes the incremental backups in one storage (a directory or an S3 bucket). Several processes
-/// may share a storage, but all its backups must be of the same site.
+/// Creates, lists, verifies, restores and prunes the incremental backups in a directory or an S3 bucket. Several processes can use the same
+/// location, but all backups in it must come from the same site.
 /// </summary>
 /// <remarks>
-/// <c>files/HASH-ID</c> are table files, which several backups may share; ID is the backup that uploaded the file.
-/// <c>backups/ID-HASH.json</c> is a backup's manifest and is written last, so an interrupted backup does not count. Until then the manifest
-/// is in <c>pending/</c>: pruning keeps its files, but other backups do not rely on it yet.
+/// Table files are stored as <c>files/HASH-ID</c>, where ID is the backup that uploaded the file. Backups can share these files. The
+/// manifest <c>backups/ID-HASH.json</c> is written last, so an interrupted backup is never listed. Before that, a copy of the manifest in
+/// <c>pending/</c> protects the files from pruning. Other backups do not rely on a pending manifest.
 /// </remarks>
 public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
 {
@@ -39,17 +39,17 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     private const string IdFormat = "yyyyMMdd'T'HHmmss.fff'Z'";
 
     /// <summary>
-    /// The maximum duration of a backup. A new backup reuses unreferenced files younger than this, so pruning deletes only those that are
-    /// at least twice as old.
+    /// The longest time that a backup is allowed to take, and also the maximum age of an unreferenced file that it can reuse. Pruning
+    /// therefore keeps unreferenced files for twice this time.
     /// </summary>
     private static readonly TimeSpan LongestBackup = TimeSpan.FromHours(12);
 
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
 
-    /// <summary>Backs up tables, each at one revision, and sends only files that the storage does not have.</summary>
+    /// <summary>Backs up tables, each at a single revision. Uploads only the files that are not already stored.</summary>
     /// <param name="tables">The names of the tables to back up, or empty for all tables.</param>
     /// <exception cref="IOException">The site cannot be read, or the storage cannot be written.</exception>
-    /// <exception cref="BackupException">There is no such table, or a file was damaged on the way.</exception>
+    /// <exception cref="BackupException">A table does not exist, or a file was corrupted in transit.</exception>
     public async Task<CreatedBackup> CreateAsync(
         ITableSource source, IReadOnlyList<string> tables, IProgress<BackupProgress> progress, CancellationToken token)
     {
@@ -65,7 +65,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             byte[] json = manifest.Encode();
             string manifestName = NameOf(id, json);
             await storage.WriteAsync($"{Pending}/{manifestName}", stream => stream.WriteAsync(json, token).AsTask(), token);
-            // The pending manifest now protects this backup's files from pruning. Check that no earlier prune can have deleted any of them.
+            // From here on, the pending manifest protects this backup's files from pruning. But some might already have been pruned if this
+            // backup took too long, or if a backup whose files it reuses was deleted.
             bool isLate = time.GetUtcNow() - created > LongestBackup;
             bool isSure = !isLate && !earlier.Except(await NamesAsync(token)).Any();
             if (isSure)
@@ -207,7 +208,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
 
     private static string HashOf(ReadOnlySpan<byte> bytes) => Convert.ToHexStringLower(XxHash128.Hash(bytes));
 
-    /// <summary>File names of all backups, oldest first. Anything else in the folder is left alone.</summary>
+    /// <summary>Lists the file names of all backup manifests, oldest first. Ignores other files in the folder.</summary>
     private async Task<IReadOnlyList<string>> NamesAsync(CancellationToken token) =>
         [.. (await storage.ListAsync(Manifests, token)).Select(static file => file.Name)
             .Where(static name => ManifestName().IsMatch(name))];
@@ -236,7 +237,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         foreach (StoredFile file in await storage.ListAsync(Files, token))
         {
             sending.Present.Add(file.Name, file.Bytes);
-            // Reusable names end in the backup id's "Z". Any further suffix marks a file encrypted with a key that is not in use here.
+            // A reusable file's name ends with a backup id, which is a timestamp ending in "Z". A suffix after the id means that the file
+            // was encrypted with a key that this backup does not use.
             if (now - file.Written < LongestBackup && file.Name.EndsWith('Z'))
                 sending.Names[file.Name[..Math.Max(0, file.Name.IndexOf('-'))]] = file.Name;
         }
@@ -265,7 +267,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             }
         }
 
-        // Fail on a key mismatch only if no manifest was readable. Otherwise the key is right, and the mismatch counts as damage.
+        // Report a wrong key only if no manifest could be read. A readable manifest proves that the key is right, so the others are treated
+        // as damaged.
         if (otherKey is not null && sending.Earlier.Count == 0)
             throw new BackupException(
                 $"{otherKey.Message}; all backups in one location must have the same key, or none: use another location", otherKey);
@@ -428,7 +431,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
 
         public long Bytes { get; set; }
 
-        /// <summary>The history id (the deployment's random id) of the existing backups. Null if there are no backups.</summary>
+        /// <summary>The random id of the deployment that the existing backups came from, or null if there are no backups.</summary>
         public string? HistoryId { get; set; }
     }
 }

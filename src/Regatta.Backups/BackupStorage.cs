@@ -6,7 +6,9 @@ public static class BackupStorage
     private const string Scheme = "s3://";
 
     /// <param name="place">A directory, or <c>s3://BUCKET/PREFIX</c>.</param>
-    /// <param name="keyFile">The file with the key that encrypts and authenticates the backups; empty: they are plain.</param>
+    /// <param name="keyFile">
+    /// The file with the key that encrypts and authenticates the backups. If the path is empty, backups are not encrypted.
+    /// </param>
     /// <exception cref="BackupException">The location is not a directory path or an S3 URL, or the key cannot be read.</exception>
     public static IBackupStorage Open(string place, string keyFile, TimeProvider time)
     {

@@ -5,8 +5,9 @@ namespace Regatta.Backups;
 
 /// <summary>Writes and reads one encrypted and authenticated file of a backup.</summary>
 /// <remarks>
-/// Layout: <c>[magic 8] [key id 8] [salt 32]</c>, then chunks of <c>[64 KiB of AES-256-GCM] [tag 16]</c>. Only the last chunk is shorter;
-/// it may be empty. The nonce is the chunk's number and whether it is the last, so chunks cannot be reordered, dropped or appended.
+/// The file starts with an 8-byte magic number, an 8-byte key id and a 32-byte salt. Chunks follow, each with 64 KiB of AES-256-GCM
+/// ciphertext and a 16-byte tag. The last chunk is shorter, and can be empty. Each nonce encodes the chunk's number and a last-chunk flag,
+/// so reordered, dropped or appended chunks are detected.
 /// </remarks>
 internal static class EncryptedFile
 {
@@ -50,7 +51,7 @@ internal static class EncryptedFile
         if (!header.AsSpan().StartsWith(Magic))
         {
             string problem = $"{name} is not authenticated: it was made without a key, or is damaged or forged";
-            // An unencrypted manifest begins with a brace.
+            // A leading brace indicates an unencrypted JSON manifest, so report a key mismatch rather than damage.
             throw header[0] == '{' ? BackupException.OtherKey(problem) : new BackupException(problem);
         }
 
@@ -101,7 +102,10 @@ internal static class EncryptedFile
         }
     }
 
-    /// <summary>Decrypts from any position. It returns only authenticated bytes, and reports the end only after the last chunk.</summary>
+    /// <summary>
+    /// A seekable stream that decrypts a file. It returns only authenticated bytes, and reports the end of the file only after verifying
+    /// the last chunk.
+    /// </summary>
     private sealed class Decrypting(Stream stored, AesGcm cipher, string name, long length) : AsyncStream
     {
         private readonly byte[] _chunk = new byte[StoredChunkBytes];

@@ -12,8 +12,10 @@ public interface IBackupStorage : IDisposable
     /// <exception cref="IOException">The storage cannot be reached.</exception>
     Task<Stream> ReadAsync(string name, CancellationToken cancellationToken);
 
-    /// <summary>Writes a file, which appears when it is complete and durable. An existing one is replaced.</summary>
-    /// <param name="write">Writes the content; if it throws, there is no file.</param>
+    /// <summary>
+    /// Writes a file atomically, replacing any existing one. The file becomes visible only when it is complete and durable.
+    /// </summary>
+    /// <param name="write">Writes the content. If it throws, nothing is stored.</param>
     /// <exception cref="IOException">The storage cannot be reached, or is full.</exception>
     Task WriteAsync(string name, Func<Stream, Task> write, CancellationToken cancellationToken);
 

@@ -19,20 +19,20 @@ public interface ITableSource
     Task<ICopiedTable?> CopyAsync(string table, CancellationToken cancellationToken);
 }
 
-/// <summary>
-/// A temporary snapshot of a table (its files at one revision) that a backup reads. Disposing deletes it. For one caller at a time.
-/// </summary>
+/// <summary>A temporary snapshot of a table's files at one revision, for a backup to read. Disposing deletes it. Not thread-safe.</summary>
 public interface ICopiedTable : IAsyncDisposable
 {
     TableFiles Files { get; }
 
-    /// <exception cref="TryAgainException">The node cannot be reached, or has deleted the copy: make another one.</exception>
+    /// <exception cref="TryAgainException">
+    /// The node is unreachable or has deleted the snapshot. The caller should take a new snapshot.
+    /// </exception>
     Task<ReadOnlyMemory<byte>> ReadAsync(FilePart part, CancellationToken cancellationToken);
 }
 
 /// <summary>Thrown when the site that is being backed up is temporarily unreadable; a retry may succeed.</summary>
 public sealed class TryAgainException(string message, Exception? cause = null) : IOException(message, cause);
 
-/// <summary>Creates a table from files, which it reads part by part.</summary>
+/// <summary>Restores a table from a backup's files, calling <c>read</c> to fetch each part of a file.</summary>
 public delegate Task<RestoredTable> RestoreCall(
     RestoreTable table, Func<FilePart, CancellationToken, Task<ReadOnlyMemory<byte>>> read, CancellationToken cancellationToken);

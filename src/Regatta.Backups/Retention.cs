@@ -13,7 +13,8 @@ internal static class Retention
         BackupManifest? site = backups.NewestFirst.FirstOrDefault(static backup => backup.Manifest.IsComplete)?.Manifest;
         HashSet<string> listed = [.. site?.Tables.Select(static table => table.Name) ?? []];
         IEnumerable<StoredBackup> copies = backups.Copies()
-            // Treat a table as deleted only if a backup of the whole site lacks it and has newer data than all its copies.
+            // Skip deleted tables. A table counts as deleted if the newest whole-site backup lacks it, and all backups of the table are
+            // older than that backup's data.
             .Where(table => site is null || listed.Contains(table.Key) || table.Any(copy => copy.Backup.Manifest.Created >= site.AsOf))
             .SelectMany(table => table.Take(keep), static (_, copy) => copy.Backup);
         IEnumerable<StoredBackup> complete = backups.NewestFirst.Where(static backup => backup.Manifest.IsComplete).Take(keep);

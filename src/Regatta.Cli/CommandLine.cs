@@ -25,7 +25,7 @@ internal static class CommandLine
     {
         try
         {
-            // No response files: `kv put KEY @FILE` uses the @.
+            // Stop the parser from expanding @FILE into arguments, because `kv put KEY @FILE` uses that syntax to read a value from a file.
             ParserConfiguration parser = new() { ResponseFileTokenReplacer = null };
             CommonOptions common = new(context);
             RootCommand root = Tree(context, common, NeedsNodeOptions(arguments));
@@ -56,8 +56,8 @@ internal static class CommandLine
 
     /// <param name="context">The environment of the commands.</param>
     /// <param name="withNodeOptions">
-    /// Whether to create the options of `leader` and `follower`: this loads the node's assembly, which takes longer than everything else
-    /// that other commands do.
+    /// Whether to create the options of the `leader` and `follower` commands. Doing so loads the node's assembly, which would dominate the
+    /// run time of other commands.
     /// </param>
     public static RootCommand Tree(CommandContext context, bool withNodeOptions) => Tree(context, new(context), withNodeOptions);
 
@@ -107,7 +107,7 @@ internal static class CommandLine
         }
     }
 
-    /// <summary>As in kubectl, --context may come before the command.</summary>
+    /// <summary>Moves a leading --context option to after the command name, so that users can type it first, as in kubectl.</summary>
     private static string[] WithContextAfterCommand(string[] arguments)
     {
         int length = arguments switch

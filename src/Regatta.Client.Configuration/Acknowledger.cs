@@ -21,8 +21,8 @@ internal sealed class Acknowledger(RegattaConfigurationOptions options)
     };
 
     /// <summary>
-    /// Sends the latest acceptance or rejection. Every call sends it again until the release has ended, because the application may have
-    /// switched to another node.
+    /// Tells the site whether the latest settings were accepted or rejected. While a release is in progress, each call resends this report,
+    /// because the client might have failed over to another node.
     /// </summary>
     /// <returns>The error if a rejection could not be delivered; otherwise null.</returns>
     public async Task<string?> SendAsync(RegattaClient client, CancellationToken token)

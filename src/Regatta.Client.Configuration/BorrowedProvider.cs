@@ -2,7 +2,9 @@ using Microsoft.Extensions.Configuration;
 
 namespace Regatta.Client.Configuration;
 
-/// <summary>Lets a temporary configuration read another one's provider without reloading or disposing it.</summary>
+/// <summary>
+/// Wraps a configuration provider so that a temporary configuration can read its values without reloading or disposing it.
+/// </summary>
 internal sealed class BorrowedProvider(IConfigurationProvider source) : ConfigurationProvider
 {
     public override bool TryGet(string key, out string? value) => source.TryGet(key, out value);

@@ -21,7 +21,10 @@ public static class RegattaConfigurationExtensions
         return builder.Add(new RegattaConfigurationSource(options));
     }
 
-    /// <summary>How old the values of each table are, in the order in which the tables were added.</summary>
+    /// <summary>
+    /// Returns the status of each Regatta table in the configuration, including how fresh its values are. Tables are listed in the order in
+    /// which they were added.
+    /// </summary>
     public static IReadOnlyList<RegattaConfigurationStatus> GetRegattaStatus(this IConfigurationRoot configuration)
     {
         ArgumentNullException.ThrowIfNull(configuration);

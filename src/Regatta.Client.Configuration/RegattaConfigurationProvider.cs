@@ -139,8 +139,8 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
             await UpdateAsync(watermark.TimeOf(revision) ?? currentAt, isNew: message.Events.Count > 0);
         }
 
-        // Accepts or rejects a revision only if it brought new settings (isNew). A release that changes only other keys must not be
-        // rejected for settings that were already invalid.
+        // Report an acceptance or rejection to the site only if the revision changed our settings (isNew). Otherwise, settings that were
+        // already invalid would make us reject a release of unrelated keys.
         async Task UpdateAsync(DateTimeOffset? currentAt, bool isNew)
         {
             string? rejection = await TryPublishAsync(pairs, revision, currentAt);
@@ -286,7 +286,7 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
     /// <param name="Time">Null if the node does not know how stale its data is.</param>
     private readonly record struct Watermark(ulong Revision, DateTimeOffset? Time)
     {
-        /// <summary>Returns a time such that the given revision includes all earlier writes, or null if that is unknown.</summary>
+        /// <summary>Returns the time as of which the given revision is known to be up to date, or null if that is unknown.</summary>
         public DateTimeOffset? TimeOf(ulong revision) => revision >= Revision ? Time : null;
     }
 }

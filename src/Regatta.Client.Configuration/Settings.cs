@@ -5,7 +5,9 @@ using Regatta.Protocol;
 
 namespace Regatta.Client.Configuration;
 
-/// <summary>Converts keys and values to .NET's flat settings, expanding JSON documents into sections. Pure.</summary>
+/// <summary>
+/// Converts a table's keys and values to .NET configuration settings. JSON documents are expanded into sections. Has no side effects.
+/// </summary>
 internal static class Settings
 {
     private const string Extension = ".json";

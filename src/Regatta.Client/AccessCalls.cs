@@ -34,11 +34,11 @@ public sealed class AccessCalls
     public Task<SiteChange> UnsetPlacementAsync(UnsetPlacementRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).UnsetPlacementAsync(request, options), token);
 
-    /// <summary>Removes a site that is gone for good, and its rights.</summary>
+    /// <summary>Removes a site that is permanently gone, and revokes its access rights.</summary>
     public Task<SiteChange> ForgetSiteAsync(ForgetSiteRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).ForgetSiteAsync(request, options), token);
 
-    /// <summary>Which sites are limited to which tables.</summary>
+    /// <summary>Lists the placement rules, which restrict the tables that each site stores.</summary>
     public Task<ListPlacementsResponse> ListPlacementsAsync(CancellationToken token) =>
         _runner.ReadAsync(static (invoker, options) => new Access.AccessClient(invoker).ListPlacementsAsync(new(), options), token);
 

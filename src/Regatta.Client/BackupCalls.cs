@@ -12,7 +12,7 @@ public sealed class BackupCalls
 
     internal BackupCalls(CallRunner runner) => _runner = runner;
 
-    /// <summary>Has the node take a current snapshot of a table, and returns a handle for downloading it.</summary>
+    /// <summary>Asks the node to take a snapshot of a table, and returns a handle for downloading it.</summary>
     public async Task<CopiedTable> CopyAsync(string table, CancellationToken token)
     {
         DuplexCall<CopyRequest, CopyResponse> call = _runner.Duplex(
@@ -45,11 +45,11 @@ public sealed class BackupCalls
         return reply.Restored;
     }
 
-    /// <summary>The names of all tables, the access rules and the hashes of tokens.</summary>
+    /// <summary>Gets the metadata to back up: the names of all tables, the access rules and the token hashes.</summary>
     public Task<CatalogueCopy> CopyCatalogueAsync(CancellationToken token) =>
         _runner.ReadAsync(static (invoker, options) => new Backup.BackupClient(invoker).CopyCatalogueAsync(new(), options), token);
 
-    /// <summary>Installs access rules and tokens if the site has no rules.</summary>
+    /// <summary>Restores access rules and tokens from a backup, but only if the site has no rules yet.</summary>
     public Task<RestoreAccessResponse> RestoreAccessAsync(RestoreAccessRequest request, CancellationToken token)
     {
         UnaryCall<RestoreAccessResponse> call = (invoker, options) => new Backup.BackupClient(invoker).RestoreAccessAsync(request, options);

@@ -41,7 +41,8 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
 
     private readonly Metadata? _fixed = Fixed(options);
 
-    // One session per table, because revisions are never compared across tables and a session token holds only a limited number.
+    // Each table gets its own session, because a session token has room for only a limited number of tables. This is safe because revisions
+    // are never compared across tables.
     private readonly ConcurrentDictionary<ByteString, Session> _sessions = new();
 
     public TimeProvider Clock => options.Clock;
@@ -195,10 +196,13 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
     }
 
     /// <summary>
-    /// Whether to retry with a reset session, because the node rejected the call after the table lost revisions that the session had seen.
-    /// The rejected call had no effect. If the caller supplied the session, the call fails instead, so that the caller learns that the
-    /// session's guarantees are broken.
+    /// Whether to retry a rejected call with a reset session. A node rejects a call, without executing it, if the table has lost revisions
+    /// that the session has seen.
     /// </summary>
+    /// <remarks>
+    /// Only calls in the client's own sessions are retried. If the application supplied the session, the call fails, so that the
+    /// application learns that the session's guarantees no longer hold.
+    /// </remarks>
     private bool RestartsSession(in Attempt attempt, RpcException refused)
     {
         bool restarts = options.Session is null && attempt.Session is not null && refused.StatusCode == StatusCode.FailedPrecondition

@@ -78,7 +78,10 @@ internal sealed class CallTelemetry : Interceptor, IDisposable
         ClientTelemetry.Duration.Record(Stopwatch.GetElapsedTime(_began).TotalSeconds, _tags);
     }
 
-    /// <summary>Begins the span with the first attempt. The node's own spans become its children.</summary>
+    /// <summary>
+    /// Adds the trace context to an attempt's headers, so that the node's spans become children of this call's span. The first attempt
+    /// starts the span.
+    /// </summary>
     private ClientInterceptorContext<TRequest, TResponse> Traced<TRequest, TResponse>(
         TRequest request, ClientInterceptorContext<TRequest, TResponse> context)
         where TRequest : class

@@ -6,7 +6,10 @@ namespace Regatta.Client;
 /// <summary>The connection settings of a <see cref="RegattaClient"/>. Immutable.</summary>
 public sealed record ClientOptions
 {
-    /// <summary>Nodes of one site, at least one. The first is used as long as it answers, then the next.</summary>
+    /// <summary>
+    /// The nodes to connect to, all from the same site. At least one is required. The client uses the first node until it stops answering,
+    /// and then fails over to the next.
+    /// </summary>
     public IReadOnlyList<Endpoint> Endpoints { get; init; } = [new("127.0.0.1", 8443)];
 
     /// <summary>The total timeout of a call, including retries at other endpoints. For a stream, it applies to each message.</summary>
@@ -53,7 +56,8 @@ public sealed record ClientOptions
     public Action<string>? SessionRestarted { get; init; }
 
     /// <summary>
-    /// Lets a node of a follower site forward a read to the leader site if the node lags behind the session or min_revision.
+    /// Whether a follower site can forward a read to the leader site. A node does so if it has not yet reached the revision required by the
+    /// session or by <c>min_revision</c>.
     /// </summary>
     public bool ForwardReads { get; init; }
 
@@ -66,7 +70,7 @@ public sealed record ClientOptions
     /// <inheritdoc cref="ChannelSettings.OpenChannel"/>
     internal OpenChannel? OpenChannel { get; init; }
 
-    /// <summary>Returns the token for the next call, in place of <see cref="Token"/>. Called on any thread.</summary>
+    /// <summary>If set, supplies the bearer token for each call, and overrides <see cref="Token"/>. Can be called on any thread.</summary>
     internal Func<string>? TokenSource { get; init; }
 
     /// <param name="endpoints">The nodes as text: <c>HOST:PORT</c> or <c>https://HOST:PORT</c>, separated by commas.</param>

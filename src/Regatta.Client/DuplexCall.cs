@@ -2,7 +2,9 @@ using Grpc.Core;
 
 namespace Regatta.Client;
 
-/// <summary>A bidirectional gRPC stream used for request and reply, one request at a time. For one caller at a time.</summary>
+/// <summary>
+/// Wraps a bidirectional gRPC stream on which the client sends one request at a time and waits for the reply. Not thread-safe.
+/// </summary>
 /// <param name="failed">
 /// Converts a gRPC error to the exception to throw. If the node is at fault, it also switches the client to another endpoint.
 /// </param>

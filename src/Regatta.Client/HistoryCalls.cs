@@ -22,7 +22,7 @@ public sealed class HistoryCalls
     public Task<RevertResponse> RevertAsync(PastState state, CancellationToken token) => _runner.WriteAsync(
         _runner.SessionOf(state.Table), (invoker, options) => new History.HistoryClient(invoker).RevertAsync(state, options), token);
 
-    /// <summary>Orders all sites to remove a table's history from their disks. A dry run lists the places that still have it.</summary>
+    /// <summary>Tells all sites to erase a table's history from disk. A dry run only reports where the history is still stored.</summary>
     public Task<PurgeResponse> PurgeAsync(PurgeRequest request, CancellationToken token) => request.DryRun
         ? _runner.ReadAsync((invoker, options) => new History.HistoryClient(invoker).PurgeAsync(request, options), token)
         : _runner.WriteAsync((invoker, options) => new History.HistoryClient(invoker).PurgeAsync(request, options), token);

@@ -4,8 +4,8 @@ namespace Regatta.Client;
 /// A simple API for one table: string keys, and values as text, JSON or bytes. Applications can fake it in their tests. Thread-safe.
 /// </summary>
 /// <remarks>
-/// All calls throw <see cref="RegattaException"/>, or <see cref="OperationCanceledException"/> when the caller cancels. A write is never
-/// repeated if it may have been done.
+/// A failed call throws <see cref="RegattaException"/>, and a cancelled call throws <see cref="OperationCanceledException"/>. A write is
+/// never retried if it might already have been applied.
 /// </remarks>
 public interface IKeyValueTable
 {

@@ -30,7 +30,10 @@ public sealed class ImportCalls
         static (invoker, options) => new Import.ImportClient(invoker).Load(options), keys,
         (part, more) => new ImportLoadRequest(table) { Keys = { part }, More = more }, token);
 
-    /// <summary>Applies consecutive, complete revisions. No effect unless the table is at the revision before them.</summary>
+    /// <summary>
+    /// Applies changes from the source store, which must form whole, consecutive revisions. Does nothing unless the first of them directly
+    /// follows the table's current revision.
+    /// </summary>
     public Task<ImportStatus> ApplyAsync(string table, long incarnation, IEnumerable<ImportedKey> changes, CancellationToken token) =>
         SendAsync(
             static (invoker, options) => new Import.ImportClient(invoker).Apply(options), changes.ToAsyncEnumerable(),

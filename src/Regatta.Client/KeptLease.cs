@@ -6,7 +6,7 @@ namespace Regatta.Client;
 /// <summary>A lease that the client renews in the background. Disposing revokes the lease, which deletes its keys. Thread-safe.</summary>
 public sealed class KeptLease : IAsyncDisposable
 {
-    /// <summary>With three renewals per TTL, the lease survives a failed one.</summary>
+    /// <summary>The lease is renewed three times per TTL, so that one failed renewal does not let it expire.</summary>
     private const int RenewalsPerTtl = 3;
 
     // Timers cannot wait for more than 49 days.
@@ -56,7 +56,10 @@ public sealed class KeptLease : IAsyncDisposable
         }
     }
 
-    /// <summary>Restarts the timer that reports the loss of the lease. A timer fires on time even while a renewal hangs.</summary>
+    /// <summary>
+    /// Reschedules the cancellation of <c>Lost</c> for the lease's new expiry time. This uses a timer, so that the loss is reported on time
+    /// even if a renewal call hangs.
+    /// </summary>
     /// <param name="asked">When the latest grant or renewal request was sent.</param>
     /// <returns>The pause until the next renewal.</returns>
     private TimeSpan Extend(long asked, LeaseInfo lease)

@@ -13,12 +13,14 @@ public sealed class KeyValueCalls
 
     internal KeyValueCalls(CallRunner runner) => _runner = runner;
 
-    /// <summary>One key, or the first page of a range.</summary>
+    /// <summary>Reads one key, or the first page of a range.</summary>
     public Task<RangeResponse> RangeAsync(RangeRequest request, CancellationToken token) =>
         _runner.ReadAsync(
             _runner.SessionOf(request.Table), (invoker, options) => new KV.KVClient(invoker).RangeAsync(request, options), token);
 
-    /// <summary>A whole range, page by page, all pages at the same revision. Returns at least one page, which has the header.</summary>
+    /// <summary>
+    /// Reads a whole range in pages, all at the same revision. Even an empty range yields one page, which carries the response header.
+    /// </summary>
     public IAsyncEnumerable<RangeResponse> IterateAsync(RangeRequest request, CancellationToken token) =>
         _runner.StreamAsync(
             _runner.SessionOf(request.Table), (invoker, options) => new KV.KVClient(invoker).IterateRange(request, options), token);
@@ -38,7 +40,7 @@ public sealed class KeyValueCalls
     /// </summary>
     public IAsyncEnumerable<WatchResponse> WatchAsync(CreateWatch request, CancellationToken token) => _runner.WatchAsync(request, token);
 
-    /// <summary>A read-only transaction is retried at another node like any read.</summary>
+    /// <summary>Executes a transaction. If it is read-only, it is retried on another node like any other read.</summary>
     public Task<TxnResponse> TxnAsync(TxnRequest request, CancellationToken token)
     {
         UnaryCall<TxnResponse> call = (invoker, options) => new KV.KVClient(invoker).TxnAsync(request, options);

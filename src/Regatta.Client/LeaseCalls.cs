@@ -70,9 +70,10 @@ public sealed class LeaseCalls
     public async Task<HeldLock> LockAsync(string table, ByteString name, long ttl, CancellationToken token) =>
         (await TryLockAsync(table, name, ttl, Timeout.InfiniteTimeSpan, token))!;
 
-    /// <summary>As <see cref="LockAsync"/>, but waits for a limited time.</summary>
+    /// <summary>Acquires a lock like <see cref="LockAsync"/>, but gives up after a timeout.</summary>
     /// <param name="wait">
-    /// The time limit. It starts once the lease is granted, and must cover the two calls needed even for a free lock.
+    /// The timeout, measured from when the lock's lease is granted. Allow time for two round trips, which are needed even if the lock is
+    /// free.
     /// </param>
     /// <returns>The lock, or null if the wait timed out.</returns>
     /// <inheritdoc cref="LockAsync"/>
@@ -89,7 +90,7 @@ public sealed class LeaseCalls
             {
                 try
                 {
-                    // Safe to retry: the place in the queue belongs to the lease, so the caller keeps it.
+                    // This call is safe to retry. Waiters are identified by their lease, so we keep our place in the lock's queue.
                     LockResponse held = await _runner.WaitAsync(
                         (invoker, options) => new Leases.LeasesClient(invoker).LockAsync(request, options), waiting.Token);
                     // This read advances the session to the lock's revision, so that later reads never see data from before the lock was

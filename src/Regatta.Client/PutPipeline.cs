@@ -34,9 +34,12 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
     private volatile bool _stop;
 
     /// <summary>
-    /// How long a put is retried when the site stops answering during the run, as in an election; by default not at all. A put whose reply
-    /// was lost may then be applied twice, and a later record of the same key fails because its order cannot be guaranteed.
+    /// How long to retry a put if the site stops answering, for example during an election. By default, puts are not retried.
     /// </summary>
+    /// <remarks>
+    /// A retry can apply a put twice if the first reply was lost. Later records with the same key then fail, because the order of the
+    /// writes can no longer be guaranteed.
+    /// </remarks>
     public TimeSpan RetryFor { get; init; }
 
     /// <summary>The keys of puts that got no reply, and so may still be applied. Read it after the run.</summary>
@@ -169,7 +172,8 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
             _stop = true;
         lock (_lock)
         {
-            // Keep only the first failures of skipped records. Always keep those that end the run; the puts in flight bound their number.
+            // Limit the number of failures stored for skipped records. Always store a failure that ends the run: there is at most one for
+            // each put in flight.
             if (_failed++ < KeptFailures || !goOn)
                 _failures.Add(new PutFailure(record.Position, error));
         }
@@ -191,7 +195,7 @@ public sealed record PutFailure(long Position, Exception Error);
 /// <param name="Written">Number of records that were acknowledged.</param>
 /// <param name="Failed">Number of records whose put failed.</param>
 /// <param name="Failures">
-/// The failures, sorted by position: all that ended the run, and up to 100 of records that a node refused and the run skipped.
+/// The failures, sorted by position. Includes every failure that ended the run, but at most 100 for records that were refused and skipped.
 /// </param>
 /// <param name="Cancelled">The caller cancelled the run before all records were written.</param>
 public sealed record PutPipelineResult(long Written, long Failed, IReadOnlyList<PutFailure> Failures, bool Cancelled);

@@ -19,7 +19,8 @@ public enum FailureKind
     OutcomeUnknown,
 
     /// <summary>
-    /// A write was applied, but a later step failed: this site does not have the change yet, or a new table is not ready. Do not repeat it.
+    /// The write was applied, so do not retry it, but a later step failed. Either the change has not reached this site yet, or a new table
+    /// is not ready.
     /// </summary>
     Applied,
 }
@@ -27,7 +28,7 @@ public enum FailureKind
 /// <summary>A call failed. <see cref="Exception.Message"/> says why, <see cref="Hint"/> says what to do.</summary>
 public sealed class RegattaException : Exception
 {
-    /// <summary>Lets fake tables in an application's tests throw this exception.</summary>
+    /// <summary>Creates the exception. This constructor is public so that applications can throw it from fakes in their tests.</summary>
     public RegattaException(FailureKind kind, StatusCode status, string message, string hint = "", Exception? inner = null)
         : base(message, inner)
     {
@@ -44,7 +45,8 @@ public sealed class RegattaException : Exception
     public StatusCode Status { get; }
 
     /// <summary>
-    /// The node's reason, such as <see cref="ErrorReasons.TableNotFound"/>. Unlike the message, it is stable. Empty if no node answered.
+    /// The error code from the node, such as <see cref="ErrorReasons.TableNotFound"/>. Unlike the message, it is stable, so programs can
+    /// test for it. Empty if no node answered.
     /// </summary>
     public string Reason { get; }
 

@@ -16,7 +16,7 @@ public sealed class ReleaseCalls
     public Task<ReleaseStatus> InitAsync(InitReleasesRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).InitAsync(request, options), token);
 
-    /// <summary>Turns off staged releases for a table, and deletes its draft (the table that holds unreleased changes).</summary>
+    /// <summary>Turns off staged releases for a table, and deletes its draft.</summary>
     public Task<RemoveReleasesResponse> RemoveAsync(RemoveReleasesRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).RemoveAsync(request, options), token);
 
@@ -24,7 +24,7 @@ public sealed class ReleaseCalls
     public Task<ReleaseDiff> DiffAsync(ReleaseDiffRequest request, CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Releases.ReleasesClient(invoker).DiffAsync(request, options), token);
 
-    /// <summary>Starts a release, which brings the changes in the table's draft to the first ring (group of sites).</summary>
+    /// <summary>Starts a release, which delivers the changes in the table's draft to the first ring.</summary>
     public Task<ReleaseStatus> StartAsync(StartReleaseRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).StartAsync(request, options), token);
 
@@ -32,13 +32,11 @@ public sealed class ReleaseCalls
     public Task<ReleaseStatus> RollbackAsync(RollbackRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).RollbackAsync(request, options), token);
 
-    /// <summary>
-    /// Approves the release for the next ring (group of sites), which it enters once it has passed the current ring's checks.
-    /// </summary>
+    /// <summary>Approves the release for the next ring. The release advances once it has passed the current ring's checks.</summary>
     public Task<ReleaseStatus> ApproveAsync(ReleaseStepRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).ApproveAsync(request, options), token);
 
-    /// <summary>Marks the current ring (group of sites) as passed, regardless of its checks and its remaining bake time.</summary>
+    /// <summary>Marks the release as having passed the current ring, skipping that ring's checks and remaining bake time.</summary>
     public Task<ReleaseStatus> PromoteAsync(ReleaseStepRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).PromoteAsync(request, options), token);
 
@@ -57,8 +55,8 @@ public sealed class ReleaseCalls
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).AbortAsync(request, options), token);
 
     /// <summary>
-    /// Writes keys to the draft and all sites at once, bypassing the staged rollout. Releases cannot change these keys until a later call
-    /// lifts the hotfix.
+    /// Applies a hotfix: writes keys to the draft and to all sites at once, bypassing the staged rollout. Releases cannot change these keys
+    /// until a later call lifts the hotfix.
     /// </summary>
     public Task<ReleaseStatus> HotfixAsync(HotfixRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).HotfixAsync(request, options), token);

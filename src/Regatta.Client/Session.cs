@@ -48,12 +48,10 @@ public sealed class Session
             : throw new FormatException($"this is not a session token: {problem}");
 
     /// <summary>
-    /// Stores the session token from a response. It replaces the token that was sent instead of being merged with it, because the node may
-    /// have removed entries.
+    /// Updates the session with the token from a response. That token normally replaces the current one, because the node might have
+    /// removed entries from it. If the session changed while the request was in flight, the two tokens are merged instead.
     /// </summary>
-    /// <param name="sent">
-    /// The token sent with the request. If the session has changed since then, the response's token is merged into it.
-    /// </param>
+    /// <param name="sent">The token that was sent with the request.</param>
     internal void Take(string text, string? sent)
     {
         lock (_gate)

@@ -4,8 +4,8 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Client;
 
 /// <summary>
-/// Client for the Site service: administrative calls that involve all nodes of a site; any node answers. All are idempotent, so they are
-/// retried at the next endpoint if a node is unavailable. Throws the same exceptions as <see cref="KeyValueCalls"/>.
+/// Client for the Site service, which administers a site as a whole. Any node can answer. The calls are idempotent, so they are retried on
+/// the next endpoint if a node is unavailable. Throws the same exceptions as <see cref="KeyValueCalls"/>.
 /// </summary>
 public sealed class SiteCalls
 {
@@ -31,8 +31,8 @@ public sealed class SiteCalls
     }
 
     /// <summary>
-    /// Replaces a follower site's copy of a table with the leader site's, and waits for that to finish. Needed when replication has stopped
-    /// (the table is fenced) because the leader site was restored from an older backup.
+    /// Replaces a follower site's copy of a table with the leader site's copy, and waits until that is done. Use this when replication has
+    /// stopped because the leader site was restored from an older backup.
     /// </summary>
     public Task<AdoptResponse> AdoptAsync(string table, CancellationToken token)
     {
@@ -44,13 +44,12 @@ public sealed class SiteCalls
     public Task<PromoteResponse> PromoteAsync(PromoteRequest request, CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Site.SiteClient(invoker).PromoteAsync(request, options), token);
 
-    /// <summary>What a forced promotion of this site would do. Asks all other sites, and changes nothing.</summary>
+    /// <summary>Previews a forced promotion of this site. It queries all other sites, but changes nothing.</summary>
     public Task<PromotionPlan> PlanPromotionAsync(PlanPromotionRequest request, CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Site.SiteClient(invoker).PlanPromotionAsync(request, options), token);
 
     /// <summary>
-    /// Lists or changes the witnesses: the sites whose majority the leader site needs in order to accept writes. A change must be sent to
-    /// the leader site, takes about eight seconds, and is safe to repeat.
+    /// Lists or changes the witness sites. A change must be sent to the leader site, takes about eight seconds, and is safe to repeat.
     /// </summary>
     public Task<WitnessesResponse> WitnessesAsync(WitnessesRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Site.SiteClient(invoker).WitnessesAsync(request, options), token);

@@ -18,8 +18,8 @@ internal sealed class WatchRunner(
 
     private const int HistoryIdBytes = 16;
 
-    // The request with which the watch resumes. Its ID is arbitrary, because each stream has only one watch. Progress messages are always
-    // requested, or a watch on rarely changed keys could resume at a compacted revision.
+    // The request to send when the watch reconnects. Any watch ID will do, because each stream has only one watch. Progress messages keep
+    // the start revision current even if the keys rarely change, so that the watch does not resume at a compacted revision.
     private readonly CreateWatch _position = new(request) { WatchId = 1, Progress = true };
     // The "created" message of the latest stream, or null if the watch has not started yet.
     private WatchResponse? _created;
@@ -133,8 +133,8 @@ internal sealed class WatchRunner(
         ulong revision = message.Header.Revision;
         if (message.Created)
             _created = message;
-        // Bind the watch to the node's incarnation of the table only once the node has reached the start revision. Until then, that
-        // revision could belong to a recreated table that the node does not know yet.
+        // Remember the table's incarnation, which changes if the table is recreated. Do so only once the node has reached the start
+        // revision, because a lagging node might still report the incarnation of the old table.
         if (message.Created ? request.StartRevision == 0 || !message.ChainHash.IsEmpty : revision >= request.StartRevision)
             (_position.HistoryId, _position.Incarnation) = (_created!.HistoryId, _created.Incarnation);
 

@@ -1,18 +1,19 @@
 namespace Regatta.Core;
 
 /// <summary>
-/// How far a table has applied its Raft log: index, term, revision and hash of its history. Stored atomically with the data that it
-/// describes, so a crash can lose the last entries but never leaves the two inconsistent.
+/// Records how far a table has applied its Raft log. It is written atomically with the table's data, so the two always match, even if a
+/// crash loses the latest writes.
 /// </summary>
 /// <param name="Index">Raft index of the last entry applied; 0 before the first.</param>
 /// <param name="Term">Raft term of that entry.</param>
 /// <param name="Revision">Table revision of the last command applied; 0 before the first.</param>
-/// <param name="Incarnation">The table's incarnation (its identity, which changes when it is deleted and created again).</param>
-/// <param name="Chain">The chain hash (running hash of the table's history) at <paramref name="Revision"/>.</param>
+/// <param name="Incarnation">The table's identity, which changes if the table is deleted and recreated.</param>
+/// <param name="Chain">The running hash of the table's history at <paramref name="Revision"/>.</param>
 public readonly record struct AppliedState(long Index, long Term, long Revision, Incarnation Incarnation, ChainHash Chain)
 {
     /// <summary>
-    /// The site epoch (which site accepts writes) at <see cref="Revision"/>. <c>Equals</c> ignores it, because it follows from the history.
+    /// Identifies the leader site as of <see cref="Revision"/>. <c>Equals</c> ignores this property, because equal history hashes imply
+    /// equal epochs.
     /// </summary>
     public SiteEpoch Epoch { get; init; }
 
@@ -23,13 +24,13 @@ public readonly record struct AppliedState(long Index, long Term, long Revision,
     public long Compacted { get; init; }
 
     /// <summary>
-    /// The latest history break (revision jump after a recovery). <c>Equals</c> ignores it, because it follows from the history.
+    /// The table's latest history break. <c>Equals</c> ignores this property, because equal history hashes imply equal breaks.
     /// </summary>
     public HistoryBreak Break { get; init; }
 
     /// <summary>
-    /// The table's role in staged releases, set by the last <see cref="ReleaseCommand"/>. <c>Equals</c> ignores it, because it follows from
-    /// the history.
+    /// The table's role in staged releases, as set by the last <see cref="ReleaseCommand"/>. <c>Equals</c> ignores this property, because
+    /// equal history hashes imply equal roles.
     /// </summary>
     public Staging Staging { get; init; }
 

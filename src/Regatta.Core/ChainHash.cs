@@ -33,7 +33,7 @@ public readonly record struct ChainHash(UInt128 Value)
         return new ChainHash(hash.GetCurrentHashAsUInt128());
     }
 
-    /// <summary>Little endian; the destination needs <see cref="Bytes"/> bytes.</summary>
+    /// <summary>Writes the hash in little-endian order. The destination must have room for <see cref="Bytes"/> bytes.</summary>
     public void WriteTo(Span<byte> destination) => BinaryPrimitives.WriteUInt128LittleEndian(destination, Value);
 
     /// <summary>Reads a hash that <see cref="WriteTo"/> wrote.</summary>

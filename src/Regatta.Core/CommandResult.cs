@@ -30,13 +30,17 @@ public sealed record AcceptedResult(long Revision) : CommandResult(Revision);
 /// <param name="Revision">The table's revision.</param>
 public sealed record TxnRefusedResult(long Revision, TxnRefusal Reason) : CommandResult(Revision);
 
-/// <summary>The result of a no-op (<c>DummyCommand</c>): only the revision that it took.</summary>
+/// <summary>The result of a no-op (<c>DummyCommand</c>). It holds only the revision assigned to the command.</summary>
 public sealed record DummyResult(long Revision) : CommandResult(Revision);
 
 /// <summary>
-/// The result of a write that was rejected because this is not the table's leader site. The write had no effect and took no revision. Also
-/// returned if the table switched to staged releases after the write was validated, so that the write is validated again.
+/// The result of a write that was rejected because this site is not the table's leader site. The write had no effect and created no
+/// revision.
 /// </summary>
+/// <remarks>
+/// This result is also used to make a write go through validation again, if staged releases were turned on for the table after the write
+/// was validated.
+/// </remarks>
 /// <param name="Revision">The table's revision.</param>
 public sealed record NotLeadingResult(long Revision) : CommandResult(Revision);
 
@@ -46,7 +50,7 @@ public sealed record NotLeadingResult(long Revision) : CommandResult(Revision);
 /// </summary>
 /// <param name="Revision">The table's revision after the command.</param>
 /// <param name="IsApplied">
-/// False: the command was skipped, because the table's revision, identity (incarnation) or leader site is not what it requires.
+/// False if the command was skipped because it expected a different table revision, incarnation or leader site.
 /// </param>
 public sealed record ReplicatedResult(long Revision, bool IsApplied) : CommandResult(Revision);
 
@@ -71,18 +75,18 @@ public abstract record TxnOpResult
 /// <summary>Why a command of etcd's API was refused when it was applied. The numbers are sent between nodes.</summary>
 public enum TxnRefusal : byte
 {
-    /// <summary>A put needs a key that does not exist.</summary>
+    /// <summary>A put asked to keep the current value or lease of a key that does not exist.</summary>
     KeyNotFound = 1,
 
-    /// <summary>A read needs a later revision than the table has.</summary>
+    /// <summary>A read asked for a revision that the table has not reached yet.</summary>
     FutureRevision = 2,
 
     /// <summary>A read needs a revision that was compacted.</summary>
     Compacted = 3,
 
-    /// <summary>A put has a lease that does not exist.</summary>
+    /// <summary>A put refers to a lease that does not exist.</summary>
     LeaseNotFound = 4,
 
-    /// <summary>A lease with that id exists.</summary>
+    /// <summary>A lease grant asked for an id that is already in use.</summary>
     LeaseExists = 5,
 }

@@ -1,10 +1,11 @@
 namespace Regatta.Core;
 
-/// <summary>
-/// A condition of a transaction: <c>stored OPERATOR operand</c>. For a range it must hold for every key; for an empty range it is false.
-/// For a missing single key <see cref="CompareTarget.Value"/> and <see cref="CompareTarget.Exists"/> are false for every operator; the
-/// numeric targets compare as 0. <see cref="CompareTarget.Count"/> is the exception: it is about the range as a whole.
-/// </summary>
+/// <summary>A condition of a transaction, which compares a stored property of a key with an operand.</summary>
+/// <remarks>
+/// A condition on a range must hold for every key in it, and is false if there are no keys. The exception is
+/// <see cref="CompareTarget.Count"/>, which applies to the range as a whole. If a single key is missing, its numeric properties count as 0,
+/// and conditions on <see cref="CompareTarget.Value"/> and <see cref="CompareTarget.Exists"/> are always false.
+/// </remarks>
 /// <param name="Keys">The key or range to compare.</param>
 /// <param name="Operator">The relation of the stored value to the operand.</param>
 /// <param name="Target">Which stored property is compared.</param>
@@ -25,7 +26,7 @@ public enum CompareOperator : byte
 /// <summary>The property of a key that a transaction's condition tests.</summary>
 public enum CompareTarget : byte
 {
-    /// <summary>No operand: true if the key exists (for a non-empty range it always does).</summary>
+    /// <summary>Tests whether the key exists, or whether the range contains any key. It takes no operand.</summary>
     Exists = 0,
     Value = 1,
     Version = 2,

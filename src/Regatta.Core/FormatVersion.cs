@@ -1,12 +1,15 @@
 namespace Regatta.Core;
 
 /// <summary>
-/// The one version of everything that nodes store or send to each other. A build refuses data directories, backups, nodes and sites of any
-/// other version, so no code after that check has to know another format.
+/// A single version number that covers all storage formats and all messages between nodes. A node rejects data directories, backups, peers
+/// and sites that have a different version, so the rest of the code handles only one format.
 /// </summary>
 public static class FormatVersion
 {
-    /// <summary>Raise it when the layout or the meaning of a record, or of a message between nodes or sites, changes.</summary>
+    /// <summary>
+    /// This build's format version. Increase it whenever you change the layout or meaning of stored data, or of a message between nodes or
+    /// sites.
+    /// </summary>
     public const int Current = 12;
 
     /// <summary>The advice in error messages about stored data that has another format version.</summary>

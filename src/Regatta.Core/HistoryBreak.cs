@@ -7,7 +7,7 @@ namespace Regatta.Core;
 /// <remarks><c>Earlier &lt;= Previous &lt; Revision</c>. See docs/design/decisions/0034.</remarks>
 /// <param name="Revision">The revision of the break. It changes no key.</param>
 /// <param name="Previous">The table's last revision before the break.</param>
-/// <param name="Earlier">The revision of the break before this one; 0: none.</param>
+/// <param name="Earlier">The revision of the previous break, or 0 if there was none.</param>
 public readonly record struct HistoryBreak(long Revision, long Previous, long Earlier)
 {
     /// <summary>
@@ -20,23 +20,27 @@ public readonly record struct HistoryBreak(long Revision, long Previous, long Ea
     public const long Lowest = Margin;
 
     /// <summary>
-    /// How far a break jumps past the highest known revision: more than the unreplicated writes that a lost site can have accepted. Equals
-    /// 17 minutes on the <c>RevisionClock</c>.
+    /// How far a break jumps past the highest known revision. The margin exceeds the number of unreplicated writes that a lost site could
+    /// have accepted. The <c>RevisionClock</c> advances this far in 17 minutes.
     /// </summary>
     private const long Margin = 1000 * RevisionClock.PerSecond;
 
     /// <summary>
-    /// Replaces <c>Margin</c> if the table has already jumped to the <c>RevisionClock</c>. A small margin is enough then, because writes
-    /// cannot outrun that clock.
+    /// The margin to use if an earlier break already moved the table's revision up to the time-based <c>RevisionClock</c>. A small margin
+    /// is then enough, because writes cannot push the revision ahead of that clock.
     /// </summary>
     private const long SmallMargin = RevisionClock.PerSecond / 10;
 
     /// <summary>
-    /// Chooses the revision for a new break, normally the current <see cref="RevisionClock"/> value. No table outruns that clock, so the
-    /// result exceeds all earlier revisions at all sites, even unreplicated ones. The result should stay close to the clock, or a site that
-    /// missed this break could choose a lower revision for the next one.
+    /// Chooses the revision that a new history break jumps to. This is normally the current time, converted to a revision by
+    /// <see cref="RevisionClock"/>.
     /// </summary>
-    /// <param name="known">The highest known revision. The result is above it, whatever the time is.</param>
+    /// <remarks>
+    /// Writes never push a revision ahead of that clock, so the result exceeds every revision at every site, even unreplicated ones. The
+    /// result should not be far ahead of the clock either. Otherwise a site that missed this break could choose a lower revision for the
+    /// next break.
+    /// </remarks>
+    /// <param name="known">The highest known revision. The result is always greater, even if the clock is wrong.</param>
     /// <param name="clockOffset">Added to the clock's value, in revisions.</param>
     public static long Above(long known, DateTimeOffset now, long clockOffset)
     {

@@ -11,15 +11,17 @@ public interface IChangeReader
     /// <summary>Approximate bytes of changelog that this reader has yet to read, including any records compacted meanwhile.</summary>
     long BytesLeft { get; }
 
-    /// <summary>The next records: at least one if there is any, and more while they fit into <paramref name="maxBytes"/>.</summary>
+    /// <summary>
+    /// Reads as many records as fit in <paramref name="maxBytes"/>. If any are available, at least one is returned, even if it is larger.
+    /// </summary>
     /// <exception cref="TableClosedException">The store was closed.</exception>
     ChangelogRead Read(int maxBytes);
 }
 
-/// <summary>One still encoded record of a table's changelog. A revision is stored as one or more such records, its parts.</summary>
+/// <summary>An encoded record from a table's changelog. Each revision is stored as one or more such records, called parts.</summary>
 /// <param name="Part">
-/// 0: the changes of the revision. From 1 up: keys removed by range deletes, replaced records or the author; see
-/// <see cref="Changes.ChangeCodec"/>.
+/// The part number. Part 0 holds the revision's changes. Later parts hold the keys removed by range deletes, or copies of replaced records.
+/// See <see cref="Changes.ChangeCodec"/>.
 /// </param>
 public readonly record struct StoredChange(long Revision, int Part, ReadOnlyMemory<byte> Record);
 

@@ -1,6 +1,8 @@
 namespace Regatta.Core;
 
-/// <summary>The storage of a table's state. One writer at a time (the applier of the table's Raft group); readers on any thread.</summary>
+/// <summary>
+/// Stores a table's state. It has a single writer, which applies the table's Raft entries, and can be read from any thread.
+/// </summary>
 public interface ITableStore : ITableReader
 {
     /// <summary>The applied index and revision. For any thread but the writer, the value can change at any time.</summary>
@@ -10,16 +12,16 @@ public interface ITableStore : ITableReader
     ITableView Latest { get; }
 
     /// <summary>
-    /// Revisions below this one might soon be compacted from the changelog. When the writer overwrites or deletes a value that old, it
-    /// copies the value into the new revision's changelog record, so that it stays readable. 0 turns copying off when the disk is nearly
-    /// full.
+    /// Values written before this revision must be saved when they are overwritten or deleted, because their changelog records might soon
+    /// be compacted. The writer copies them into the new revision's record, so that they stay readable. When the disk is nearly full, this
+    /// is 0 and nothing is copied.
     /// </summary>
     long SavesBefore { get; }
 
     /// <summary>Whether <see cref="ITableReader.OpenPast"/> works. If so, the writer must call <see cref="ITableBatch.Replace"/>.</summary>
     bool KeepsHistory => false;
 
-    /// <summary>An empty batch; the writer disposes it.</summary>
+    /// <summary>Creates an empty write batch. The caller must dispose it.</summary>
     ITableBatch NewBatch();
 
     /// <summary>Writes the batch and <paramref name="next"/> atomically. Throws if the write fails: then the node must stop.</summary>
@@ -38,7 +40,7 @@ public interface ITableReader
     /// <summary>The table's current site epoch, which tells which site accepts writes. Costs only a volatile read.</summary>
     SiteEpoch Epoch { get; }
 
-    /// <summary>Reads one key and a revision at which it had this value, without taking a snapshot.</summary>
+    /// <summary>Reads one key without taking a snapshot. The result includes a revision at which the key had the returned value.</summary>
     PointRead Get(ReadOnlySpan<byte> key, bool withValue);
 
     /// <summary>A consistent view of the newest state; holds resources until disposed.</summary>
@@ -57,22 +59,25 @@ public interface ITableReader
     long Compacted => 0;
 
     /// <summary>
-    /// Whether this site has erased its copy of the table, which was then at revision <see cref="Compacted"/>. Unlike an empty table, an
-    /// erased one can only be refilled from a snapshot.
+    /// Whether this site has erased its copy of the table. If so, <see cref="Compacted"/> is the revision at which it was erased, and only
+    /// a snapshot can restore its contents.
     /// </summary>
     bool IsErased => Revision == 0 && Compacted > 0;
 
-    /// <summary>The table's latest history break (revision jump after a recovery). Updated before <see cref="Revision"/> is.</summary>
+    /// <summary>The table's latest history break. A write updates this property before it updates <see cref="Revision"/>.</summary>
     HistoryBreak Break => default;
 
-    /// <summary>The table's current role in staged releases. Updated before <see cref="Revision"/> is.</summary>
+    /// <summary>
+    /// The table's current role in staged releases. A write updates this property before it updates <see cref="Revision"/>.
+    /// </summary>
     Staging Staging => default;
 
     /// <summary>Whether a <see cref="RetireCommand"/> has announced that the table is about to be deleted or replaced.</summary>
     bool IsRetiring => false;
 
     /// <summary>
-    /// Watches must not deliver events below this revision, which might belong to an aborted release. 0 if there is no limit.
+    /// The lowest revision that watches are allowed to deliver, or 0 if there is no limit. Earlier events might belong to an aborted
+    /// release.
     /// </summary>
     long Retracted => Staging is { IsStaged: true } staging && Compacted >= staging.Since ? Compacted : 0;
 
@@ -83,7 +88,9 @@ public interface ITableReader
     /// <summary>The keys of one lease, in order; empty if there is no such lease.</summary>
     IReadOnlyList<ReadOnlyMemory<byte>> ReadLeaseKeys(long id) => [];
 
-    /// <summary>Increases whenever a lease is granted or removed; 0: the table has had none since the store was opened.</summary>
+    /// <summary>
+    /// A counter that increases whenever a lease is granted or removed. It is 0 if the table has had no leases since the store was opened.
+    /// </summary>
     long LeaseChanges => 0;
 
     /// <summary>
@@ -92,20 +99,21 @@ public interface ITableReader
     SizeCounter? Size => null;
 
     /// <summary>
-    /// Opens a view for the caller to measure, and adds the size change of every later write to the counter. Replaces any earlier counter.
+    /// Starts tracking the table's size in the given counter, replacing any earlier counter. The store adds the size change of each later
+    /// write. The caller adds the initial size by scanning the returned view.
     /// </summary>
     ITableView StartCounting(SizeCounter counter) => throw new NotSupportedException("This store does not count its size.");
 
     /// <summary>
-    /// Returns the hash of the table's history at a revision, from the applied state or the changelog. A revision that a history break
-    /// skipped gets the break's hash, so it never matches a replica that really has that revision.
+    /// Returns the hash of the table's history at a revision. If a history break skipped that revision, returns the hash at the break
+    /// instead, which never matches the hash of a replica that has the revision.
     /// </summary>
     /// <param name="revision">From 0 to <see cref="Revision"/>.</param>
     /// <exception cref="TableClosedException">The store is closed, and the revision is not its last one.</exception>
     ChainRead ReadChain(long revision);
 
-    /// <summary>Opens a reader of the changelog from a revision on.</summary>
-    /// <param name="from">1 or more; may be larger than <see cref="Revision"/>.</param>
+    /// <summary>Opens a changelog reader that starts at the given revision.</summary>
+    /// <param name="from">The first revision to read. It must be at least 1, and can be greater than <see cref="Revision"/>.</param>
     IChangeReader OpenChanges(long from, ChangeParts parts);
 
     /// <summary>
@@ -117,7 +125,7 @@ public interface ITableReader
 
 /// <summary>The result of reading a single key without opening a view of the table.</summary>
 /// <param name="Revision">A revision at which the key had this value.</param>
-/// <param name="Found">False: the key did not exist, and the other fields are default.</param>
+/// <param name="Found">Whether the key exists. If not, the header and value are unset.</param>
 public readonly record struct PointRead(long Revision, bool Found, RecordHeader Header, ReadOnlyMemory<byte> Value);
 
 /// <summary>A stored lease, as in etcd, with the keys that are attached to it.</summary>
@@ -133,13 +141,13 @@ public sealed record TableLease(long Id, long Ttl, long Granted, IReadOnlyList<R
 }
 
 /// <summary>A revision and its wall-clock time, used to map times to revisions.</summary>
-/// <param name="Time">By this node's clock.</param>
+/// <param name="Time">The time according to this node's clock.</param>
 public readonly record struct RevisionTime(long Revision, DateTimeOffset Time);
 
-/// <summary>The result of looking up the chain hash (running hash of a table's history) at a revision.</summary>
-/// <param name="Found">False: the revision was compacted, and the hash is default.</param>
+/// <summary>The result of looking up the running hash of a table's history at a revision.</summary>
+/// <param name="Found">False if the revision was compacted, in which case the hash is unset.</param>
 /// <param name="Chain">The hash. Default at revision 0, because there is no history before the first command.</param>
-/// <param name="Oldest">The oldest revision, at least 1, that has a hash; 0 while the table is at revision 0.</param>
+/// <param name="Oldest">The oldest revision whose hash is still available. It is 0 only if the table is at revision 0.</param>
 public readonly record struct ChainRead(bool Found, ChainHash Chain, long Oldest);
 
 /// <summary>A write batch: ordered writes that the table's store applies atomically. Not thread-safe.</summary>
@@ -153,8 +161,8 @@ public interface ITableBatch : IDisposable
     void Delete(ReadOnlySpan<byte> key);
 
     /// <summary>
-    /// Deletes all keys from <paramref name="first"/> to <paramref name="last"/>, both inclusive: for many keys cheaper than individual
-    /// deletes, for the write and for later reads.
+    /// Deletes all keys from <paramref name="first"/> to <paramref name="last"/>, inclusive. For a large range, this makes both the write
+    /// and later reads cheaper than deleting each key would.
     /// </summary>
     void DeleteRange(ReadOnlySpan<byte> first, ReadOnlySpan<byte> last);
 
@@ -165,7 +173,7 @@ public interface ITableBatch : IDisposable
     {
     }
 
-    /// <summary>Stores a lease; with a TTL of 0 it is removed.</summary>
+    /// <summary>Stores a lease, or removes it if the TTL is 0.</summary>
     /// <param name="granted">The index of the Raft entry that granted the lease.</param>
     void SetLease(long id, long ttl, long granted)
     {
@@ -179,9 +187,11 @@ public interface ITableBatch : IDisposable
     /// <summary>Stores a <see cref="HiddenRecord"/>; an empty value removes it.</summary>
     void SetHidden(long id, ReadOnlySpan<byte> value) => throw new NotSupportedException("This store has no hidden records.");
 
-    /// <summary>Adds to the changelog.</summary>
+    /// <summary>Appends a record to the changelog.</summary>
     /// <param name="revision">Revision the record belongs to.</param>
-    /// <param name="part">0 for the record itself; from 1 up for the keys that its range deletes removed.</param>
+    /// <param name="part">
+    /// The record's number within its revision. Part 0 holds the changes, and later parts hold removed keys or copies of replaced records.
+    /// </param>
     /// <param name="record">Encoded by <c>ChangeCodec</c>.</param>
     void AppendChange(long revision, int part, ReadOnlySpan<byte> record);
 }

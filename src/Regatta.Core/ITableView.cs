@@ -10,8 +10,8 @@ public interface ITableView : IDisposable
     long Revision { get; }
 
     /// <summary>
-    /// Cancelled when the store starts to close. Closing waits for all open views, so a caller that holds this view while waiting for a
-    /// client must then dispose it. Further reads throw <see cref="TableClosedException"/>. Never cancelled for in-memory views.
+    /// Cancelled when the store starts to close, after which reads throw <see cref="TableClosedException"/>. Closing waits for all open
+    /// views, so dispose the view when this happens, even if you are waiting for a client. It is never cancelled for in-memory views.
     /// </summary>
     CancellationToken Ending => CancellationToken.None;
 
@@ -22,7 +22,7 @@ public interface ITableView : IDisposable
     bool TryGet(ReadOnlySpan<byte> key, out RecordHeader header, out ReadOnlyMemory<byte> value);
 
     /// <summary>
-    /// All records of a range, in key order; none for an inverted interval, at most one for a single key. The cursor must be disposed
+    /// Opens a cursor over the records in a range, in key order. A range that ends before its start has no records. Dispose the cursor
     /// before the view.
     /// </summary>
     ITableCursor Scan(KeyRange range);
@@ -40,7 +40,10 @@ public interface ITableView : IDisposable
 /// </summary>
 public interface ITableCursor : IDisposable
 {
-    /// <summary>Moves to the next record, initially to the first one; false after the last. Do not call it again after that.</summary>
+    /// <summary>
+    /// Advances to the next record, or to the first one on the first call. Returns false at the end, and must not be called again after
+    /// that.
+    /// </summary>
     bool MoveNext();
 
     ReadOnlySpan<byte> Key { get; }

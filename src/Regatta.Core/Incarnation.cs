@@ -8,8 +8,8 @@ namespace Regatta.Core;
 /// The history id: a random id, generated when the first leader site is created and shared by its follower sites.
 /// </param>
 /// <param name="Number">
-/// The revision of the catalogue (the site's list of tables) that created this table; increases with every recreation. 0 for the catalogue
-/// itself.
+/// The revision of the catalogue, the internal table that lists all tables, at which this table was created. A recreated table therefore
+/// has a higher number. The catalogue's own number is 0.
 /// </param>
 public readonly record struct Incarnation(Guid History, long Number)
 {

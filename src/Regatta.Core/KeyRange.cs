@@ -1,8 +1,8 @@
 namespace Regatta.Core;
 
 /// <summary>
-/// The keys of a request: one key, all keys from one on, or a half-open interval. Keys compare bytewise, unsigned. An inverted interval is
-/// empty.
+/// The keys that a request applies to: a single key, an open-ended range, or the interval [start, end). Keys are compared as unsigned
+/// bytes. An interval that ends before its start is empty.
 /// </summary>
 public readonly struct KeyRange
 {
@@ -32,7 +32,10 @@ public readonly struct KeyRange
 
     public static KeyRange Interval(ReadOnlyMemory<byte> start, ReadOnlyMemory<byte> end) => new(start, end, KeyRangeKind.Interval);
 
-    /// <summary>All keys that start with the prefix. No key is empty, so the empty prefix starts at a zero byte.</summary>
+    /// <summary>
+    /// Returns the range of all keys with the given prefix. For an empty prefix, the range starts at the smallest valid key, which is a
+    /// single zero byte.
+    /// </summary>
     public static KeyRange WithPrefix(ReadOnlyMemory<byte> prefix)
     {
         int last = prefix.Span.LastIndexOfAnyExcept((byte)0xFF);
@@ -61,7 +64,9 @@ public readonly struct KeyRange
         _ => key.SequenceCompareTo(Start.Span) >= 0 && key.SequenceCompareTo(End.Span) < 0,
     };
 
-    /// <summary>The smallest range that contains both: for overlapping ranges their union. Neither may be a single key.</summary>
+    /// <summary>
+    /// Returns the smallest range that contains both this range and the other one. Do not call it with single-key ranges.
+    /// </summary>
     internal KeyRange Union(KeyRange other)
     {
         ReadOnlyMemory<byte> start = other.Start.Span.SequenceCompareTo(Start.Span) < 0 ? other.Start : Start;
@@ -70,7 +75,7 @@ public readonly struct KeyRange
         return Interval(start, other.End.Span.SequenceCompareTo(End.Span) > 0 ? other.End : End);
     }
 
-    /// <summary>The part of the range from a key on.</summary>
+    /// <summary>Returns a range with the given start key and the same end as this one.</summary>
     public KeyRange StartingAt(ReadOnlyMemory<byte> start) => Kind == KeyRangeKind.From ? From(start) : Interval(start, End);
 }
 

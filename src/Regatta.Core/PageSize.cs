@@ -6,9 +6,11 @@ public static class PageSize
     /// <summary>Default size of a page: 4 MiB, gRPC's usual limit for a message, minus space for the reply's header.</summary>
     public const int Default = (4 << 20) - (1 << 10);
 
-    /// <summary>Size of an answer without records.</summary>
+    /// <summary>The size in bytes of a response that contains no records.</summary>
     internal const int AnswerBytes = 32;
 
-    /// <summary>Overhead of a record besides key and value: tags, lengths, two revisions and a version at their longest.</summary>
+    /// <summary>
+    /// The most bytes that a record needs in addition to its key and value. This covers field tags, lengths, two revisions and a version.
+    /// </summary>
     internal const int RecordBytes = 48;
 }

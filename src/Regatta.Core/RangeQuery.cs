@@ -2,7 +2,7 @@ using System.Collections.Immutable;
 
 namespace Regatta.Core;
 
-/// <summary>A read of one key or a range. Filters and limit are unset if 0; filters are applied before the limit.</summary>
+/// <summary>A request to read one key or a range. A filter or limit of 0 is ignored. Filters are applied before the limit.</summary>
 /// <param name="Limit">Maximum number of records in the answer, over all pages.</param>
 public readonly record struct RangeQuery(
     KeyRange Keys,
@@ -16,5 +16,7 @@ public readonly record struct RangeQuery(
 
 /// <summary>One page of the result of a range query.</summary>
 /// <param name="More">At least one more matching record exists after this page.</param>
-/// <param name="Count">Records in this page; with CountOnly all that match, capped by the limit.</param>
+/// <param name="Count">
+/// The number of records in this page. For a count-only query, the total number of matches, up to the query's limit.
+/// </param>
 public sealed record RangePage(ImmutableArray<KeyRecord> Records, bool More, long Count);

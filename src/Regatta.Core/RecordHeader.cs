@@ -6,13 +6,13 @@ namespace Regatta.Core;
 /// <param name="Version">Number of puts since the key was created; 1 for the first.</param>
 public readonly record struct RecordHeader(long CreateRevision, long ModRevision, long Version)
 {
-    /// <summary>The key is deleted when this lease ends; 0: none.</summary>
+    /// <summary>The id of the key's lease, or 0 if it has none. The key is deleted when the lease ends.</summary>
     public long Lease { get; init; }
 }
 
 /// <summary>A key with its value. <see cref="Value"/> is empty if only keys were requested.</summary>
 public sealed record KeyRecord(ReadOnlyMemory<byte> Key, RecordHeader Header, ReadOnlyMemory<byte> Value);
 
-/// <summary>A record from another store, for a table that is built from records.</summary>
+/// <summary>A record that is imported from another store to populate a new table.</summary>
 /// <param name="LeaseTtl">Time to live of the record's lease, in seconds; 0 if it has none.</param>
 public readonly record struct LoadedRecord(KeyRecord Record, long LeaseTtl);

@@ -3,9 +3,9 @@ using System.Collections.Immutable;
 namespace Regatta.Core;
 
 /// <summary>
-/// Changes keys and hidden records in one revision. This is the only way to write to a table that uses staged releases, or to its rings. It
-/// is skipped unless this is the leader site and the table is at revision <paramref name="Before"/>, so a late or duplicate command is
-/// harmless.
+/// Changes the keys and metadata records of a staged table, or of a ring's copy of it, in one revision. This is the only way to write to
+/// such tables. The command applies only if this is the leader site and the table is at revision <paramref name="Before"/>, so a late or
+/// duplicate command is harmless.
 /// </summary>
 /// <remarks>
 /// The command that turns staged releases on (<c>Staging.Since == Revision</c>) ignores <paramref name="Before"/>, because clients might
@@ -13,7 +13,7 @@ namespace Regatta.Core;
 /// </remarks>
 /// <param name="Incarnation">Identifies the table that the command applies to.</param>
 /// <param name="Revision">The table's revision after the command.</param>
-/// <param name="Staging">The table's staging from this revision on.</param>
+/// <param name="Staging">The table's role in staged releases from this revision on.</param>
 public sealed record ReleaseCommand(Incarnation Incarnation, long Before, long Revision, Staging Staging) : TableCommand
 {
     public ImmutableArray<HiddenRecord> Records { get; init; } = [];
@@ -27,13 +27,13 @@ public sealed record ReleaseCommand(Incarnation Incarnation, long Before, long R
     public bool Retracts { get; init; }
 
     /// <summary>
-    /// The site epoch (the period of one leader site) that begins at this revision. Ignored unless it is later than the table's epoch.
-    /// Staged tables record epochs this way instead of with an <c>EpochCommand</c>.
+    /// The new site epoch, if the leader site changes at this revision. It is ignored unless it is later than the table's epoch. Staged
+    /// tables use this property instead of an <c>EpochCommand</c>.
     /// </summary>
     public SiteEpoch Epoch { get; init; }
 }
 
-/// <summary>A record that is replicated and backed up with its table, but is not one of its keys.</summary>
-/// <param name="Id">0 or more.</param>
-/// <param name="Value">Empty: the record is deleted.</param>
+/// <summary>A metadata record that is replicated and backed up with its table, but is stored outside the table's key space.</summary>
+/// <param name="Id">The record's id, which must not be negative.</param>
+/// <param name="Value">The record's new value. An empty value deletes the record.</param>
 public readonly record struct HiddenRecord(long Id, ReadOnlyMemory<byte> Value);

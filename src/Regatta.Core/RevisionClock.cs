@@ -1,10 +1,13 @@
 namespace Regatta.Core;
 
 /// <summary>
-/// Converts wall-clock time to a revision number, in ticks of 10 µs since 2026. After a recovery a table's revision jumps to this value, so
-/// revisions must never outrun the clock. The value stays below 10^14 until 2057, which matters because Lua's JSON keeps only 14 digits.
+/// Converts wall-clock time to a revision number, by counting one revision for every 10 µs since 2026. A history break moves a table's
+/// revision up to this number, so writes must never push a revision ahead of the clock.
 /// </summary>
-/// <remarks>See docs/design/decisions/0034.</remarks>
+/// <remarks>
+/// The number stays below 10^14 until 2057. This matters for Lua clients, whose JSON library keeps only 14 digits. See
+/// docs/design/decisions/0034.
+/// </remarks>
 public static class RevisionClock
 {
     public const long PerSecond = 100_000;

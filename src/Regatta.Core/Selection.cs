@@ -1,11 +1,11 @@
 namespace Regatta.Core;
 
 /// <summary>
-/// A range request of etcd's API. Unlike a <c>RangeQuery</c> it can sort, is not paged, and reports the count of all keys in the range.
-/// Filters are unset if 0; filters and order are applied before the limit, and do not change the count.
+/// A range request in etcd's API. Unlike a <c>RangeQuery</c>, it supports sorting, is not paged, and always counts all keys in the range,
+/// regardless of filters. A filter of 0 is ignored. Filtering and sorting happen before the limit is applied.
 /// </summary>
-/// <param name="Limit">Maximum number of records; 0 or less: no limit.</param>
-/// <param name="Revision">The revision to read; 0: the newest.</param>
+/// <param name="Limit">The maximum number of records to return. If it is 0 or less, there is no limit.</param>
+/// <param name="Revision">The revision to read, or 0 for the latest.</param>
 public readonly record struct Selection(KeyRange Keys, long Limit = 0, long Revision = 0, bool KeysOnly = false, bool CountOnly = false)
 {
     public long MinModRevision { get; init; }

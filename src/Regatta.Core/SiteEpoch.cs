@@ -3,8 +3,8 @@ using System.Buffers.Binary;
 namespace Regatta.Core;
 
 /// <summary>
-/// The period in which one site is the leader site and alone accepts writes; like a Raft term, but for sites. It begins at a revision of
-/// each table, and the table's writes from there on come from that site. Later epochs compare as greater.
+/// A period during which one site is the leader site. It is like a Raft term, but for sites. In each table, the epoch begins at a specific
+/// revision, after which only that site accepts writes. Later epochs compare as greater.
 /// </summary>
 /// <param name="Number">0 for the original leader site; increases with each change of the leader site.</param>
 /// <param name="Site">Id of the site that leads; empty for the first epoch.</param>
@@ -26,10 +26,11 @@ public readonly record struct SiteEpoch(long Number, Guid Site, Guid By) : IComp
 
     public static bool operator >=(SiteEpoch left, SiteEpoch right) => left.CompareTo(right) >= 0;
 
-    /// <summary>
-    /// Creates the id for a leader site that is recovered from one disk. The id sorts below random ids and the ids of earlier recoveries.
-    /// So if the disk missed a promotion with the same epoch number, that promotion wins the tie.
-    /// </summary>
+    /// <summary>Creates a new id for a leader site that is being recovered from one node's disk.</summary>
+    /// <remarks>
+    /// The disk might have missed another site's promotion, so both sites could use the same epoch number. The higher site id wins such a
+    /// tie. To let the promoted site win, the new id sorts below random ids and below the ids of earlier recoveries.
+    /// </remarks>
     /// <param name="random">Supplies the last eight bytes.</param>
     public static Guid RecoveredSiteId(Guid random, DateTimeOffset now)
     {

@@ -1,8 +1,8 @@
 namespace Regatta.Core;
 
 /// <summary>
-/// The size of a table's content, in memory: <c>size = size of one view + growth of every later write</c>. Its owner scans the view, and
-/// the table's store adds the growth. Thread-safe.
+/// An in-memory counter of a table's size. The counter's owner adds the initial size by scanning a view of the table, and the store adds
+/// the size change of every later write. Thread-safe.
 /// </summary>
 public sealed class SizeCounter
 {
@@ -23,7 +23,7 @@ public sealed class SizeCounter
     /// <summary>Whether counting was stopped because the size is no longer needed. Writes then no longer update this counter.</summary>
     public bool IsStopped { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
-    /// <summary>The bytes that one record counts for.</summary>
+    /// <summary>Returns the number of bytes that a record contributes to the table's size.</summary>
     public static long Of(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => (long)RecordOverhead + key.Length + value.Length;
 
     public void Add(long bytes) => Interlocked.Add(ref _bytes, bytes);

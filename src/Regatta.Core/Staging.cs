@@ -1,14 +1,16 @@
 namespace Regatta.Core;
 
 /// <summary>
-/// Assigns revision numbers to a staged table or one of its rings (the copies that groups of sites read). Clients see all these tables
-/// under one name, so their revisions must not collide: each uses only numbers equal to <c>2 * Slot</c> modulo <see cref="Stride"/>. All
+/// Assigns revision numbers to a staged table and to the copy of it that each ring reads. Clients see all these copies under one name, so
+/// their revisions must not collide. Each copy therefore uses only revisions equal to <c>2 * Slot</c> modulo <see cref="Stride"/>. All
 /// fields are 0 for an ordinary table.
 /// </summary>
 /// <remarks>See docs/design/decisions/0050.</remarks>
 /// <param name="Slot">0 for the staged table itself, 1 to 31 for a ring.</param>
-/// <param name="Since">The revision that staged the table.</param>
-/// <param name="Fork">For a ring, the revision of the staged table that it was copied from. They have the same history up to there.</param>
+/// <param name="Since">The revision at which staged releases were turned on.</param>
+/// <param name="Fork">
+/// For a ring's copy, the revision at which it was copied from the staged table. The two share their history up to that revision.
+/// </param>
 public readonly record struct Staging(int Slot, long Since, long Fork)
 {
     public const int Stride = 64;
@@ -32,8 +34,9 @@ public readonly record struct Staging(int Slot, long Since, long Fork)
     public bool CanWatchFrom(long revision) => Owns(revision) || Owns(revision - 1);
 
     /// <summary>
-    /// Converts a stored revision to the one that clients see. A new ring's first revision changes no key and is shown as
-    /// <see cref="Fork"/>, the revision it was copied from. So clients get the same revision whether or not a node has the ring yet.
+    /// Converts a stored revision to the one that clients see. They differ only for the first revision of a ring's copy of the table, which
+    /// changes no key and is reported as <see cref="Fork"/>. This way, clients see the same revision whether or not their node has the copy
+    /// yet.
     /// </summary>
     public long Shown(long revision) => IsRing && revision == After(Fork) ? Fork : revision;
 

@@ -1,7 +1,8 @@
 namespace Regatta.Core;
 
 /// <summary>
-/// A table was closed while it was in use: it was deleted, a snapshot has replaced the state that was being read, or the node stops.
+/// Thrown when a table is closed while it is in use. This happens if the table is deleted, a snapshot replaces its state, or the node
+/// stops.
 /// </summary>
-/// <remarks>A closed table still reports its last position. It never returns keys or changes to a new read.</remarks>
+/// <remarks>A closed table still reports how far it had applied its log, but new reads of its keys or changes fail.</remarks>
 public sealed class TableClosedException(string message) : Exception(message);

@@ -20,7 +20,7 @@ public abstract record TableCommand
     public CommandOrigin? Origin { get; init; }
 }
 
-/// <summary>Who made a write, when and why, for the table's history. Never influences the state.</summary>
+/// <summary>Records who made a write, when and why. It appears in the table's history, but never affects the table's state.</summary>
 /// <param name="Author">The client's name, without a NUL character; empty if the client is anonymous.</param>
 /// <param name="Time">Unix time in milliseconds, by the clock of the node that accepted the write at the leader site.</param>
 public sealed record CommandOrigin(string Author, long Time)
@@ -28,7 +28,10 @@ public sealed record CommandOrigin(string Author, long Time)
     /// <summary>The client's description of the change, like a commit message; empty if there is none.</summary>
     public string Message { get; init; } = "";
 
-    /// <summary>The client's trace, which other sites continue; null: there is none. Not kept in the changelog.</summary>
+    /// <summary>
+    /// The client's trace context, which lets other sites add spans to the trace. Null if the write is not traced. It is not stored in the
+    /// changelog.
+    /// </summary>
     public ActivityContext? Trace { get; init; }
 }
 
@@ -57,11 +60,11 @@ public sealed record TxnCommand(ImmutableArray<Compare> Compares, ImmutableArray
     /// <summary>Whether neither branch writes. Such a transaction needs no Raft entry and takes no revision.</summary>
     public bool IsReadOnly => Success.All(IsRead) && Failure.All(IsRead);
 
-    /// <summary>The operations of both branches, with those of inner transactions.</summary>
+    /// <summary>All operations in both branches, including those of nested transactions.</summary>
     public IEnumerable<TxnOp> Operations =>
         Success.Concat(Failure).SelectMany(static op => op is TxnOp.Txn inner ? inner.Command.Operations : [op]);
 
-    /// <summary>The compares, with those of inner transactions.</summary>
+    /// <summary>All compares, including those of nested transactions.</summary>
     public IEnumerable<Compare> AllCompares =>
         Compares.Concat(Success.Concat(Failure).OfType<TxnOp.Txn>().SelectMany(static inner => inner.Command.AllCompares));
 
@@ -92,16 +95,17 @@ public sealed record GrantLeaseCommand(long Id, long Ttl) : TableCommand;
 
 /// <summary>Revokes a lease and deletes its keys. Takes a revision only if the lease has keys.</summary>
 /// <param name="Term">
-/// Revoke only if this command's Raft entry has this term, because a leader of another term may have renewed the lease. 0: no condition.
+/// If not 0, the lease is revoked only if this command's Raft entry has this term. Otherwise a leader in another term might have renewed
+/// the lease.
 /// </param>
 /// <param name="Granted">
-/// Revoke only if the Raft entry with this index granted the lease, because a client may have reused the id. 0: no condition.
+/// If not 0, the lease is revoked only if it was granted at this Raft index. This protects a newer lease that reuses the id.
 /// </param>
 public sealed record RevokeLeaseCommand(long Id, long Term, long Granted) : TableCommand;
 
 /// <summary>
-/// Changes the table's leader site by starting a new site epoch (the period in which one site leads): from this command's revision on, only
-/// that site accepts writes. Skipped if the table is already in that epoch or a later one.
+/// Changes the table's leader site by starting a new site epoch. From this command's revision on, only the new leader site accepts writes.
+/// The command is skipped if the table is already in that epoch or a later one.
 /// </summary>
 /// <param name="Incarnation">
 /// Identifies the table that the command applies to, so that a copy of a table ignores the epochs of the original.
@@ -118,16 +122,16 @@ public sealed record EpochCommand(SiteEpoch Epoch, Incarnation Incarnation) : Ta
 public sealed record BreakCommand(long Revision, SiteEpoch Epoch, Incarnation Incarnation) : TableCommand
 {
     /// <summary>
-    /// The command is skipped unless this equals the revision of the table's latest break, so that concurrent proposals cause only one
-    /// break. Ignored in a <see cref="ReplicatedBatch"/>.
+    /// The expected revision of the table's latest break. The command is skipped if it does not match, so that concurrent proposals cause
+    /// only one break. Ignored in a <see cref="ReplicatedBatch"/>.
     /// </summary>
     public long After { get; init; }
 }
 
 /// <summary>
-/// Consecutive commands from the leader site, which a follower site applies with the same revisions. Applied only if the table is at
-/// revision <paramref name="Before"/> and is the same incarnation (was not recreated); otherwise skipped completely. So each revision is
-/// applied exactly once and in order, however often and by whichever node a batch is proposed.
+/// A batch of consecutive commands from the leader site, which a follower site applies at the same revisions. The whole batch is skipped
+/// unless the table is at revision <paramref name="Before"/> and has not been recreated. Each revision is therefore applied exactly once
+/// and in order, even if a batch is proposed repeatedly or by several nodes.
 /// </summary>
 /// <param name="Incarnation">The incarnation that the revisions belong to.</param>
 /// <param name="Before">The revision before the first command, 0 or more. The commands have the next revisions, without a gap.</param>
@@ -139,16 +143,19 @@ public sealed record ReplicatedBatch(Incarnation Incarnation, long Before, Immut
 }
 
 /// <summary>
-/// Replaces a table's whole store with a newer snapshot from the leader site, which the nodes have staged (downloaded) before. It is the
-/// only command of its Raft entry. Skipped if the table is another incarnation (was recreated) or already has that revision. A snapshot of
-/// a later site epoch (after a change of the leader site) counts as newer, whatever its revision is.
+/// Replaces a table's entire state with a snapshot from the leader site, which the nodes have already downloaded. It must be the only
+/// command in its Raft entry.
 /// </summary>
+/// <remarks>
+/// The command is skipped if the table was recreated, or if the snapshot is not newer than the table. A snapshot from a later site epoch
+/// always counts as newer, even if its revision is lower.
+/// </remarks>
 /// <param name="Revision">The snapshot's revision, or 0 to erase the table (see <see cref="Erasure"/>).</param>
-/// <param name="Chain">The chain hash (running hash of the table's history) at that revision.</param>
+/// <param name="Chain">The running hash of the table's history at that revision.</param>
 /// <param name="Files">Hash of the snapshot's files: equal hashes mean equal state.</param>
 public sealed record InstallCommand(Incarnation Incarnation, long Revision, ChainHash Chain, UInt128 Files) : TableCommand
 {
-    /// <summary>The site epoch (which site accepts writes) at the snapshot's revision.</summary>
+    /// <summary>The site epoch, which identifies the leader site as of the snapshot's revision.</summary>
     public SiteEpoch Epoch { get; init; }
 
     public bool IsErasure => Revision == 0;
@@ -181,7 +188,7 @@ public abstract record TxnOp
         /// <summary>Whether the key keeps its current lease, as with etcd's <c>ignore_lease</c>. If so, <see cref="Lease"/> is 0.</summary>
         public bool KeepsLease { get; init; }
 
-        /// <summary>The key is deleted when this lease ends; 0: none.</summary>
+        /// <summary>The id of the lease to attach the key to, or 0 for no lease. The key is deleted when the lease ends.</summary>
         public long Lease { get; init; }
 
         /// <summary>

@@ -68,8 +68,8 @@ public sealed partial class RegattaNode : IAsyncDisposable
     internal IServiceProvider Parts { get; }
 
     /// <summary>
-    /// Starts a node. On return, the node accepts writes to all undamaged tables, unless its site has no quorum or is still checking
-    /// whether another site was promoted; see <see cref="NotReadyReasons"/>.
+    /// Starts a node. Normally, all undamaged tables accept writes when this returns. They do not yet if the site has no quorum, or is
+    /// still checking whether another site was promoted; see <see cref="NotReadyReasons"/>.
     /// </summary>
     /// <param name="options">The node's configuration, which this method validates.</param>
     /// <param name="loggers">The logger factory. The node does not dispose it.</param>
@@ -79,8 +79,8 @@ public sealed partial class RegattaNode : IAsyncDisposable
         StartAsync(options, new NodeEnvironment(), loggers, time, cancellationToken);
 
     /// <summary>
-    /// Stops accepting calls, waits for running ones and closes all files: within 10 seconds, or earlier if <paramref name="cutShort"/> is
-    /// cancelled. Acknowledged writes are already on disk. Idempotent.
+    /// Stops accepting calls, waits for running calls, and closes all files. This takes at most 10 seconds; cancel
+    /// <paramref name="cutShort"/> to stop sooner. Acknowledged writes are already on disk. Idempotent.
     /// </summary>
     public Task StopAsync(CancellationToken cutShort = default) => StopOnceAsync(NodeExit.OnRequest, cutShort);
 
@@ -102,7 +102,7 @@ public sealed partial class RegattaNode : IAsyncDisposable
     // Stops the node as soon as the disk, the loop that opens and closes tables, or another background loop fails.
     private async Task WatchAsync(Task<string> loopFailure)
     {
-        // Yield so that the rest does not run inside the constructor, which must first store this task for the shutdown to await.
+        // Yield, so that the constructor can store this task before the code below starts a shutdown, which awaits the task.
         await Task.Yield();
         Task ended = await Task.WhenAny(_groups.Failure, _reconciling, loopFailure);
         if (_background.IsCancellationRequested)

@@ -3,9 +3,9 @@ using System.Runtime.InteropServices;
 namespace Regatta.Platform;
 
 /// <summary>
-/// A clock whose monotonic timestamps keep counting while the machine is suspended (CLOCK_BOOTTIME). Those of
-/// <see cref="TimeProvider.System"/> pause, so stale data would look recent after a resume. Neither jumps when the time of day is set.
-/// Outside Linux this is the system clock. Its timers are those of the <see cref="TimerWheel"/>. Thread-safe.
+/// A monotonic clock that keeps counting while the machine is suspended (CLOCK_BOOTTIME). <see cref="TimeProvider.System"/> pauses during a
+/// suspend, which would make stale data look recent. Setting the time of day does not affect the timestamps. Outside Linux, this falls back
+/// to the system clock. Timers run on the <see cref="TimerWheel"/>. Thread-safe.
 /// </summary>
 public sealed partial class BootClock : TimeProvider
 {

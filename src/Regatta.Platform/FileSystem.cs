@@ -15,7 +15,9 @@ public static class FileSystem
     [UnsupportedOSPlatformGuard("windows")]
     public static bool CanSwitchLinks => !OperatingSystem.IsWindows();
 
-    /// <summary>Whether names such as <c>NUL</c> and <c>a:b</c> mean something other than a file.</summary>
+    /// <summary>
+    /// Whether Windows file name rules apply, under which names such as <c>NUL</c> and <c>a:b</c> are not ordinary files.
+    /// </summary>
     public static bool HasWindowsNames => OperatingSystem.IsWindows();
 
     /// <summary>Writes a file's data and metadata to the disk. Unlike .NET's flush, this reports every error.</summary>
@@ -42,7 +44,7 @@ public static class FileSystem
     }
 
     /// <summary>Opens a directory for <see cref="Sync"/>.</summary>
-    /// <returns>Null on Windows, where RocksDB does not sync directories either.</returns>
+    /// <returns>The handle, or null on Windows. Like RocksDB, we do not sync directories there.</returns>
     public static SafeFileHandle? OpenDirectory(string path) => OperatingSystem.IsWindows() ? null : LibC.OpenToRead(path);
 
     /// <summary>Renames a file or a symbolic link, and replaces the target atomically. Not synced.</summary>

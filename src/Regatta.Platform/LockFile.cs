@@ -4,8 +4,8 @@ using Microsoft.Win32.SafeHandles;
 namespace Regatta.Platform;
 
 /// <summary>
-/// An exclusive lock against other processes, and against a second user in this process. The system releases it when the process ends.
-/// The file stays, and contains the id of the last process that held it.
+/// An exclusive file lock, effective both across processes and within this one. The operating system releases it when the process exits.
+/// The file is not deleted, and contains the id of the last process that held the lock.
 /// </summary>
 public static class LockFile
 {

@@ -6,7 +6,8 @@ namespace Regatta.Platform;
 /// </summary>
 public sealed class ManagedHeap : IDisposable
 {
-    // The process counts as idle if it allocates at most this much per interval. An idle node in a three-node site does.
+    // The process counts as idle if it allocates at most this many bytes per interval. An idle node in a three-node site stays within this
+    // limit.
     private const long QuietBytes = 2 << 20;
 
     private const long LeastGarbageBytes = 4 << 20;

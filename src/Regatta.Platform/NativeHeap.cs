@@ -37,7 +37,8 @@ public static partial class NativeHeap
         bool isSmall = GC.GetGCMemoryInfo().TotalAvailableMemoryBytes < SmallMachineBytes;
         try
         {
-            // Fix the mmap threshold. By default glibc raises it to the largest freed block, which left 400 MB unused with 1 MB values.
+            // Pin the mmap threshold. By default, glibc raises it to the size of the largest freed block, which wasted 400 MB when storing
+            // 1 MB values.
             _ = SetOption(MapThreshold, isSmall ? WriteBlockBytes : LargeBlockBytes);
             // Use one malloc arena on small machines, because arenas do not share free memory. With several, half the heap was unused while
             // 20 tables caught up.

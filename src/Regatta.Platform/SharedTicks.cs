@@ -11,20 +11,20 @@ public static class SharedTicks
     // The time between ticks. It equals the default interval of Raft heartbeats and of freshness probes between sites.
     internal const long PeriodMs = 200;
 
-    // How much a delay can be extended to reach a tick. A task runs slightly after its tick, so its next delay could otherwise end just
-    // short of the next tick.
+    // The maximum time by which a delay is extended to reach a tick. Without this slack, a delay that ends just before a tick would be cut
+    // back to the previous one.
     private const long MostLateMs = 12;
 
-    // Each process counts ticks from its own start, so that nodes on one machine do not tick in step. Otherwise they could all ask each
-    // other for freshness data just before it is renewed.
+    // Each process counts ticks from its own start, so that nodes on one machine do not tick in step. If they did, they could keep polling
+    // each other's staleness data just before it is refreshed.
     private static readonly long Origin = Stopwatch.GetTimestamp();
 
     /// <summary>Milliseconds since the first tick, rounded down.</summary>
     internal static long NowMs => Stopwatch.GetElapsedTime(Origin).Ticks / TimeSpan.TicksPerMillisecond;
 
     /// <summary>
-    /// Shortens a delay so that it ends on a shared tick, or extends it by at most a sixteenth (up to 12 ms) to reach one. The delay is
-    /// unchanged if it spans no tick, or if the clock is virtual, where wake-ups cost nothing.
+    /// Adjusts a delay so that it ends on a shared tick. The delay is usually shortened, but can grow by a sixteenth, up to 12 ms. It is
+    /// unchanged if it reaches no tick, or if the clock is simulated.
     /// </summary>
     public static TimeSpan Align(this TimeProvider time, TimeSpan pause) =>
         time is BootClock ? Align(pause, NowMs) : pause;

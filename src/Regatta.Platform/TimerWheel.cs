@@ -2,16 +2,16 @@ namespace Regatta.Platform;
 
 /// <summary>
 /// Timers on a hashed timing wheel (Varghese and Lauck, 1987), with one slot per tick of <see cref="SharedTicks"/>. Setting or stopping a
-/// timer that is due in a later tick wakes no thread. By contrast, a .NET timer wakes one thread when it is set and, even if stopped, two
-/// at its due time. Thread-safe.
+/// timer that is due in a later tick wakes no thread. A .NET timer costs three wake-ups: one when it is set, and two at its due time, even
+/// if it was stopped. Thread-safe.
 /// </summary>
 /// <remarks>Callbacks run on the thread pool, without an execution context. Disposal does not wait for one that is queued.</remarks>
 internal static class TimerWheel
 {
     private const int SlotCount = 256;
 
-    // The timer thread wakes this long after each tick. Timers aimed at a tick are due slightly after it, because they are set a moment
-    // after their delay is computed and are rounded up.
+    // The timer thread wakes this long after each tick, so that all timers aligned to the tick are due by then. They fall due slightly
+    // late, because setting them takes time and their due times are rounded up.
     private const long TickDelayMs = 2;
 
     private static readonly object Gate = new();
@@ -19,7 +19,7 @@ internal static class TimerWheel
 
     private static Thread? _thread;
 
-    // All timers of ticks before _tick have fired. The thread wakes at _wakeMs.
+    // Every timer that was due before tick number _tick has fired. _wakeMs is when the timer thread next wakes.
     private static long _tick;
     private static long _wakeMs;
 

@@ -26,7 +26,7 @@ internal sealed class CommitNotices
             sender.Add(notice);
     }
 
-    /// <summary>Hands the notices of another node to the logs that they concern.</summary>
+    /// <summary>Passes each commit notice received from another node to the log of its Raft group.</summary>
     /// <param name="find">Returns a group's log, or null if the group is not running on this node.</param>
     /// <exception cref="InvalidDataException">The bytes are malformed; nothing was changed.</exception>
     public static async ValueTask ReceiveAsync(ReadOnlyMemory<byte> message, Func<long, EntryLog?> find)
@@ -89,7 +89,7 @@ internal sealed class CommitNotices
                 }
                 catch (Exception e) when (e is PeerUnavailableException or PeerCallException or OperationCanceledException)
                 {
-                    // The next heartbeat also carries the commit index.
+                    // Ignore the failure, because the next heartbeat also carries the commit index.
                 }
             }
         }

@@ -59,8 +59,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     protected override ILogger Logger => _logger;
 
     /// <summary>
-    /// Starts the group. A single member leads at once in a new term, so that entries from different runs never share index and term. With
-    /// several members, each starts as a follower in its stored term.
+    /// Starts the group. If this node is the only member, it becomes leader at once. It uses a new term, so that entries written before and
+    /// after a restart never share an index and term. Otherwise, it starts as a follower in its stored term.
     /// </summary>
     public override async Task StartAsync(CancellationToken token = default)
     {
@@ -130,7 +130,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     /// <returns>True if this node became the leader in time.</returns>
     public async Task<bool> CampaignAsync(TimeSpan time, CancellationToken token)
     {
-        // Allow only one campaign at a time: a second would save the shortened timeout as the usual one.
+        // Allow only one campaign at a time. A campaign temporarily shortens the election timeout, and a concurrent one would restore the
+        // wrong value.
         if (Interlocked.Exchange(ref _campaigns, 1) != 0)
             return Leads;
         long began = _time.GetTimestamp();
@@ -152,7 +153,7 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         }
     }
 
-    /// <summary>Timestamp of DotNext's last AppendEntries broadcast; 0: never.</summary>
+    /// <summary>The timestamp of DotNext's last AppendEntries broadcast, or 0 if there was none.</summary>
     public long LastBroadcast => _members.Max(static member => member.AskedAt);
 
     /// <summary>Starts an AppendEntries broadcast now, or right after the running one. Does nothing on a follower.</summary>
@@ -165,8 +166,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     }
 
     /// <summary>
-    /// On the leader: starts an AppendEntries broadcast if entries are uncommitted, if no quorum has answered recently, or if the last one
-    /// was long ago. Otherwise <see cref="Heartbeats"/> are enough, which bypass DotNext on the leader.
+    /// Runs the leader's periodic work. Starts an AppendEntries broadcast if entries are uncommitted, no quorum has answered recently, or
+    /// the broadcast interval has elapsed. Otherwise, the cheaper <see cref="Heartbeats"/> are enough.
     /// </summary>
     /// <param name="now">The current timestamp.</param>
     /// <returns>
@@ -184,7 +185,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         bool isStuck = wanted > broadcast && _time.GetElapsedTime(wanted, now) >= _options.ElectionTimeout;
         bool isFollowed = led is { } contact && _time.GetElapsedTime(contact, now) < _options.ElectionTimeout;
         bool isQuiet = isFollowed && _entries.Commit == _entries.Last;
-        // Repeat a pending request: DotNext may miss one that arrives just as a broadcast begins.
+        // Also broadcast if an earlier request for one is still pending, because DotNext can miss a request that arrives just as a
+        // broadcast begins.
         if (!isQuiet || wanted > broadcast || _time.GetElapsedTime(broadcast, now) >= _options.BroadcastInterval)
             Broadcast();
         return isQuiet && !isStuck;
@@ -219,10 +221,11 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     });
 
     /// <summary>
-    /// The latest time at which this node was certainly the leader: a majority has answered, in its term, messages sent then or later. No
-    /// other leader can have been elected earlier, so a commit index that is read after this call covers all earlier commits.
+    /// Returns the latest time at which a majority is known to have followed this leader, based on the send times of the messages that they
+    /// answered. No newer leader can have been elected before then, so a commit index read after this call covers everything committed
+    /// before that time.
     /// </summary>
-    /// <returns>A time stamp; null: this node does not lead, or no majority has answered yet.</returns>
+    /// <returns>A timestamp, or null if this node is not the leader or no majority has answered yet.</returns>
     /// <exception cref="System.Diagnostics.UnreachableException">The group is broken and must be restarted.</exception>
     public long? LastQuorumContact()
     {
@@ -236,7 +239,10 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         return contact > long.MinValue && Leads ? contact : null;
     }
 
-    /// <summary>Repeats the call as long as it completes synchronously, so that one call has really waited for a broadcast.</summary>
+    /// <summary>
+    /// Repeats the call until it completes asynchronously. A call that completes synchronously might not have waited for an AppendEntries
+    /// broadcast.
+    /// </summary>
     internal static async ValueTask WaitForOneAsync(Func<ValueTask> wait)
     {
         bool waited = false;
@@ -249,8 +255,9 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     }
 
     /// <summary>
-    /// Lets this node vote once the leader has been silent for the minimum election timeout (Raft dissertation, section 4.2.3). DotNext
-    /// would wait for its own random timeout, so the first candidate, perhaps the only one with all entries, would have to stand again.
+    /// Lets this node vote once the leader has been silent for the minimum election timeout (Raft dissertation, section 4.2.3). By default,
+    /// DotNext refuses votes until this node's own randomized timeout expires. The first candidate would then lose, even if it is the only
+    /// node with all entries.
     /// </summary>
     /// <param name="isAsked">If true, forgets the leader immediately, for example because it has requested a leadership transfer.</param>
     private void ForgetLeader(bool isAsked)
@@ -309,13 +316,13 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         }
         catch (Exception)
         {
-            // This node no longer leads, or is stopping. The next leader broadcasts.
+            // Safe to ignore: this node has lost its leadership or is stopping, and the next leader takes over replication.
         }
     }
 
     /// <summary>
-    /// Skips the entries of a request that are already compacted here. This log has no terms below its snapshot index, so DotNext would see
-    /// a mismatch and refuse for ever, for example after a snapshot that is newer than the leader's.
+    /// Removes from a request the entries that this node has already compacted. Their terms are no longer known, so DotNext would see a
+    /// mismatch and refuse the request forever. This can happen when this node's snapshot is newer than the leader's.
     /// </summary>
     private AppendRequest AfterSnapshot(in AppendRequest request)
     {
@@ -329,7 +336,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     }
 
     /// <summary>
-    /// DotNext has no API to start an election. So this restarts the follower with a timeout that expires before the next heartbeat.
+    /// Triggers an election. DotNext has no API for this, so we restart the follower state with an election timeout that expires before the
+    /// next heartbeat.
     /// </summary>
     private async Task StartElectionAsync(CancellationToken token)
     {
@@ -379,8 +387,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         public bool AggressiveLeaderStickiness => true;
 
         /// <summary>
-        /// DotNext skips a follower that has this many unanswered AppendEntries. Its default of 16 is a lag of a few milliseconds. If the
-        /// other follower of three stops responding at that moment, nothing is committed although two nodes are healthy.
+        /// DotNext skips a follower that has this many unanswered AppendEntries. Under load, a lag of a few milliseconds reaches the
+        /// default of 16. In a three-node group, commits would then stop if the other follower failed, although two nodes are healthy.
         /// </summary>
         public int MaxReplicationLag => 1024;
 

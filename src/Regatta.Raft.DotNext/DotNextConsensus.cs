@@ -59,7 +59,7 @@ internal sealed class DotNextConsensus : IConsensus
     }
 
     /// <inheritdoc/>
-    /// <remarks>DotNext stops replicating after an internal error, and callers would wait for ever.</remarks>
+    /// <remarks>DotNext stops replicating after an internal error. Without this check, callers would wait forever.</remarks>
     public string? FindFault()
     {
         try
@@ -98,7 +98,8 @@ internal sealed class DotNextConsensus : IConsensus
 
     public async Task ReplicateAsync(ReadOnlyMemory<byte> payload, IProposalWaiters callers)
     {
-        // A single member becomes leader without appending the initial entry that sets LeaderTerm, so use the log's term in that case.
+        // Use the log's term in a single-node group. LeaderTerm is not set there, because a sole member appends no initial entry when it
+        // becomes leader.
         ProposedEntry proposal = new(callers);
         CallersEntry entry = new(_context.Members.IsAlone ? _entries.Term : _log.LeaderTerm, payload, proposal);
         try
@@ -125,8 +126,8 @@ internal sealed class DotNextConsensus : IConsensus
     {
         if (_context.Members.IsAlone || !Leads)
             return;
-        // Read the commit index before the term. The leader of a later term has all committed entries, but that of an earlier term might
-        // not.
+        // Read the commit index before the term, in case the term changes in between. Pairing the index with a later term is safe, because
+        // later leaders have all committed entries. Pairing it with an earlier term is not.
         long commit = _entries.Commit;
         _node.Notices.Tell(new CommitNotice(_groupId, _entries.Term, commit));
     }
@@ -182,7 +183,7 @@ internal sealed class DotNextConsensus : IConsensus
 
     /// <summary>The heartbeat for another node, see <see cref="Heartbeats"/>.</summary>
     /// <param name="now">The current timestamp.</param>
-    /// <returns>Null: this node is not the leader, or the other node needs no heartbeat now.</returns>
+    /// <returns>The heartbeat, or null if this node is not the leader or no heartbeat is due.</returns>
     public Heartbeat? HeartbeatFor(long node, long now) =>
         _group.IsDue(node, now) && _log.LeaderTerm is var term && _entries.EndIn(term) is { } end
             ? new Heartbeat(_groupId, term, end.Last, end.Commit)
@@ -239,8 +240,8 @@ internal sealed class DotNextConsensus : IConsensus
         _group.OnAppendAsync(from, new AppendRequest(term, 0, 0, 0, []), cancellationToken);
 
     /// <summary>
-    /// The leader has compacted entries that this node needs. The leader repeats this message until the node has a snapshot, which it
-    /// fetches itself. Until then the node accepts no entries, but counts the message as a heartbeat.
+    /// Handles the leader's notice that this node needs a snapshot. The leader repeats the notice until the node has fetched one.
+    /// Meanwhile, the node accepts no entries, but treats each notice as a heartbeat.
     /// </summary>
     private async ValueTask<AppendReply> OnSnapshotAsync(long from, SnapshotNotice notice, CancellationToken cancellationToken)
     {

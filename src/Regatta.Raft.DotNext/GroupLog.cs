@@ -24,7 +24,9 @@ internal sealed class GroupLog(string shellDirectory, EntryLog entries, AppliedP
 
     public EntryLog Entries => entries;
 
-    /// <summary>Closes and deletes the base log, which would cost four files and two background tasks per table.</summary>
+    /// <summary>
+    /// Closes and deletes the unused log of the DotNext base class, which would cost four files and two background tasks per table.
+    /// </summary>
     public async ValueTask CloseShellAsync()
     {
         await DisposeAsync().ConfigureAwait(false);
@@ -90,12 +92,15 @@ internal sealed class GroupLog(string shellDirectory, EntryLog entries, AppliedP
         return index;
     }
 
-    /// <summary>Appends one entry from a leader, or continues the log after a snapshot up to <paramref name="startIndex"/>.</summary>
+    /// <summary>
+    /// Appends one entry from the leader. If the entry represents a snapshot, moves the start of the log past <paramref name="startIndex"/>
+    /// instead.
+    /// </summary>
     async ValueTask IAuditTrail<IRaftLogEntry>.AppendAsync<TEntry>(TEntry entry, long startIndex, CancellationToken token)
     {
         if (entry.IsSnapshot)
         {
-            // Snapshot files are transferred separately. The log skips entries only if the state on disk contains them.
+            // Snapshot files are transferred separately, so check that they are on disk before skipping the entries that they cover.
             if (flushed() < startIndex)
                 throw new InvalidOperationException(
                     $"Group {entries.Group}: the snapshot up to {startIndex} is not on this node's disk yet.");
@@ -143,8 +148,8 @@ internal sealed class GroupLog(string shellDirectory, EntryLog entries, AppliedP
     ValueTask IAuditTrail.WaitForApplyAsync(CancellationToken token) => progress.WaitForNextAsync(token);
 
     /// <summary>
-    /// Passes entries to DotNext: an empty list for an empty range, one snapshot entry if the range was compacted, else what
-    /// <see cref="EntryLog.Read"/> returns.
+    /// Reads a range of entries with <see cref="EntryLog.Read"/> and passes them to DotNext. A compacted range yields a single snapshot
+    /// entry, and an empty range yields an empty list.
     /// </summary>
     public ValueTask<TResult> ReadEntriesAsync<TResult>(
         ILogEntryConsumer<IRaftLogEntry, TResult> reader, long startIndex, long endIndex, CancellationToken token)

@@ -8,7 +8,9 @@ namespace Regatta.Raft.DotNext;
 // The leader's side of AppendEntries: sends entries to this member, and retries with earlier ones if it refuses them.
 internal sealed partial class GroupMember
 {
-    /// <summary>Maximum retries with earlier entries in one broadcast. Later broadcasts continue from there.</summary>
+    /// <summary>
+    /// How many times one broadcast retries a refused AppendEntries with earlier entries. The next broadcast continues where it stopped.
+    /// </summary>
     private const int MaxStepsBack = 16;
 
     private AppendDeadline? _deadline;
@@ -21,12 +23,12 @@ internal sealed partial class GroupMember
     /// <summary>Tracks when the member last confirmed this node as its leader.</summary>
     public FollowerContact Followed { get; } = new();
 
-    /// <summary>Timestamp of DotNext's last AppendEntries to this member; 0: never.</summary>
+    /// <summary>The timestamp of DotNext's last AppendEntries to this member, or 0 if there was none.</summary>
     public long AskedAt => Volatile.Read(ref _askedAt);
 
     /// <summary>
-    /// Whether the member needs a heartbeat: no request to it is in flight, and it got none in the last eighth of a heartbeat interval.
-    /// That time is short because a member that is skipped waits a full interval more.
+    /// Whether the member needs a heartbeat. It does unless a request is in flight, or was sent within the last eighth of a heartbeat
+    /// interval. The window is short because skipping a heartbeat leaves the member waiting for another full interval.
     /// </summary>
     /// <param name="now">The current timestamp.</param>
     public bool IsDue(long now) =>
@@ -34,9 +36,9 @@ internal sealed partial class GroupMember
             && context.Time.GetElapsedTime(Volatile.Read(ref _toldAt), now) >= context.Options.HeartbeatInterval / 8;
 
     /// <summary>
-    /// If the member refuses the entries, sends it the missing ones within the same broadcast. DotNext would wait for the next one, which
-    /// after a refusal begins only when all members have answered or timed out. A new leader's first message is always refused, so one
-    /// unresponsive member of three would block commits until its timeout.
+    /// Sends AppendEntries to the member, and retries at once with earlier entries if it refuses. DotNext would retry only after all
+    /// members have answered or timed out. Since a new leader's first message is always refused, one unresponsive member of three would
+    /// then block commits until it times out.
     /// </summary>
     public async Task<Result<ReplicationStatus>> AppendEntriesAsync<TEntry, TList>(
         long term, TList entries, long prevLogIndex, long prevLogTerm, long commitIndex, CancellationToken token)
@@ -53,8 +55,8 @@ internal sealed partial class GroupMember
             answer = await StepBackAsync(term, prevLogIndex, prevLogIndex + entries.Count, commitIndex, answer, token)
                 .ConfigureAwait(false);
         AppendReply reply = answer.Reply;
-        // Handle a higher term ourselves. DotNext checks only the first majority of replies, so a slower member with a higher term would
-        // never get a leader.
+        // Handle a higher term here, because DotNext ignores replies once it has a majority. Otherwise a slow member with a higher term
+        // would reject this leader forever.
         if (reply.Term > term)
             context.HeardOfTerm(nodeId, reply.Term);
         // Start another broadcast at once. Otherwise a lagging member would catch up by only one batch, or one retry, per heartbeat.
@@ -109,8 +111,8 @@ internal sealed partial class GroupMember
     }
 
     /// <summary>
-    /// The member's connection. Fails fast for a member that has stopped answering, until it is heard from again, because DotNext would
-    /// queue its requests and send them one by one.
+    /// Returns the member's connection. Throws while the member is unresponsive, because DotNext would otherwise build up a queue of
+    /// requests and send them one by one.
     /// </summary>
     /// <exception cref="MemberUnavailableException">The member is not connected, or has stopped answering.</exception>
     private IPeer Present()
@@ -144,9 +146,9 @@ internal sealed partial class GroupMember
     private bool IsSilent(IPeer other) => other.TimeSinceLastMessage >= AppendDeadline.Patience(context.Options);
 
     /// <summary>
-    /// Keeps a reply from counting towards a commit in two cases. The batch was truncated and there are more than three members: DotNext
-    /// commits by the median of the replies so far, which is then not a majority. Or the batch does not end in an entry of this term (Raft,
-    /// section 5.4.2).
+    /// Downgrades a successful reply if it must not count towards a commit. That applies if the batch does not end with an entry of the
+    /// current term (Raft, section 5.4.2). It also applies to a truncated batch in a group of more than three: DotNext commits the median
+    /// index of the replies so far, which a majority might not have.
     /// </summary>
     private HeartbeatResult Counted(HeartbeatResult result, bool isShort, bool isOfThisTerm) =>
         result == HeartbeatResult.ReplicatedWithLeaderTerm && ((isShort && context.MembersCount > 3) || !isOfThisTerm)
@@ -162,12 +164,12 @@ internal sealed partial class GroupMember
     }
 
     /// <summary>
-    /// A follower's latest successful AppendEntries reply, cached so that the leader can answer DotNext's queued, empty requests without
-    /// sending them. Sending them would make a slow follower lag ever more.
+    /// Caches a follower's latest successful AppendEntries reply. The leader uses it to answer DotNext's queued empty requests locally,
+    /// because sending them would put a slow follower even further behind.
     /// </summary>
     /// <remarks>
-    /// Only replies to entries that end in the leader's term are cached. Reuse is safe for a broadcast that ends before <c>Last</c>: it
-    /// began before the acknowledged request was sent, so the reply confirms both its entries and the leadership.
+    /// A reply is cached only if its request ended with an entry of the leader's term. It can be reused for any broadcast whose last index
+    /// is below <c>Last</c>. Such a broadcast began before the request was sent, so the reply confirms both its entries and the leadership.
     /// </remarks>
     private sealed record Acknowledgement(long Term, long Last, Result<ReplicationStatus> Answer)
     {

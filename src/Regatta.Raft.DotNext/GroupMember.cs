@@ -100,13 +100,13 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
     }
 
     /// <summary>
-    /// Not supported, because no quorum confirms DotNext's read barrier for followers. Followers use <see cref="PeerMethod.ReadIndex"/>
-    /// instead.
+    /// Not supported, because DotNext's read barrier for followers does not confirm leadership with a quorum. Followers use
+    /// <see cref="PeerMethod.ReadIndex"/> instead.
     /// </summary>
     public Task<long?> SynchronizeAsync(long commitIndex, CancellationToken token) =>
         throw new NotSupportedException("Followers read by ReadIndex.");
 
-    /// <summary>Not used: a leader hands over to a node that is ready, see <see cref="IConsensus.HandOverAsync"/>.</summary>
+    /// <summary>Not used. Leadership is transferred with <see cref="IConsensus.HandOverAsync"/> instead.</summary>
     public Task<bool> ResignAsync(CancellationToken token) => Task.FromResult(false);
 
     public ValueTask CancelPendingRequestsAsync() => default;
@@ -184,7 +184,7 @@ internal sealed record MemberContext(
     /// <summary>Called before this node starts an election; true postpones it.</summary>
     public Func<bool> DefersElection { get; init; } = static () => false;
 
-    /// <summary>Called with a member (first argument) that has a later term (second) than this leader or candidate.</summary>
+    /// <summary>Called when a member reports a higher term than this node's. The arguments are the member's node id and its term.</summary>
     public Action<long, long> HeardOfTerm { get; init; } = static (_, _) => { };
 
     public VoteTallies PreVotes { get; } = new(MembersCount);

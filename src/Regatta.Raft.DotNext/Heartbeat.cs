@@ -25,7 +25,9 @@ internal readonly record struct Heartbeat(long Group, long Term, long Last, long
 }
 
 /// <summary>A follower's answer to one group's <c>Heartbeat</c>.</summary>
-/// <param name="Term">The follower's term; 0: no answer, because the group is not running on that node, is stopping, or is busy.</param>
+/// <param name="Term">
+/// The follower's term, or 0 if the group could not answer because it is busy, stopping, or not running on that node.
+/// </param>
 /// <param name="IsAccepted">The follower accepts the sender as leader and has the leader's last entry.</param>
 internal readonly record struct HeartbeatReply(long Term, bool IsAccepted)
 {

@@ -30,7 +30,7 @@ internal sealed class Heartbeats
             sender.Send(led, now);
     }
 
-    /// <summary>Hands another node's heartbeats to the groups that they concern.</summary>
+    /// <summary>Passes each heartbeat received from another node to its Raft group.</summary>
     /// <param name="find">Returns the group with the given id, or null if it is not running on this node.</param>
     /// <param name="patience">
     /// How long to wait for the groups. A slower group gets an empty reply, so that it does not delay the others.

@@ -3,8 +3,8 @@ using Regatta.RaftLog.Log;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>
-/// Detects a leader whose replication has stopped: its log is synced, but it commits nothing and sends no AppendEntries. A leader that
-/// still sends them may be waiting for a follower. Not thread-safe.
+/// Detects a leader whose replication has stalled: its log is synced, but it commits nothing and sends no AppendEntries. A leader that is
+/// still sending does not count as stalled, because it might just be waiting for a follower. Not thread-safe.
 /// </summary>
 internal sealed class StallDetector(EntryLog log, TimeSpan patience, TimeProvider time)
 {

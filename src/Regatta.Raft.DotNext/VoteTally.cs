@@ -3,8 +3,8 @@ using System.Diagnostics.CodeAnalysis;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>
-/// Counts the answers to a candidate's vote or pre-vote requests, and cancels the remaining requests once the outcome is certain; those
-/// members count as unavailable. DotNext waits for all answers, so one hung node would otherwise use up every election's time. Thread-safe.
+/// Counts the replies to a candidate's vote or pre-vote requests. Once the outcome is certain, cancels the remaining requests and treats
+/// those members as unavailable. DotNext waits for all replies, so one hung node would otherwise make every election time out. Thread-safe.
 /// </summary>
 [SuppressMessage("Design", "CA1001", Justification = "A source without a timer holds no resources.")]
 internal sealed class VoteTally(int members)
@@ -18,7 +18,7 @@ internal sealed class VoteTally(int members)
     /// <summary>Cancelled when the outcome is certain.</summary>
     public CancellationToken Decided => _decided.Token;
 
-    /// <returns>False: the member was asked already, so a new election has begun.</returns>
+    /// <returns>False if the member has already been asked for its vote, which means that this request belongs to a new election.</returns>
     public bool TryAsk(long nodeId)
     {
         lock (_gate)
@@ -43,7 +43,8 @@ internal sealed class VoteTally(int members)
 }
 
 /// <summary>
-/// Holds the current <c>VoteTally</c> for a group's votes or pre-votes, and starts a new one when a member is asked again. Thread-safe.
+/// Holds the <c>VoteTally</c> of a group's current vote or pre-vote. A second request to the same member indicates a new election, and
+/// starts a new tally. Thread-safe.
 /// </summary>
 internal sealed class VoteTallies(int members)
 {

@@ -8,22 +8,22 @@ public enum GroupFailure
 {
     None = 0,
 
-    /// <summary>No leader is known or this node cannot reach it; nothing happened, trying again is safe.</summary>
+    /// <summary>No leader is known, or this node cannot reach it. The request had no effect and is safe to retry.</summary>
     NoLeader,
 
-    /// <summary>Queues are full; nothing happened, try again later.</summary>
+    /// <summary>The queues are full. The request had no effect and can be retried later.</summary>
     Overloaded,
 
     /// <summary>
-    /// Free disk space is below the low-water mark, and the command may add data; nothing happened, writes resume by
-    /// themselves when there is room.
+    /// The command could add data, and free disk space is below the low-water mark. The request had no effect. Writes resume automatically
+    /// when there is enough space.
     /// </summary>
     DiskFull,
 
-    /// <summary>The group or the node is stopping or has stopped; nothing happened.</summary>
+    /// <summary>The group or the node is stopping or has stopped. The request had no effect.</summary>
     Stopped,
 
-    /// <summary>The command may or may not have been (or may yet be) applied.</summary>
+    /// <summary>The outcome is unknown. The command might have been applied, or might still be applied later.</summary>
     Unknown,
 
     /// <summary>The caller cancelled or its deadline passed before anything happened.</summary>

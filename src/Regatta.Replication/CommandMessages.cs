@@ -11,14 +11,16 @@ using WireEpoch = Regatta.Protocol.Mvcc.SiteEpoch;
 namespace Regatta.Replication;
 
 /// <summary>
-/// Converts commands to and from the protobuf messages of replication between sites. Byte strings wrap the original memory, and keys and
-/// values are slices of the message: nothing is copied. Pure and thread-safe.
+/// Converts commands to and from the protobuf messages used for replication between sites. Keys and values are not copied, so the result
+/// shares memory with the input. Pure and thread-safe.
 /// </summary>
 public static class CommandMessages
 {
     private static readonly ByteString FromHereOn = ByteString.CopyFrom(0);
 
-    /// <param name="command">A command of the changelog: without compares, ranges and requests for previous records.</param>
+    /// <param name="command">
+    /// A command read from the changelog. Such commands contain no compares, range reads or requests for previous values.
+    /// </param>
     public static Command Of(ByteString table, RevisedCommand command)
     {
         Command message = new() { Table = table, LeaderIndex = (ulong)command.Revision };
@@ -106,7 +108,9 @@ public static class CommandMessages
         ? new Guid(id.Span, bigEndian: true)
         : throw new InvalidDataException("an id in a message of another site does not have 16 bytes");
 
-    /// <summary>The range end of a request, the inverse of <see cref="KeyRange.FromWire"/>.</summary>
+    /// <summary>
+    /// Returns the <c>range_end</c> field that encodes a key range. This is the inverse of <see cref="KeyRange.FromWire"/>.
+    /// </summary>
     public static ByteString End(KeyRange range) => range.Kind switch
     {
         KeyRangeKind.Single => ByteString.Empty,

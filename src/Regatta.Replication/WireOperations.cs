@@ -11,7 +11,7 @@ namespace Regatta.Replication;
 /// </summary>
 public static class WireOperations
 {
-    /// <returns>Null: the message has no known operation.</returns>
+    /// <returns>The converted operation, or null if the message contains no known operation.</returns>
     public static TxnOp? Operation(RequestOp operation)
     {
         ArgumentNullException.ThrowIfNull(operation);

@@ -53,8 +53,10 @@ public sealed class CertificateAuthority : IDisposable
 
     /// <summary>Issues a certificate with a new key.</summary>
     /// <param name="name">The common name, which identifies the certificate's holder.</param>
-    /// <param name="hosts">Names and numeric addresses of a node. Empty for a client, which then cannot pose as a node.</param>
-    /// <param name="group">The organization, which access rules call a group; empty: none.</param>
+    /// <param name="hosts">
+    /// A node's host names and IP addresses. Leave it empty for a client, so that the client cannot pose as a node.
+    /// </param>
+    /// <param name="group">The certificate's organization, which access rules treat as a group. Can be empty.</param>
     /// <returns>Certificate and key in PEM format.</returns>
     public (string Certificate, string Key) Issue(
         string name, IReadOnlyCollection<string> hosts, DateTimeOffset now, TimeSpan lifetime, string group = "")

@@ -1,21 +1,24 @@
 namespace Regatta.Security;
 
 /// <summary>
-/// Paths of the PEM files with a process's TLS certificate, its key and the CAs that it trusts. Immutable; equal if the paths are.
+/// The paths of the PEM files that hold a process's TLS certificate, private key and trusted CAs. Immutable, and compared by path.
 /// </summary>
 public sealed record CertificateFiles
 {
-    /// <summary>The certificate, followed by intermediate ones if there are any. Empty: none.</summary>
+    /// <summary>
+    /// The file with the certificate, followed by any intermediate certificates. Empty if the process has no certificate.
+    /// </summary>
     public string Certificate { get; init; } = "";
 
-    /// <summary>The certificate's private key, not encrypted. Empty: none.</summary>
+    /// <summary>The file with the certificate's unencrypted private key. Empty if the process has no certificate.</summary>
     public string Key { get; init; } = "";
 
     /// <summary>The file with the CA certificates to trust. If empty, the operating system's CAs are trusted.</summary>
     public string Authorities { get; init; } = "";
 
     /// <summary>
-    /// The CAs of nodes that have joined with a token, in addition to <see cref="Authorities"/>. Empty: a server refuses such nodes.
+    /// The file with the CAs that certify nodes that join with a token. They are trusted in addition to <see cref="Authorities"/>. If
+    /// empty, the server refuses such nodes.
     /// </summary>
     public string JoinAuthorities { get; init; } = "";
 }

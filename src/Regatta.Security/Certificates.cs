@@ -40,10 +40,10 @@ public sealed class Certificates
     /// <summary>The certificates in <see cref="CertificateFiles.JoinAuthorities"/>, in PEM format.</summary>
     public string JoinAuthorities => Pem(_joinAuthorities);
 
-    /// <summary>This process's certificate; null: it has none.</summary>
+    /// <summary>This process's certificate, or null if it has none.</summary>
     public X509Certificate2? Certificate => _own?.TargetCertificate;
 
-    /// <summary>When this process's certificate expires; null: it has none.</summary>
+    /// <summary>When this process's certificate expires, or null if it has no certificate.</summary>
     public DateTimeOffset? NotAfter => _own is null ? null : new DateTimeOffset(_own.TargetCertificate.NotAfter.ToUniversalTime());
 
     /// <summary>Reads the files.</summary>
@@ -166,11 +166,12 @@ public sealed class Certificates
     private bool IsJoinAuthority(X509Certificate2 authority) =>
         _joinAuthorities.Any(known => known.GetPublicKey().AsSpan().SequenceEqual(authority.GetPublicKey()));
 
-    /// <summary>
-    /// Returns why a peer's certificate is refused, or null. Beyond the usual checks, the join CA can only certify nodes that joined with a
-    /// token, and such a node cannot connect as an ordinary client, even if its CA is listed as a main CA.
-    /// </summary>
+    /// <summary>Returns why a peer's certificate is refused, or null if it is accepted.</summary>
     /// <param name="expected">The expected server name, or null if the peer is the client.</param>
+    /// <remarks>
+    /// Two rules apply beyond the usual TLS checks. The join CA is trusted only for certificates that were issued for a join token.
+    /// Conversely, a server accepts such a certificate only from a join CA, so that a joined node cannot connect as an ordinary client.
+    /// </remarks>
     private string? Problem(X509Certificate? certificate, X509Chain? chain, SslPolicyErrors errors, string? expected)
     {
         if (RemoteCertificate.Problem(certificate, chain, errors, expected) is { } problem)

@@ -1,10 +1,13 @@
 namespace Regatta.Server;
 
 /// <summary>
-/// Why a call failed. The general kinds have the names and numbers of the canonical status codes. A specific kind is a case of a general
-/// one (see <see cref="ServerError.General"/>) that a protocol or a caller must tell from the others. The numbers are sent between nodes.
-/// Clients get the names as reasons, such as TABLE_NOT_FOUND, so never rename one. The summaries go into docs/reference/api-errors.md.
+/// Why a call failed. The general kinds match the gRPC status codes in name and number. Each specific kind refines a general one (see
+/// <see cref="ServerError.General"/>), for protocols or callers that need the distinction.
 /// </summary>
+/// <remarks>
+/// Never rename or renumber a kind: clients receive the names, such as TABLE_NOT_FOUND, and nodes exchange the numbers. The summaries are
+/// published in docs/reference/api-errors.md.
+/// </remarks>
 internal enum ErrorKind
 {
     Cancelled = 1,
@@ -23,7 +26,9 @@ internal enum ErrorKind
     Unimplemented = 12,
     Internal = 13,
 
-    /// <summary>The call had no effect and can be repeated. Never for a write that may have been applied: clients retry on it.</summary>
+    /// <summary>
+    /// The call had no effect and is safe to retry. Clients retry on this error, so never use it for a write that might have been applied.
+    /// </summary>
     Unavailable = 14,
     DataLoss = 15,
     Unauthenticated = 16,

@@ -5,8 +5,9 @@ namespace Regatta.Server;
 /// Regatta has none, so the node that founds the follower site generates one.
 /// </summary>
 /// <remarks>
-/// The id is a version 8 UUID, whereas our own leader sites generate version 4, so the id shows whether the original leader site ran Go
-/// Regatta. It is written once, with the node's identity, and is part of every table's identity. Promotion does not change it.
+/// These ids are version 8 UUIDs, while Regatta leader sites generate version 4. The version therefore shows whether the original leader
+/// site ran Go Regatta. The id is stored with the node's identity and is part of every table's identity. It never changes, even after a
+/// promotion.
 /// </remarks>
 internal static class GoHistory
 {

@@ -16,7 +16,7 @@ internal sealed class NextChange
     private readonly List<(ITableGroup Group, long Revision)> _groups = [];
 
     /// <summary>
-    /// The polling interval for changes that a Raft group does not signal, such as a snapshot that does not raise its revision.
+    /// How often to poll for changes that a Raft group does not signal, such as installing a snapshot that does not increase the revision.
     /// </summary>
     public static TimeSpan Unsignalled { get; } = TimeSpan.FromSeconds(1);
 

@@ -1,6 +1,9 @@
 namespace Regatta.Server;
 
-/// <summary>The names of a staged table's companions: <c>TABLE@draft</c>, and <c>TABLE@RING</c> for each ring.</summary>
+/// <summary>
+/// Builds and parses the names of the tables that belong to a staged table: <c>TABLE@draft</c> for its draft, and <c>TABLE@RING</c> for
+/// each ring.
+/// </summary>
 internal static class StagedName
 {
     public const string Draft = "draft";
@@ -11,7 +14,7 @@ internal static class StagedName
 
     public static string RingOf(string table, string ring) => table + Separator + ring;
 
-    /// <summary>The staged table of a draft or ring. Any other name is returned unchanged.</summary>
+    /// <summary>Returns the name of the staged table that a draft or ring belongs to. Any other name is returned unchanged.</summary>
     public static string TableOf(string name) => name.IndexOf(Separator, StringComparison.Ordinal) is >= 0 and var at ? name[..at] : name;
 
     public static bool IsCompanion(string name) => name.Contains(Separator, StringComparison.Ordinal);
@@ -20,6 +23,6 @@ internal static class StagedName
 
     public static bool IsRing(string name) => IsCompanion(name) && !IsDraft(name);
 
-    /// <summary>As <see cref="TableName.Problem"/>, but also allows a draft.</summary>
+    /// <summary>Validates a name like <see cref="TableName.Problem"/>, but also accepts <c>TABLE@draft</c>.</summary>
     public static string? Problem(string name) => TableName.Problem(IsDraft(name) ? TableOf(name) : name);
 }

@@ -4,8 +4,8 @@ using System.Text;
 namespace Regatta.Server;
 
 /// <summary>
-/// Rules for table names: 1 to 128 characters of A-Z a-z 0-9 . _ -, the first one a letter or digit. Such names can be used unchanged in
-/// metrics, file names, URLs and key prefixes, and never contain /, the separator in the keys of the system table that lists the tables.
+/// Validates table names. A name has 1 to 128 characters from <c>A-Z a-z 0-9 . _ -</c>, and starts with a letter or digit. Such names need
+/// no escaping in metrics, file names, URLs or key prefixes. They never contain a slash, which is the separator in catalogue keys.
 /// </summary>
 internal static class TableName
 {

@@ -23,8 +23,8 @@ public sealed record OpenFileLimit(long Files)
     private const int OfNode = 400;
 
     /// <summary>
-    /// The configured maximum number of tables. A higher value leaves each table fewer open SST files. 0 allows as many tables as can keep
-    /// 10 SST files open each.
+    /// The configured maximum number of tables. The higher it is, the fewer SST files each table can keep open. If it is 0, the maximum is
+    /// chosen so that each table can keep 10 SST files open.
     /// </summary>
     public int WantedTables { get; init; }
 
@@ -41,7 +41,7 @@ public sealed record OpenFileLimit(long Files)
     /// <summary>The maximum number of files that RocksDB keeps open for the Raft log, which all groups share.</summary>
     public int FilesOfLog => Files >= 16_384 ? 256 : 64;
 
-    /// <summary>Data files that every table may keep open. Others are opened when they are read.</summary>
+    /// <summary>The number of SST files that each table is allowed to keep open. Any further files are opened on demand.</summary>
     internal int DataFilesPerTable => PerTable - FixedPerTable;
 
     private long Shared => Files - OfNode;
@@ -55,8 +55,8 @@ public sealed record OpenFileLimit(long Files)
     public OpenFileLimit DividedAmong(int nodes) => this with { Files = Files / nodes };
 
     /// <summary>
-    /// The file descriptors reserved for tables that do not exist yet, which open tables can borrow. Capped at <see cref="Connections"/>,
-    /// so that if more tables are created, only connections can run short of descriptors, never tables.
+    /// Returns how many file descriptors the open tables can borrow from the reserve for future tables. The number is capped at
+    /// <see cref="Connections"/>, so that any shortage after more tables are created affects only connections, never tables.
     /// </summary>
     internal long SpareFiles(int openTables) => Math.Min(Connections, Shared - Connections - ((long)openTables * PerTable));
 }

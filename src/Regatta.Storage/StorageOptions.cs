@@ -10,7 +10,7 @@ public sealed record StorageOptions
 
     public static StorageOptions Default { get; } = new();
 
-    /// <summary>Bytes of file blocks kept uncompressed in memory, index and filter blocks included. 1 MiB to 1 TiB.</summary>
+    /// <summary>The size of the cache of uncompressed blocks, including index and filter blocks. 1 MiB to 1 TiB.</summary>
     public long BlockCacheBytes { get; init; } = 32 * MiB;
 
     /// <summary>
@@ -25,13 +25,13 @@ public sealed record StorageOptions
     /// </summary>
     public long TableWriteBufferBytes { get; init; } = 8 * MiB;
 
-    /// <summary>Bytes of a data block in a file, which an uncached point read has to read. 1 KiB to 1 MiB.</summary>
+    /// <summary>The size of a data block in an SST file. A point read that misses the cache reads a whole block. 1 KiB to 1 MiB.</summary>
     public int BlockBytes { get; init; } = 8 << 10;
 
     /// <summary>Bits per key of the Bloom filters, which avoid disk reads for absent keys. 10 gives 1 % false positives. 1 to 30.</summary>
     public int FilterBitsPerKey { get; init; } = 10;
 
-    /// <summary>Threads that compact, shared by all tables (and by all nodes of this process). 1 to 64.</summary>
+    /// <summary>The number of compaction threads, shared by all tables and nodes in this process. 1 to 64.</summary>
     public int CompactionThreads { get; init; } = 2;
 
     /// <summary>The number of flush threads, shared by all tables and nodes in this process. 1 to 64.</summary>
@@ -41,7 +41,8 @@ public sealed record StorageOptions
     public OpenFileLimit OpenFiles { get; init; } = OpenFileLimit.OfProcess();
 
     /// <summary>
-    /// Bytes of changelog between two entries of its sparse index. This is the granularity of compaction by size or age. 1 KiB to 1 GiB.
+    /// How many bytes of changelog are written between two entries of its sparse index. Compaction by size or age works in steps of this
+    /// size. 1 KiB to 1 GiB.
     /// </summary>
     public long ChangelogMarkBytes { get; init; } = MiB;
 

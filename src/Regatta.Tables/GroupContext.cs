@@ -42,20 +42,20 @@ internal sealed record GroupContext(
     /// <summary>Called with a group's id after a commit or a membership change. May run on any thread and must be cheap.</summary>
     public Action<long> Changed { get; init; } = static _ => { };
 
-    /// <summary>Completes when a table may add to the node's memtables again.</summary>
+    /// <summary>Returns a task that completes when the node's memtables have room for more writes.</summary>
     public Func<Task> Throttle { get; init; } = static () => Task.CompletedTask;
 
     /// <summary>Called with a group's id after its leader has changed. May run on any thread and must be cheap.</summary>
     public Action<long> LeaderChanged { get; init; } = static _ => { };
 }
 
-/// <summary>A Raft group's request that this node fetch a snapshot for it, with a log index of at least <c>LeastIndex</c>.</summary>
-/// <param name="LeaderNodeId">The leader to fetch from; 0: any node that has the snapshot.</param>
+/// <summary>A Raft group's request to fetch a snapshot whose log index is at least <c>LeastIndex</c>.</summary>
+/// <param name="LeaderNodeId">The leader to fetch from, or 0 to use any node that has the snapshot.</param>
 internal readonly record struct SnapshotNeed(long GroupId, long LeaderNodeId, long LeastIndex)
 {
     /// <summary>
-    /// Whether this node's copy has diverged from the leader's history, and so must be replaced even by a snapshot with a lower index.
-    /// LeastIndex is ignored if the leader does not reach that index in time.
+    /// Whether this node's copy has diverged from the leader's. If so, the snapshot replaces the copy even if the copy has a higher index.
+    /// After a timeout, a snapshot below <c>LeastIndex</c> is accepted too.
     /// </summary>
     public bool IsOtherHistory { get; init; }
 }

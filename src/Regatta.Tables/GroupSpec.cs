@@ -23,12 +23,12 @@ public sealed record GroupSpec(long GroupId, string Name, Incarnation Incarnatio
     public bool IsServedUncompared { get; init; }
 
     /// <summary>
-    /// Whether each change is flushed within about a second in a multi-node site. After a crash, the node then has the change without
-    /// waiting for a leader to report the commit index. Meant for tables that rarely change.
+    /// Whether to flush each change within about a second. After a crash, the node then sees the change at once, without waiting for a
+    /// leader to confirm that it was committed. Meant for tables that rarely change. Ignored on single-node sites.
     /// </summary>
     public bool FlushesAtOnce { get; init; }
 
-    /// <summary>The changelog is compacted by its size only, not by age.</summary>
+    /// <summary>Whether the changelog is compacted only by size, and never by age.</summary>
     public bool KeepsOldChanges { get; init; }
 
     /// <summary>

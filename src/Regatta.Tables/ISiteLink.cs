@@ -5,7 +5,7 @@ namespace Regatta.Tables;
 /// <summary>Lets the layers above the Raft groups send requests to the other nodes of the site. Thread-safe.</summary>
 public interface ISiteLink
 {
-    /// <summary>All nodes' ids, this one's included, ascending.</summary>
+    /// <summary>The ids of all nodes, including this one, in ascending order.</summary>
     ImmutableArray<long> Nodes { get; }
 
     /// <summary>Returns the HOST:PORT at which the other nodes reach the given node, or an empty string if it is unknown.</summary>
@@ -14,11 +14,11 @@ public interface ISiteLink
     /// <summary>One description for each node that is currently unreachable, with its address and the reason.</summary>
     ImmutableArray<string> Unreachable { get; }
 
-    /// <summary>Sends a request of a higher layer to another node. At most 15 MiB each way.</summary>
+    /// <summary>Sends a request to another node and returns its reply. The request and the reply are each limited to 15 MiB.</summary>
     /// <exception cref="IOException">The node is not reachable, or failed to answer; the message says which and why.</exception>
     Task<ReadOnlyMemory<byte>> AskAsync(long nodeId, ReadOnlyMemory<byte> question, CancellationToken cancellationToken);
 
-    /// <summary>Sets the handler for requests of other nodes. Before that they get the error "the node is starting".</summary>
+    /// <summary>Sets the handler for requests from other nodes. Until it is set, requests fail with "the node is starting".</summary>
     void AnswerBy(Func<ReadOnlyMemory<byte>, CancellationToken, Task<ReadOnlyMemory<byte>>> answer);
 }
 

@@ -24,16 +24,16 @@ public interface ITableGroup : IAsyncDisposable
     ValueTask<ProposalOutcome> ProposeAsync(TableCommand command, CancellationToken cancellationToken);
 
     /// <summary>
-    /// After success, <see cref="Reader"/> shows at least every write that was acknowledged before the call on any node of the site
-    /// (linearizable read). Concurrent calls share one leadership check.
+    /// Prepares a linearizable read: waits until <see cref="Reader"/> shows every write that any node of the site acknowledged before this
+    /// call. Concurrent calls share one leadership check.
     /// </summary>
     ValueTask<BarrierOutcome> ReadBarrierAsync(CancellationToken cancellationToken);
 
     /// <summary>
-    /// Timestamp of the last time at which a quorum is known to have followed this leader, about one heartbeat ago: everything committed
-    /// before it, by any node, is in <see cref="Reader"/> now. Sends no message, unlike <see cref="ReadBarrierAsync"/>.
+    /// Returns the timestamp at which a quorum last confirmed this node as leader, usually about one heartbeat ago. On return,
+    /// <see cref="Reader"/> shows everything committed before that time. Unlike <see cref="ReadBarrierAsync"/>, this sends no messages.
     /// </summary>
-    /// <returns>Null: this node is not the leader, or cannot confirm it.</returns>
+    /// <returns>The timestamp, or null if this node is not the leader or cannot confirm its leadership.</returns>
     /// <exception cref="OperationCanceledException">Cancelled before all committed entries were applied here.</exception>
     /// <exception cref="TableClosedException">The group has stopped.</exception>
     ValueTask<long?> LastQuorumContactAsync(CancellationToken cancellationToken);
@@ -67,10 +67,10 @@ public interface ITableGroup : IAsyncDisposable
     /// </summary>
     long Term { get; }
 
-    /// <summary>The leader as this node knows it, 0 when it knows none; as cheap as <see cref="Term"/>.</summary>
+    /// <summary>The leader's node id, or 0 if this node knows of no leader. Cheap enough to read on every request.</summary>
     long LeaderNodeId { get; }
 
-    /// <summary>The group's failure; null if it works. As cheap as <see cref="Term"/>.</summary>
+    /// <summary>The reason why the group has failed, or null if it is healthy. Cheap enough to read on every request.</summary>
     string? Fault { get; }
 
     /// <summary>

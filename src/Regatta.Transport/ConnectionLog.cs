@@ -2,11 +2,11 @@ using Microsoft.Extensions.Logging;
 
 namespace Regatta.Transport;
 
-/// <summary>
-/// Logs for the operator when connections to other nodes open, close or fail. A failure is logged only when its reason changes, because
-/// dialling is retried for ever, and at most <c>LinesPerMinute</c> times a minute, so that unknown clients cannot flood the log.
-/// Thread-safe.
-/// </summary>
+/// <summary>Logs when connections to other nodes open, close or fail. Thread-safe.</summary>
+/// <remarks>
+/// Dialling is retried forever, so a failure is logged only when its reason changes. Failures are also limited to <c>LinesPerMinute</c>, so
+/// that unknown clients cannot flood the log.
+/// </remarks>
 internal sealed partial class ConnectionLog(ILogger logger, TimeProvider time)
 {
     /// <summary>The rate limit for failure log lines. Each member has its own limit, and all unknown clients share one.</summary>
@@ -33,10 +33,10 @@ internal sealed partial class ConnectionLog(ILogger logger, TimeProvider time)
 
     /// <param name="nodeId">The member's node id, or null for an unknown client.</param>
     /// <param name="isDialled">
-    /// True for an outgoing connection. The two directions are tracked separately, because dialling a member can fail while an impostor
-    /// with its id dials this node.
+    /// True for an outgoing connection. Each direction is tracked separately, because both can fail at once: a member can be unreachable
+    /// while an impostor connects with its id.
     /// </param>
-    /// <param name="reason">The failure, worded to follow "it" in the log line, for example "is refused: ...".</param>
+    /// <param name="reason">The failure as a phrase without a subject, such as "is refused: ...".</param>
     public void NoConnection(long? nodeId, bool isDialled, string address, string reason)
     {
         int leftOut;

@@ -14,11 +14,11 @@ namespace Regatta.Transport;
 /// </param>
 internal sealed record HandshakeOutcome(long? NodeId, string? Reason);
 
-/// <summary>
-/// Authenticates a new connection between two nodes in three messages: <see cref="Hello"/>, <see cref="Welcome"/>, and a final proof that
-/// the hello was not a replay. Nodes prove their membership with the <see cref="SiteKey"/>, the site's shared secret. The reason for a
-/// refusal is logged by this node, and sent only to a peer that has proved its membership.
-/// </summary>
+/// <summary>Authenticates a new connection between two nodes, using the site's shared secret, the <see cref="SiteKey"/>.</summary>
+/// <remarks>
+/// The handshake has three messages: <see cref="Hello"/>, <see cref="Welcome"/>, and a final proof that the hello was not a replay. When
+/// this node refuses a peer, it logs the reason. It tells the peer the reason only if the peer has proved its membership.
+/// </remarks>
 internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
 {
     /// <summary>The maximum size of a handshake message, including one that carries a refusal reason.</summary>

@@ -14,7 +14,9 @@ internal interface IPeer
     /// <summary>Identifies the current connection, and changes when the peer reconnects or restarts. Null while disconnected.</summary>
     object? Connection { get; }
 
-    /// <summary>Time since the last message from the node over this connection; <see cref="TimeSpan.MaxValue"/> without one.</summary>
+    /// <summary>
+    /// The time since the peer's last message on the current connection, or <see cref="TimeSpan.MaxValue"/> while disconnected.
+    /// </summary>
     TimeSpan TimeSinceLastMessage { get; }
 
     /// <summary>
@@ -69,10 +71,10 @@ internal enum PeerMethod : byte
     Propose = 5,
     ReadIndex = 6,
 
-    /// <summary>To the leader: transfer the leadership to a node.</summary>
+    /// <summary>Asks the leader to transfer its leadership to a given node.</summary>
     Transfer = 7,
 
-    /// <summary>From the leader: start an election now.</summary>
+    /// <summary>Sent by the leader to make the receiver start an election at once.</summary>
     Campaign = 8,
 
     /// <summary>Asks the leader whether its history of a table matches the caller's at a given point.</summary>

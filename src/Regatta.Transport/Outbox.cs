@@ -4,9 +4,12 @@ using System.Text;
 namespace Regatta.Transport;
 
 /// <summary>
-/// Queues the outgoing requests and replies of one connection, and tracks the calls that await a reply. One lock guards everything, also
-/// while a frame is copied, so that the buffer of a cancelled call is never read. Thread-safe; one writer takes the frames.
+/// Queues the outgoing requests and replies of one connection, and tracks the calls that await a reply. Thread-safe, but only one write
+/// loop may take frames.
 /// </summary>
+/// <remarks>
+/// A single lock guards all state. It is held while a frame is copied, so that a call's buffer is never read after the call is cancelled.
+/// </remarks>
 internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
 {
     /// <summary>Once this many Raft groups have flow-control state, the state of idle groups is dropped.</summary>
@@ -96,12 +99,14 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
     }
 
     /// <summary>
-    /// Sends a one-way message, or drops it if the connection is down. Callers already batch these messages, so an idle connection sends
-    /// each at once on the caller's thread, without blocking.
+    /// Sends a one-way message without blocking, or drops it if the connection is down. If the connection is idle, the message is sent at
+    /// once on the caller's thread. Waiting for more messages would not help, because callers already batch them.
     /// </summary>
     public void Post(PeerMethod method, ReadOnlyMemory<byte> message) => Reply(FrameKind.Message, 0, 0, method, message);
 
-    /// <summary>Queues a reply, or drops it if the connection is down. The peer's limit of open requests bounds the queue.</summary>
+    /// <summary>
+    /// Queues a reply, or drops it if the connection is down. Replies cannot pile up, because the peer limits its requests in flight.
+    /// </summary>
     public void Reply(FrameKind kind, long group, uint id, PeerMethod method, ReadOnlyMemory<byte> body)
     {
         TaskCompletionSource<bool>? wake;
@@ -165,8 +170,8 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
 
     /// <summary>Writes the next frame, if there is one.</summary>
     /// <param name="ready">
-    /// Set if no frame is queued: a task that completes on the thread that queues the next frame. If its result is false, the write loop
-    /// must yield that thread before it writes.
+    /// If there is nothing to write, receives a task that completes when a frame is queued. The write loop then resumes on the thread that
+    /// queued the frame. The task's result is true if the loop may write on that thread, and false if it must yield first.
     /// </param>
     public bool TryWrite(IBufferWriter<byte> output, out int bytes, out Task<bool>? ready)
     {
@@ -192,7 +197,9 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
         }
     }
 
-    /// <summary>Fails new calls as not sent, so that callers can repeat them on the next connection. Pending calls go on.</summary>
+    /// <summary>
+    /// Rejects new calls without sending them, so that they can safely be retried on the next connection. Pending calls are not affected.
+    /// </summary>
     public void RefuseCalls(string reason)
     {
         lock (_gate)

@@ -15,7 +15,8 @@ internal sealed class OutgoingMessage(FrameKind kind, long group, uint id, PeerM
     public OutgoingCall? Call => call;
 
     /// <summary>
-    /// Returns the next frame. An abandoned message ends with a frame that says so, or is not sent at all if it has not begun.
+    /// Gets the message's next frame. If the message was cancelled partway, this is a final <c>Abandoned</c> frame. If it was cancelled
+    /// before its first frame, nothing is sent.
     /// </summary>
     /// <returns>Whether there is a frame to write.</returns>
     public bool TryNext(int frameBytes, out Frame frame, out ReadOnlyMemory<byte> piece)

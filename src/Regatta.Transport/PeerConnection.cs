@@ -11,8 +11,8 @@ internal sealed class PeerConnection : IDisposable
 {
     private const int UnflushedBytes = 256 << 10;
 
-    // How long pending calls get to finish before an untrusted connection is closed. It is shorter than an election timeout, because new
-    // calls are refused meanwhile, including any that carry Raft heartbeats.
+    // How long pending calls get to finish once the peer's certificate is no longer trusted. New calls, including Raft heartbeats, are
+    // refused during this time, so it must be shorter than an election timeout.
     private static readonly TimeSpan DrainTime = TimeSpan.FromMilliseconds(500);
 
     private readonly PeerSocket _socket;
@@ -54,7 +54,7 @@ internal sealed class PeerConnection : IDisposable
     }
 
     /// <summary>
-    /// Completes when the connection is closed and its loops have ended. Handlers of its requests are cancelled and may still run.
+    /// Runs the connection until it is closed and its loops have ended. Handlers of incoming requests are then cancelled, but not awaited.
     /// </summary>
     /// <param name="untrusted">
     /// Completes when the CA of the peer's certificate is no longer trusted. Null if the connection has no TLS.

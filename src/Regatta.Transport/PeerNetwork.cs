@@ -51,8 +51,8 @@ internal sealed class PeerNetwork : IAsyncDisposable
     private SemaphoreSlim Turn { get; } = new(1);
 
     /// <summary>
-    /// A connection was opened or closed. Events may arrive out of order: read the peer's current state. Handlers must be fast and must not
-    /// throw.
+    /// Raised when a connection opens or closes. Events can arrive out of order, so handlers should read the peer's current state. They
+    /// must be fast and must not throw.
     /// </summary>
     public event Action<PeerLink>? PeerChanged;
 
@@ -67,7 +67,7 @@ internal sealed class PeerNetwork : IAsyncDisposable
     /// <summary>The link to another node. For a node that is not a member, returns a link that never connects.</summary>
     public PeerLink this[long nodeId] => _links.TryGetValue(nodeId, out PeerLink? link) ? link : NewLink(nodeId);
 
-    /// <summary>Describes each disconnected peer for messages: its id, its address and why it is not connected.</summary>
+    /// <summary>A description of each disconnected peer, with its id, its address and the reason why it is not connected.</summary>
     public ImmutableArray<string> Unreachable =>
     [
         .. _links.Values.Where(link => !link.IsConnected).OrderBy(link => link.NodeId).Select(

@@ -32,7 +32,7 @@ internal sealed record PeerNetworkOptions
     /// </summary>
     public required Func<SiteKey?> Key { get; init; }
 
-    /// <summary>This node's certificate and the CA that signed those of the others; null: connections are not encrypted.</summary>
+    /// <summary>This node's certificate, and the CA with which to verify its peers. If null, connections are not encrypted.</summary>
     public CertificateStore? Certificates { get; init; }
 
     /// <summary>
@@ -54,8 +54,8 @@ internal sealed record PeerNetworkOptions
     public int FrameBytes { get; init; } = 64 << 10;
 
     /// <summary>
-    /// Maximum bytes of requests of one group to one node that are queued or unanswered. Further calls wait; a single larger request is
-    /// sent alone.
+    /// The maximum total size of the queued and unanswered requests, per Raft group and peer. Further calls wait. A request that is larger
+    /// than this limit is sent on its own.
     /// </summary>
     public int GroupBytesInFlight { get; init; } = 8 << 20;
 
@@ -63,10 +63,12 @@ internal sealed record PeerNetworkOptions
 
     public TimeSpan MaxBackOff { get; init; } = TimeSpan.FromSeconds(1);
 
-    /// <summary>Timeout for connecting, and again for the handshake.</summary>
+    /// <summary>The timeout that applies separately to connecting and to the handshake.</summary>
     public TimeSpan HandshakeTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
-    /// <summary>Maximum number of incoming connections in the handshake; a further one closes the oldest.</summary>
+    /// <summary>
+    /// The maximum number of incoming handshakes in progress. At the limit, a new connection aborts the oldest handshake.
+    /// </summary>
     public int MaxPendingHandshakes { get; init; } = 64;
 
     /// <summary>Idle time after which a ping is sent.</summary>

@@ -12,8 +12,8 @@ internal sealed class PeerSessions(
     private readonly UnprovenMembers _unproven = new(options, links);
     private readonly PendingHandshakes _pending = new(options.MaxPendingHandshakes);
 
-    /// <param name="dialled">The node that was dialled; null when the other side has dialled.</param>
-    /// <param name="host">The host that was dialled, which its certificate must name; null when the other side has dialled.</param>
+    /// <param name="dialled">The id of the node that was dialled, or null for an incoming connection.</param>
+    /// <param name="host">The host name that the peer's certificate must match, or null for an incoming connection.</param>
     /// <returns>Whether the handshake succeeded.</returns>
     public async Task<bool> RunAsync(PeerSocket socket, long? dialled, string? host, CancellationToken stopping)
     {

@@ -5,9 +5,10 @@ using System.Net.Sockets;
 namespace Regatta.Transport;
 
 /// <summary>
-/// A TCP connection with another node. A flush sends on the caller's thread, and a read continues on the thread that has received the
-/// bytes. Neither blocks. One reader and one writer at a time; any thread may dispose it, which ends their calls.
+/// A non-blocking TCP connection to another node. It supports one reader and one writer at a time. Any thread can dispose it, which ends
+/// pending reads and writes.
 /// </summary>
+/// <remarks>A flush sends on the caller's thread, and a read resumes on the thread that received the bytes.</remarks>
 internal sealed class PeerSocket : IDuplexPipe, IDisposable
 {
     // Large enough that a flush usually takes a single write system call.

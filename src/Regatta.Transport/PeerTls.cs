@@ -41,8 +41,8 @@ internal sealed class PeerTls : IAsyncDisposable
                 await stream.AuthenticateAsServerAsync(
                     certificates.ForServer(needsClientCertificate: true, reason => refused = reason, untrusted.SetResult),
                     cancellationToken).ConfigureAwait(false);
-            // Check the site in the certificate. The CA and host are not enough: sites that joined with a token share one CA, and can have
-            // the same private addresses.
+            // Check that the certificate was issued for this site. Checking the CA and host is not enough, because sites set up with join
+            // tokens share one CA and can use the same private addresses.
             X509Certificate2 remote = (X509Certificate2)stream.RemoteCertificate!;
             if (certificates.Certificate is { } own && CertificateNames.JoinedSite(remote) != CertificateNames.JoinedSite(own))
                 throw new AuthenticationException($"the certificate of {CertificateNames.Subject(remote)} is for another site: "
@@ -69,11 +69,12 @@ internal sealed class PeerTls : IAsyncDisposable
 
     public ValueTask DisposeAsync() => _stream.DisposeAsync();
 
-    /// <summary>
-    /// Whether a peer's certificate belongs to this site, since the CA might certify other servers on the same hosts. Its organizations
-    /// must include the site's name or equal those of this node. In the latter case a wildcard certificate, which identifies no host, must
-    /// match this node's whole subject.
-    /// </summary>
+    /// <summary>Whether a peer's certificate belongs to this site, rather than to another server with the same CA and host.</summary>
+    /// <remarks>
+    /// A certificate is accepted if it names the site as an organization. Otherwise, it must have the same organizations as this node's
+    /// certificate, or the same whole subject if it is a wildcard certificate. Wildcards need the stricter rule because they identify no
+    /// host.
+    /// </remarks>
     private static bool IsOfSameSite(X509Certificate2 remote, X509Certificate2 own, string site)
     {
         ImmutableArray<string> organizations = CertificateNames.Organizations(remote);

@@ -22,7 +22,8 @@ internal sealed class RequestServer(
     /// </summary>
     private readonly long _limit = 2 * PeerNetworkOptions.CostOf(Math.Max(options.GroupBytesInFlight, options.MaxMessageBytes));
 
-    /// <param name="length">Bytes of a request so far.</param>
+    /// <summary>Checks that an incoming request fits within its group's limit on unanswered requests.</summary>
+    /// <param name="length">The number of bytes of the request received so far.</param>
     /// <exception cref="MalformedFrameException">The other side exceeds the limit.</exception>
     public void Check(long group, int length)
     {

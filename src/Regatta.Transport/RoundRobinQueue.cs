@@ -42,7 +42,10 @@ internal sealed class RoundRobinQueue(int frameBytes)
     /// <param name="ended">
     /// The message that has left the queue, because its last frame was written or it was cancelled before its first. Otherwise null.
     /// </param>
-    /// <returns>The bytes written; 0 when a message was dropped, or nothing is ready and <paramref name="ended"/> is null.</returns>
+    /// <returns>
+    /// The number of bytes written. 0 means that a cancelled message was dropped if <paramref name="ended"/> is set, and that the queue is
+    /// empty otherwise.
+    /// </returns>
     public int Write(IBufferWriter<byte> output, out OutgoingMessage? ended)
     {
         ended = null;

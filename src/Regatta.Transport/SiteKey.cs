@@ -19,11 +19,11 @@ internal enum ProofPurpose : byte
     Presence = 3,
 }
 
-/// <summary>
-/// The shared secret with which the nodes of a site authenticate each other. Derived from two random ids: that of the leader site (history
-/// id) and that of the founding node's data directory (store id). Nodes prove with keyed hashes (HMAC-SHA-256) over the handshake that they
-/// know it; the key itself is never sent. Immutable.
-/// </summary>
+/// <summary>The shared secret with which the nodes of a site authenticate each other. Immutable.</summary>
+/// <remarks>
+/// The key is derived from two random ids: the leader site's history id, and the id of the founding node's data directory. It is never
+/// sent. Instead, a node proves that it knows the key with an HMAC-SHA-256 of the handshake.
+/// </remarks>
 internal sealed class SiteKey
 {
     public const int ProofBytes = HMACSHA256.HashSizeInBytes;
@@ -32,8 +32,8 @@ internal sealed class SiteKey
 
     private SiteKey(byte[] key) => _key = key;
 
-    /// <param name="founders">The store ids of the founders; the first one created the site.</param>
-    /// <returns>Null before the site was created.</returns>
+    /// <param name="founders">The data directory ids of the founding nodes, starting with the node that created the site.</param>
+    /// <returns>The site's key, or null if the site has not been created yet.</returns>
     public static SiteKey? Of(Guid history, ImmutableArray<Guid> founders)
     {
         if (history == Guid.Empty || founders.IsEmpty)

@@ -4,10 +4,12 @@ using System.Net.Sockets;
 namespace Regatta.Transport;
 
 /// <summary>
-/// Decides whether to accept a connecting node that cannot be authenticated with the site's shared secret (<c>SiteKey</c>), because one of
-/// the two nodes has an empty disk and so lacks the secret. The peer must have a certificate for its configured address, or connect from
-/// it. No node with its id may be connected already, so that an impostor cannot displace a working member.
+/// Decides whether to accept a connection when one of the two nodes has an empty disk, and so lacks the site's shared secret.
 /// </summary>
+/// <remarks>
+/// The peer must connect from its configured address, or have a certificate for that address. It is refused if a node with the same id is
+/// already connected, so that an impostor cannot displace a working member.
+/// </remarks>
 internal sealed class UnprovenMembers(PeerNetworkOptions options, IReadOnlyDictionary<long, PeerLink> links)
 {
     /// <param name="nodeId">The id of the member that the peer claims to be.</param>

@@ -36,7 +36,8 @@ internal static class EtcdAdmission
     public static ServerError? Check(DeleteRangeRequest request) => request.Key.IsEmpty ? KeyIsEmpty : null;
 
     /// <param name="most">
-    /// The maximum number of compares, and of operations in each branch. A nested transaction gets what its parent leaves of this limit.
+    /// The maximum number of compares, and of operations in each branch. For a nested transaction, the limit is reduced by the largest of
+    /// these counts in its parent.
     /// </param>
     public static ServerError? Check(TxnRequest request, int most) => CheckOperations(request, most) ?? Written.Check(request);
 

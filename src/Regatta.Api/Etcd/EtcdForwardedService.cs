@@ -10,8 +10,8 @@ using Regatta.Server.Sites.LeaderSite;
 namespace Regatta.Api.Etcd;
 
 /// <summary>
-/// Serves the etcd-style calls (key-value and lease) that follower sites forward to the leader site. Each request names its table, whereas
-/// etcd's own clients choose the table by the port.
+/// Serves the etcd key-value and lease calls that follower sites forward to the leader site. Unlike an etcd port, which serves a single
+/// table, this service takes the table name from each request.
 /// </summary>
 internal sealed class EtcdForwardedService(EtcdServices services, FollowerRequests requests, ServedTables tables)
     : Protocol.V1Ext.Etcd.EtcdBase
@@ -45,7 +45,8 @@ internal sealed class EtcdForwardedService(EtcdServices services, FollowerReques
         return reply;
     }
 
-    // Whether the error travels inside the reply, with etcd's text. A missing table is reported as a gRPC status, as in regatta.v1.
+    // Whether to return the error inside the reply, using etcd's error text. Other errors, including "table not found", fail the gRPC call
+    // as they do in regatta.v1.
     private static bool HasEtcdText(ServerError error) => error.Kind == ErrorKind.InvalidArgument
         || (error.Kind != ErrorKind.TableNotFound && EtcdErrors.Table.GetValueOrDefault(error.Kind) is not null);
 

@@ -64,8 +64,8 @@ internal sealed class EtcdKvService(EtcdTable table, WritePipeline writes, ReadP
     }
 
     /// <summary>
-    /// Executes a write, and reports a timeout as UNKNOWN if the write might have been applied. etcd's Go client retries every call that a
-    /// server ends with DEADLINE_EXCEEDED, so that status could apply the write twice.
+    /// Executes a write. If it times out but might have been applied, the status is UNKNOWN. With DEADLINE_EXCEEDED, etcd's Go client would
+    /// retry, and the write could be applied twice.
     /// </summary>
     private async ValueTask<WriteResult> WriteAsync(TableCommand command, ServerCallContext context)
     {
@@ -84,7 +84,7 @@ internal sealed class EtcdKvService(EtcdTable table, WritePipeline writes, ReadP
     private ValueTask<ReadResult> ReadAsync(Query query, bool isSerializable, ServerCallContext context)
     {
         GrpcCall call = GrpcCall.Of(context);
-        // Other sites forward only global (linearizable across sites) reads, so the option etcd.reads does not apply to them.
+        // A read that another site has forwarded is always a global read, regardless of the etcd.reads option.
         ReadConsistency consistency =
             call.IsFromSite ? ReadConsistency.Global : isSerializable ? ReadConsistency.Local : options.Linearizable;
         return reads.ExecuteAsync(call, table.Name, query, new Recency(consistency));

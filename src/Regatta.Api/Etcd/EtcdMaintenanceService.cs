@@ -99,7 +99,10 @@ internal sealed class EtcdClusterService(EtcdTable table, TableMaintenance maint
 /// </summary>
 internal sealed class EtcdAuthService(EtcdTable table, TableMaintenance maintenance, Authorizer access) : Auth.AuthBase
 {
-    /// <summary>Clients ask this before they log in. So it answers anonymous callers, but does not show them the revision.</summary>
+    /// <summary>
+    /// Reports whether authentication is enabled. Clients call this before logging in, so it needs no credentials. If authentication is
+    /// enabled, anonymous callers do not see the revision.
+    /// </summary>
     public override async Task<AuthStatusResponse> AuthStatus(AuthStatusRequest request, ServerCallContext context)
     {
         GrpcCall call = GrpcCall.Of(context);
@@ -109,8 +112,8 @@ internal sealed class EtcdAuthService(EtcdTable table, TableMaintenance maintena
     }
 
     /// <summary>
-    /// Checks the password, which is a Regatta access token, and returns it as etcd's auth token. So the login is valid at every node of
-    /// every site until the access token is deleted.
+    /// Logs in an etcd client. The password must be a Regatta access token, and is returned unchanged as the etcd auth token. The login is
+    /// therefore valid on every node of every site until the access token is deleted.
     /// </summary>
     public override async Task<AuthenticateResponse> Authenticate(AuthenticateRequest request, ServerCallContext context)
     {

@@ -23,7 +23,7 @@ internal sealed class EtcdWatchService(
         IAsyncStreamReader<WatchRequest> requestStream, IServerStreamWriter<WatchResponse> responseStream, ServerCallContext context)
     {
         GrpcCall call = GrpcCall.Of(context);
-        // Fetching the header fails if the table does not exist, and advances an empty table to its first revision.
+        // Called only for its side effects: it throws if the table does not exist, and advances an empty table to its first revision.
         await maintenance.HeaderAsync(call, table.Name);
         using EtcdWatchClient client = new(table, watches, requestStream, responseStream);
         await streams.RunAsync(
@@ -46,8 +46,8 @@ internal sealed class EtcdWatchClient(
     private const int FragmentBytes = 1 << 20;
 
     /// <summary>
-    /// The maximum size of the events that a watch buffers until it has a whole revision. A single write exceeds this limit only if it
-    /// deletes a large range.
+    /// The maximum bytes of events that a watch buffers while it waits for the rest of a revision. Only a large range delete produces more
+    /// than this in a single write.
     /// </summary>
     private long MostBytes => watches.MostRevisionBytes;
 
@@ -206,7 +206,7 @@ internal sealed class EtcdWatchClient(
         {
             case WatchMessage.Created created:
                 watch.IsCreated = true;
-                // A watch without a start revision begins right after the revision in this header.
+                // If the request has no start revision, the header must tell the client the revision after which the watch begins.
                 ResponseHeader header = watch.Request.StartRevision > 0 ? Newest() : table.Header(created.Header);
                 yield return new WatchResponse { Header = header, WatchId = watch.Id, Created = true };
                 break;
@@ -235,8 +235,8 @@ internal sealed class EtcdWatchClient(
                     break;
                 foreach (WatchResponse part in Take(watch, changes.Header, changes.More))
                     yield return part;
-                // Send no progress for a watch that starts at a future revision. The notification would carry the revision before the
-                // start, which etcd's clients would mistake for the table's current revision.
+                // Skip progress notifications while the watch's start revision is still in the future. They would report the start revision
+                // minus one, which etcd clients would mistake for the table's current revision.
                 if (changes.Events.IsEmpty && watch.Request.ProgressNotify && changes.Header.Revision <= Newest().Revision)
                     yield return Progress(changes.Header, watch.Id);
                 break;
@@ -270,7 +270,7 @@ internal sealed class EtcdWatchClient(
         private readonly List<Event> _events = [];
         private long _bytes;
 
-        /// <summary>The last message was a fragment, so the client waits for the rest.</summary>
+        /// <summary>True if the last response was a fragment, and the client is still waiting for the rest of that revision.</summary>
         private bool _owesFragment;
 
         public long Id => id;

@@ -5,8 +5,13 @@ using Regatta.Server.Options;
 
 namespace Regatta.Api.Http;
 
-/// <summary>Stops DNS rebinding: a web page could point its own name at this machine, and then call as a local user. Immutable.</summary>
-/// <param name="names">The option rest.allowed-hosts. If it is empty, only loopback connections without TLS are checked.</param>
+/// <summary>
+/// Checks the Host header to prevent DNS rebinding, in which a web page points its own domain at this machine to call it as a local client.
+/// Immutable.
+/// </summary>
+/// <param name="names">
+/// The value of the rest.allowed-hosts option. If it is empty, only loopback connections without TLS are checked.
+/// </param>
 internal sealed class AllowedHosts(IReadOnlyList<string> names)
 {
     /// <returns>The error to send, or null if the request's host name is allowed.</returns>

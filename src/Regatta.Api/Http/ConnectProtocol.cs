@@ -35,7 +35,8 @@ internal sealed class ConnectProtocol : IJsonProtocol
 
     public ServerError? Objection(HttpContext http, bool isStream)
     {
-        // Protects against cross-site requests: these content types need a CORS preflight, which this server refuses.
+        // Require a JSON content type to block cross-site requests. A browser sends such a request only after a CORS preflight, which this
+        // server refuses.
         string type = isStream ? StreamType : HttpBodies.Json;
         return http.Request.ContentType?.Split(';')[0].Trim() == type ? null : ServerError.Invalid($"content-type must be {type}");
     }

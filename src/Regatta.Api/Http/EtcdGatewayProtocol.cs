@@ -12,10 +12,11 @@ using Regatta.Server;
 
 namespace Regatta.Api.Http;
 
-/// <summary>
-/// The protocol of etcd's JSON gateway: <c>POST /v3/kv/range</c> and so on, with the field names of the .proto files. The requests of a
-/// stream follow each other in the body, and each reply is a line <c>{"result":...}</c>. Errors have the fields of both etcd 3.5 and 3.6.
-/// </summary>
+/// <summary>Implements the protocol of etcd's JSON gateway, such as <c>POST /v3/kv/range</c>.</summary>
+/// <remarks>
+/// JSON fields are named as in the .proto files. In a streaming call, the requests are concatenated in the body, and each reply is one line
+/// of the form <c>{"result":...}</c>. Error replies include the fields of both etcd 3.5 and 3.6.
+/// </remarks>
 internal sealed class EtcdGatewayProtocol : IJsonProtocol
 {
     private static readonly ServerError FromBrowser =
@@ -63,7 +64,8 @@ internal sealed class EtcdGatewayProtocol : IJsonProtocol
         Paths.GetValueOrDefault(method.FullName, []).SelectMany(static path => new[] { "/v3/" + path, "/v3beta/" + path });
 
     /// <summary>
-    /// Refuses browsers by their Origin header. The gateway accepts any content type, so there would be no CORS preflight.
+    /// Blocks cross-site requests by rejecting any request with an Origin header. CORS would not stop them: the gateway accepts any content
+    /// type, so a browser can call it without a preflight.
     /// </summary>
     public ServerError? Objection(HttpContext http, bool isStream) => http.Request.Headers.Origin.Count > 0 ? FromBrowser : null;
 
@@ -108,7 +110,7 @@ internal sealed class EtcdGatewayProtocol : IJsonProtocol
         return WriteLineAsync(http, CompactJson.Of(new JsonObject { ["error"] = fields }), http.RequestAborted);
     }
 
-    /// <summary>The length of the first JSON value; 0: there is none.</summary>
+    /// <summary>Returns the length in bytes of the first JSON value, or 0 if there is none.</summary>
     private static int FirstLength(ReadOnlySpan<byte> values)
     {
         Utf8JsonReader reader = new(values, new JsonReaderOptions { AllowMultipleValues = true });

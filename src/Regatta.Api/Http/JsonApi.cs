@@ -18,8 +18,8 @@ namespace Regatta.Api.Http;
 /// to gRPC calls.
 /// </summary>
 /// <param name="needsName">
-/// True if anonymous calls must be refused, because the gRPC port for clients requires a client certificate and this port asks for none.
-/// Its callers then need a token.
+/// True to reject anonymous calls. Set when the gRPC client port requires a client certificate. This HTTP port does not ask for
+/// certificates, so its callers must present a token instead.
 /// </param>
 /// <param name="maxRequestBytes">The maximum size of a request, measured in its protobuf encoding.</param>
 internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer access, bool needsName, long maxRequestBytes, TimeProvider time)
@@ -97,7 +97,9 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
             guarded.RunAsync(() => handler!(new SentRequests<TRequest>(sent), new GuardedWriter<TResponse>(replies, call), call), call));
     }
 
-    /// <summary>Puts long integers in quotes. The parser would read them as doubles, and round the id of a lease or a revision.</summary>
+    /// <summary>
+    /// Wraps long JSON integers in quotes. The parser would otherwise read them as doubles, which would round lease ids and revisions.
+    /// </summary>
     private static string WithExactIntegers(ReadOnlySpan<byte> json)
     {
         StringBuilder text = new();

@@ -25,7 +25,9 @@ internal sealed record RestHandlers(
     Readiness Readiness, Func<string> Stalest, RequestDelegate Metrics, JsonApi Json, RequestDelegate Kv, Authorizer Access,
     Func<string?> TokenEndpoint)
 {
-    /// <summary>Returns an error if the caller is not allowed to see names, addresses and sizes; otherwise null.</summary>
+    /// <summary>
+    /// Returns an error if the caller is not allowed to see site metadata, such as names, addresses and sizes; otherwise null.
+    /// </summary>
     public ServerError? ObjectionToListing(HttpContext http) => Access.ObjectionToListing(
         GrpcCall.BearerTokenOf(http.Request.Headers), http.Features.Get<ClientConnection>()!.Certified(http.Connection.ClientCertificate));
 }

@@ -35,8 +35,8 @@ internal static class EtcdReplies
     public static TxnResponse Txn(TxnResult result, ResponseHeader header)
     {
         TxnResponse reply = new() { Header = header, Succeeded = result.Succeeded };
-        // Each operation's response carries the revision at the time it ran: the previous revision until the transaction's first change,
-        // and the transaction's own revision from then on.
+        // Operations that ran before the transaction's first change report the previous revision. All others report the transaction's own
+        // revision.
         long revision = result.Responses.Any(Changes) ? result.Revision - 1 : result.Revision;
         Fill(reply.Responses, result.Responses, ref revision, result.Revision);
         return reply;

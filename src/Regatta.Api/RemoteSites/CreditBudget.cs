@@ -1,9 +1,12 @@
 namespace Regatta.Api.RemoteSites;
 
 /// <summary>
-/// Flow control for replication: divides the bytes that are allowed in flight to a follower node among the tables on its stream. Lagging
-/// tables split the whole budget among themselves, so a single one can saturate a high-latency link. Thread-safe.
+/// Implements flow control for replication. The budget limits the bytes in flight to a follower node, and is divided among its tables.
+/// Thread-safe.
 /// </summary>
+/// <remarks>
+/// A lagging table's share depends only on how many tables are lagging, so a single lagging table can saturate a high-latency link.
+/// </remarks>
 internal sealed class CreditBudget(long bytes)
 {
     /// <summary>An update of at least this size must wait in <see cref="TakeTurnAsync"/> before it is unpacked.</summary>
@@ -18,8 +21,8 @@ internal sealed class CreditBudget(long bytes)
     private SemaphoreSlim Turns { get; } = new((int)Math.Clamp(bytes / MostWindow, 1, int.MaxValue));
 
     /// <summary>
-    /// Waits for a turn to unpack a large update; only a few are unpacked at a time. Flow-control credit alone cannot bound memory, because
-    /// a revision is never split and so can exceed any credit.
+    /// Waits for a turn to unpack a large update. Only a few are unpacked at a time, to limit memory use. Flow control alone is not enough,
+    /// because a revision is always sent whole, even if it exceeds the table's credit.
     /// </summary>
     /// <returns>
     /// A handle that ends the turn when disposed. The turn also expires after a few seconds, so that a stalled table does not block the

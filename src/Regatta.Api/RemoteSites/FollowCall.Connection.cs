@@ -13,8 +13,8 @@ internal sealed partial class FollowCall
     private const int StalledTicks = 5;
     private const int ProbeTicks = 3;
 
-    // Allows four slow round trips for connecting. This is a fallback: each connection step has its own timeout, with a better error
-    // message.
+    // How many ticks to wait for the first response: enough for four round trips on a slow link. This is only a fallback, because each step
+    // of connecting has its own timeout with a more specific error message.
     private const int ConnectTicks = 20;
 
     private static readonly TimeSpan Tick = TimeSpan.FromMilliseconds(500);

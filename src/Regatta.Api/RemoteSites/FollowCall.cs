@@ -58,8 +58,8 @@ internal sealed partial class FollowCall : IDisposable
                 if (update.Failure is { } failure)
                     throw Failed(failure);
                 int size = update.CalculateSize();
-                // Only a few large updates are processed at a time. The catalogue (the table of tables) is exempt to avoid a deadlock:
-                // other tables can wait for the catalogue while they hold a turn.
+                // Large updates take turns, so that only a few are processed at once. The catalogue, which lists the tables, skips this
+                // queue. It could otherwise deadlock with tables that hold a turn while they wait for a catalogue update.
                 bool takesTurn = size >= CreditBudget.LargeBytes && from.Table.ToStringUtf8() != LeaderSiteTables.Catalogue;
                 using (takesTurn ? await budget.TakeTurnAsync(_time, cancellationToken) : null)
                     yield return PullMessages.Item(update);
@@ -72,8 +72,8 @@ internal sealed partial class FollowCall : IDisposable
             }
 
             RpcException end = await _ended.Task;
-            // Only Go Regatta lacks Log.Follow, and it has no catalogue table either. Report the catalogue as missing, so that the caller
-            // fences this site (stops replicating).
+            // UNIMPLEMENTED means that the upstream runs Go Regatta, which has neither Log.Follow nor a catalogue table. Report the
+            // catalogue as missing, which makes the caller stop replicating.
             throw end.StatusCode == StatusCode.Unimplemented && from.Table.ToStringUtf8() == LeaderSiteTables.Catalogue
                 ? new LeaderSiteException(LeaderSiteFailure.NoTable, LeaderSiteEndpoints.Describe(end, Address), end)
                 : LeaderSiteEndpoints.Failure(end, Address);
@@ -128,8 +128,8 @@ internal sealed partial class FollowCall : IDisposable
         if (message.Watermarks is not { } delta)
             return;
         _watermarks.Apply(delta);
-        // Complete only the probe whose number the reply echoes, and earlier ones. For a later probe, the reply could understate the
-        // staleness (guarantee G5).
+        // The reply answers the probe numbered delta.Probe and all earlier ones. Later probes must keep waiting, because using this reply
+        // for them could make the data look fresher than it is (guarantee G5).
         foreach ((_, TaskCompletionSource<ProbeResponse?> answer) in _probes.Where(probe => probe.Key <= delta.Probe))
         {
             if (delta.Failure is { } failure)
@@ -150,7 +150,8 @@ internal sealed partial class FollowCall : IDisposable
     private void End(RpcException cause)
     {
         _ended.TrySetResult(cause);
-        // Close the queue first, so that a subscription or probe that the loops below miss fails when it is sent.
+        // Close the request queue first. The loops below can miss a subscription or probe that is added concurrently, but sending its
+        // request will then fail.
         _requests.Writer.TryComplete();
         foreach (ChannelWriter<TableUpdate> updates in _subscriptions.Values)
             updates.TryComplete();

@@ -29,8 +29,8 @@ internal sealed class FollowClient(ChannelSet upstream, TimeProvider time, long 
         Current().PullAsync(PullMessages.Request(table, position), _budget, cancellationToken);
 
     /// <summary>
-    /// Fetches the freshness watermarks of all tables, from which staleness is calculated. The caller must measure their age from a time
-    /// before this call.
+    /// Fetches each table's freshness watermark, which is used to calculate staleness. To avoid understating staleness, the caller must
+    /// measure elapsed time from before this call, not from its return.
     /// </summary>
     /// <exception cref="LeaderSiteException">
     /// The stream is broken, or the upstream node is not serving follower sites at the moment.

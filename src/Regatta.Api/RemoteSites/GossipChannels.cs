@@ -8,7 +8,8 @@ internal sealed class GossipChannels(Func<Uri, ChannelSet> open, TimeProvider ti
     // The cache capacity, which equals the maximum number of calls in one gossip round.
     private const int Most = 32;
 
-    // Longer than the interval between gossip rounds when nothing changes, so that the channel to the upstream site stays open.
+    // How long an unused channel stays open. This exceeds the gossip interval of an idle site, so the channel to the upstream site stays
+    // open between rounds.
     private static readonly TimeSpan IdleTime = TimeSpan.FromSeconds(15);
 
     // Ordered from least to most recently used.

@@ -23,8 +23,8 @@ internal sealed class GrpcForwarder(LeaderSiteCalls calls, ServerOptions setting
     private const int LeastRanges = 4;
 
     /// <summary>
-    /// Limits concurrent forwarded range reads to bound memory. A reply's size is not known in advance, so the limit assumes replies of the
-    /// maximum size, plus their in-memory copies.
+    /// Limits the number of range reads that are forwarded at once, to bound memory use. Reply sizes are not known in advance, so the limit
+    /// assumes that every reply has the maximum size and is also copied in memory.
     /// </summary>
     private SemaphoreSlim Ranges { get; } = new((int)Math.Max(LeastRanges, settings.HeapBytes / 4 / settings.ReplicationMaxReceiveBytes));
 
@@ -170,8 +170,8 @@ internal sealed class GrpcForwarder(LeaderSiteCalls calls, ServerOptions setting
         : reply;
 
     /// <summary>
-    /// Returns the reply's header with the revision of the etcd response inside it. The outer header has the table's newest revision, which
-    /// can be later.
+    /// Returns the reply's outer header, but takes the revision from the nested etcd response. The outer revision is the table's newest,
+    /// which can be later than the revision at which the operation ran.
     /// </summary>
     private static ReplyHeader HeaderOf(EtcdReply reply) =>
         (reply.Range?.Header ?? reply.Put?.Header ?? reply.Txn?.Header ?? reply.LeaseRevoke?.Header) is { } inner

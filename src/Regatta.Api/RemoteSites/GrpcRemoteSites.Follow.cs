@@ -6,8 +6,8 @@ using Metadata = Regatta.Protocol.Replication.Metadata;
 
 namespace Regatta.Api.RemoteSites;
 
-// Pulls the changes and freshness watermarks of all tables over a shared Log.Follow stream. Only a forced promotion of this site uses a
-// separate call for each table.
+// Replicates the changes and freshness watermarks of all tables over one shared Log.Follow stream. The exception is a forced promotion of
+// this site, which makes a separate call for each table.
 internal sealed partial class GrpcRemoteSites
 {
     private readonly FollowClient _stream = new(endpoints, time, options.ReplicationBudgetBytes);

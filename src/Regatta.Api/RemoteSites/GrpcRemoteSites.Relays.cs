@@ -9,8 +9,8 @@ using Metadata = Regatta.Protocol.Replication.Metadata;
 
 namespace Regatta.Api.RemoteSites;
 
-// Calls for choosing the upstream (the site to replicate from), and calls that the upstream can relay to the leader site. Offer and Trace
-// use the gossip connections, so that a snapshot transfer on a slow link does not make the upstream look dead.
+// Calls that choose which site to replicate from, and calls that can reach the leader site through a relay. The Offer and Trace RPCs use
+// the gossip connections. On the replication connection, a slow snapshot transfer could delay them and make the other site look dead.
 internal sealed partial class GrpcRemoteSites
 {
     /// <summary>Tells whether this site reaches the leader site through a relay site. If null, no relay is used.</summary>

@@ -71,7 +71,7 @@ internal sealed partial class GrpcRemoteSites(
 
     public async Task<bool> BreakAsync(string table, Guid history, long above, CancellationToken cancellationToken)
     {
-        // No request is needed: the promotion will create the history break (a jump in revisions) itself.
+        // Do not ask the other site for a history break during a promotion, which creates one itself.
         if (IsForPromotion)
             return false;
         BreakRequest request =

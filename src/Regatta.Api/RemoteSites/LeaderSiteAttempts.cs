@@ -8,8 +8,8 @@ using Regatta.Server.Sites;
 namespace Regatta.Api.RemoteSites;
 
 /// <summary>
-/// Picks the route for each attempt of one call to the leader site: first each of that site's nodes, then the relay site if none has
-/// answered. The caller decides whether the call is safe to retry. Not thread-safe.
+/// Chooses where to send each attempt of a call to the leader site. Tries each of the leader site's nodes, and falls back to the relay site
+/// if none answers. The caller decides whether a retry is safe. Not thread-safe.
 /// </summary>
 /// <param name="leadership">If null, the call never goes through a relay.</param>
 internal sealed class LeaderSiteAttempts(ChannelSet relay, ChannelSet leaderSite, SiteLeadership? leadership, RelayOrder order)
@@ -17,8 +17,8 @@ internal sealed class LeaderSiteAttempts(ChannelSet relay, ChannelSet leaderSite
     private readonly bool _hadRelay = leadership?.Upstream.Relay is not null;
     private bool _isRelayed = leadership?.Upstream is { Relay: not null, Detours: true };
 
-    // If the upstream is the leader site itself, reuse the replication channels, so that calls also avoid a node whose replication stream
-    // has failed.
+    // If this site replicates directly from the leader site, share the replication channels. When replication fails over to another node,
+    // these calls then move with it.
     private readonly ChannelSet _direct = relay.Addresses.SequenceEqual(leaderSite.Addresses) ? relay : leaderSite;
     private bool _wasAnswered;
     private int _failures;
@@ -34,7 +34,7 @@ internal sealed class LeaderSiteAttempts(ChannelSet relay, ChannelSet leaderSite
     /// <summary>Returns the route to the next node of the same site, or null if the site has only one node.</summary>
     public ChannelRoute? After(ChannelRoute route) => Nodes.Count > 1 ? WithOrder(Nodes.After(route)) : null;
 
-    /// <summary>Moves later calls from this route to the next node, which has answered faster.</summary>
+    /// <summary>Makes later calls use the next node instead of this route. Called when the next node has answered faster.</summary>
     public void Skip(ChannelRoute route) => Nodes.Leave(route);
 
     /// <summary>Records that the route's node is unreachable or not serving, and moves on to the next route.</summary>
@@ -44,7 +44,8 @@ internal sealed class LeaderSiteAttempts(ChannelSet relay, ChannelSet leaderSite
         bool isAnswer = !BrokenCall.NeverSent(failure) && !BrokenCall.Broke(failure);
         if (_isRelayed)
         {
-            // If the relay itself returned the error, it has already tried all its routes, so do not try its other nodes.
+            // Try another relay node only if this one did not answer. A relay that returns an error has already tried every route to the
+            // leader site.
             if (!isAnswer)
                 relay.Leave(route);
             return !isAnswer && ++_failures < relay.Count;

@@ -15,9 +15,10 @@ namespace Regatta.Api.RemoteSites;
 /// certainly had no effect; a read is retried on the next node if one is unavailable. Thread-safe.
 /// </summary>
 /// <remarks>
-/// Every call carries a session token that identifies the expected data: the history id (the identity of the leader site's data) and, if
-/// the client's session has seen the table, the table's incarnation (which changes when a table is recreated). If they do not match, the
-/// leader site refuses the call before it has any effect (guarantee G7 in docs/reference/guarantees.md). Go Regatta ignores the token.
+/// Every call carries a session token that says which data the caller expects. The token has the history id, which identifies the leader
+/// site's data set. If the session has seen the table, it also has the table's incarnation, which changes when the table is recreated. If
+/// either differs, the leader site rejects the call without executing it (guarantee G7 in docs/reference/guarantees.md). Go Regatta ignores
+/// the token.
 /// </remarks>
 internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeadership leadership, TimeProvider time)
 {
@@ -143,8 +144,8 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
         BrokenCall.NeverSent(e) || (e.StatusCode == StatusCode.Unavailable && WriteOutcomes.Of(e) == WriteOutcome.NotApplied);
 
     /// <summary>
-    /// Whether the call timed out without an answer. Both statuses count, because the gRPC deadline and the cancellation token expire at
-    /// about the same time.
+    /// Whether the call timed out without an answer. A timeout can appear as DEADLINE_EXCEEDED or as CANCELLED, because the gRPC deadline
+    /// and the cancellation token expire at about the same time.
     /// </summary>
     private static bool IsLate(RpcException e, CallDeadline deadline) => !IsAnswer(e.Trailers)
         && (e.StatusCode == StatusCode.DeadlineExceeded

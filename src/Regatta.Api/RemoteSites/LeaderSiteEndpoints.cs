@@ -17,11 +17,11 @@ internal static class LeaderSiteEndpoints
     /// <param name="maxReceiveBytes">The largest message that is accepted.</param>
     /// <param name="first">Index of the first endpoint to use. The nodes of a site should use different ones.</param>
     /// <param name="isPatient">
-    /// True for Go Regatta, whose nodes close connections that send keepalive pings more often than every 30 seconds.
+    /// True to send keepalive pings less often. Go Regatta closes connections that ping more than once every 30 seconds.
     /// </param>
     /// <param name="certificates">The TLS certificates for connections to https:// addresses.</param>
     /// <param name="connectSeconds">
-    /// The connect timeout. It bounds the wait for a paused or unreachable node, but also caps the round-trip time of a usable link.
+    /// The connect timeout. A short one detects an unresponsive node sooner, but makes high-latency links unusable.
     /// </param>
     public static ChannelSet Open(
         ImmutableArray<Uri> addresses, int maxReceiveBytes, int first, bool isPatient, CertificateStore certificates,

@@ -43,7 +43,8 @@ internal static class PullMessages
     }
 
     /// <summary>
-    /// Drops an update's commands to free memory: enumerators and streams keep their last item until the next one arrives.
+    /// Clears an update's commands so that their memory can be freed. Enumerators and streams keep a reference to the update until the next
+    /// one arrives.
     /// </summary>
     public static PulledItem WithoutCommands(TableUpdate update)
     {

@@ -26,7 +26,8 @@ internal sealed class ReceivedWatermarks
     }
 
     /// <summary>
-    /// Returns the watermarks of all tables, with their ages as of the moment when the upstream node received the last answered probe.
+    /// Returns the watermarks of all tables. Their ages are relative to the time when the upstream node received the probe that it answered
+    /// most recently.
     /// </summary>
     public ProbeResponse All()
     {

@@ -6,8 +6,8 @@ using Microsoft.AspNetCore.Connections.Features;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Batches a connection's replies that are ready at the same time into one TLS record. The web server flushes after each reply, and would
-/// encrypt and send each one alone. Adds no delay: replies accumulate only while the previous record is being sent.
+/// Combines replies that are ready at the same time into one TLS record. The web server flushes after each reply, so each would otherwise
+/// be encrypted and sent separately. This adds no delay, because replies accumulate only while the previous record is being sent.
 /// </summary>
 internal sealed class BatchedOutput(PipeReader input, PipeWriter output) : IDuplexPipe
 {

@@ -12,14 +12,16 @@ namespace Regatta.Api.Transport;
 /// no file descriptor.
 /// </summary>
 /// <remarks>
-/// The web server accepts connections at once and checks its own limits later, so a burst could use up all file descriptors. If .NET fails
-/// to load a library at that moment, it cannot load that library until the process restarts.
+/// The web server accepts connections before it checks its own limits, so a burst could use up all file descriptors. Even a brief shortage
+/// does lasting harm: once .NET has failed to load a library, it cannot load it until the process restarts.
 /// </remarks>
 internal sealed class BoundedTransport(IConnectionListenerFactory inner, int most) : IConnectionListenerFactory
 {
     private const int ProbeSeconds = 30;
 
-    /// <param name="endpoint">An address, or a <see cref="PrefaceRouter.NoSocket"/>.</param>
+    /// <param name="endpoint">
+    /// The address to listen on, or a <see cref="PrefaceRouter.NoSocket"/>, which is already a listener and is returned unchanged.
+    /// </param>
     public async ValueTask<IConnectionListener> BindAsync(EndPoint endpoint, CancellationToken cancellationToken = default) =>
         endpoint as IConnectionListener ?? new Listener(await inner.BindAsync(endpoint, cancellationToken), most);
 

@@ -13,14 +13,17 @@ using ReadResult = System.IO.Pipelines.ReadResult;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Counts the memory of one API call against the limits of its connection and port: a fixed amount (<see cref="Least"/>) while the call is
-/// pending, plus its large messages. Also wraps the request body, so that a large request is read only when there is memory for all of it.
+/// Charges the memory of one API call to the budgets of its connection and its listening port. A pending call costs <see cref="Least"/>
+/// bytes plus the size of its large messages. This class also wraps the request body, so that a large request is read only once there is
+/// memory for all of it.
 /// </summary>
 /// <remarks>Used by one thread at a time, except for <see cref="Held"/>, <see cref="Since"/> and <see cref="WaitsForOthers"/>.</remarks>
 internal sealed class CallMemory(ClientConnection connection, HttpContext context, PipeReader body)
     : PipeReader, IRequestBodyPipeFeature, IReplyMemory
 {
-    /// <summary>The bytes charged for every pending call, including its small messages. A call was measured to use 10 KB.</summary>
+    /// <summary>
+    /// The fixed number of bytes charged for each pending call, which also covers its small messages. In measurements, a call used 10 KB.
+    /// </summary>
     public const int Least = IReplyMemory.Small;
 
     // Each message is preceded by a compression flag and its length.
@@ -45,8 +48,8 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     public bool WaitsForOthers { get; set; }
 
     /// <summary>
-    /// The server's call object. Stored here rather than as its own HTTP feature, because setting a feature makes ASP.NET Core look up all
-    /// features again.
+    /// The call that this memory belongs to. It is stored here instead of in HttpContext.Features, because setting a feature invalidates
+    /// ASP.NET Core's feature cache.
     /// </summary>
     public Call? Call { get; set; }
 
@@ -87,7 +90,7 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     } is > Least and var bytes ? bytes : 0;
 
     /// <summary>
-    /// Reserves memory for the reply, or a stream's next message, until the client has received it. False if there is not enough.
+    /// Reserves memory for a reply or a stream message until the client has received it. Returns false if there is not enough memory.
     /// </summary>
     public bool TryTakeReply(long bytes)
     {
@@ -113,8 +116,8 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     }
 
     /// <summary>
-    /// Whether other replies on this connection are waiting for memory. If so, a large reply built now would be dropped, and its read
-    /// repeated once memory is free.
+    /// Whether other replies on this connection are waiting for memory. If so, a large read should wait too, because its result would have
+    /// to be discarded and read again later.
     /// </summary>
     public bool HasReplyQueue => connection.Replies.IsWaitedFor;
 
@@ -123,8 +126,8 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     public LargeReads.OfConnection Reads => connection.Reads;
 
     /// <summary>
-    /// Runs a read when the scheduler admits it (see <see cref="LargeReads"/>). If the connection is short of reply memory, waits for
-    /// memory instead.
+    /// Runs a read after waiting for a turn from <see cref="LargeReads"/>. If other replies on this connection are waiting for memory, the
+    /// read waits for memory instead of for a turn.
     /// </summary>
     /// <exception cref="RpcException">RESOURCE_EXHAUSTED if other connections hold all of the port's memory.</exception>
     public async Task<T> ReadInTurnAsync<T>(Func<Task<T>> read, CancellationToken cancellationToken)
@@ -144,8 +147,8 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     }
 
     /// <summary>
-    /// Reserves a fixed amount of memory before a read whose reply size is not yet known. This limits the concurrent reads of a connection,
-    /// and holds them back while the client is not receiving.
+    /// Reserves a fixed amount of memory for a read whose reply size is not yet known. This limits the number of concurrent reads on a
+    /// connection, and blocks new reads while the client is not consuming its replies.
     /// </summary>
     /// <exception cref="RpcException">RESOURCE_EXHAUSTED if other connections hold all of the port's memory.</exception>
     public ValueTask TakeToReadAsync(CancellationToken cancellationToken) =>
@@ -163,7 +166,9 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
         _reply = needed;
     }
 
-    /// <summary>Charges the reply to a write without checking the limit: the write has been applied, so its reply must be sent.</summary>
+    /// <summary>
+    /// Reserves memory for a write's reply, even if that exceeds the limit. The write has already been applied, so its reply must be sent.
+    /// </summary>
     public void TakeFinalReply(long bytes)
     {
         long more = Math.Max(0, bytes - _reply);
@@ -252,7 +257,7 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
         }
         catch
         {
-            // The web server can discard the rest of the body only after this read has ended.
+            // Complete the current read, or the web server cannot discard the rest of the request body.
             body.AdvanceTo(result.Buffer.End);
             throw;
         }

@@ -10,12 +10,12 @@ using Regatta.Server.Calls;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// One client connection, with its calls and its share of the port's memory for large messages. A read whose reply does not fit waits until
-/// the client has received earlier replies. So a client that requests faster than it receives slows down only itself. Thread-safe.
+/// Tracks one client connection: its calls, and its share of the listening port's memory budget. When that share is used up, reads wait
+/// until the client has received earlier replies, so a slow client delays only itself. Thread-safe.
 /// </summary>
 internal sealed class ClientConnection(ClientConnections all, ConnectionContext context)
 {
-    /// <summary>One connection's calls and replies may use 1/Share of the port's memory.</summary>
+    /// <summary>A single connection's calls and replies are limited to the port's memory budget divided by this number.</summary>
     public const int Share = 8;
 
     /// <summary>How long a client has to react to a graceful close (GOAWAY) before its connection is dropped.</summary>

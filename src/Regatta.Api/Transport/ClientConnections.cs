@@ -13,10 +13,11 @@ namespace Regatta.Api.Transport;
 /// </summary>
 internal sealed partial class ClientConnections(ConnectionLimits limits, TimeProvider time, ILogger<ClientConnections> logger)
 {
-    // How long a call can hold memory before its connection risks being closed. On any usable link, a message makes progress sooner.
+    // When memory is short, a connection can be closed if one of its calls has held memory for this long. On any usable link, a message
+    // makes progress in less time.
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
 
-    // The maximum time that a call waits for memory. Long enough to close many memory-holding connections, one after the other.
+    // The maximum time that a call waits for memory. It leaves enough time to free memory by closing many connections in turn.
     private static readonly TimeSpan LongestWait = 5 * Patience;
 
     // The minimum time between searches for a connection to close, so that those already closed can release their memory first.
@@ -105,7 +106,7 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
         return false;
     }
 
-    /// <summary>Reserves memory for a large message; waits until other calls have ended or were closed.</summary>
+    /// <summary>Reserves memory for a large message. If there is not enough, waits for other calls to release theirs.</summary>
     /// <exception cref="RpcException">RESOURCE_EXHAUSTED if not enough memory became free in time.</exception>
     public async ValueTask TakeAsync(CallMemory call, long bytes, CancellationToken cancellationToken)
     {
@@ -180,7 +181,8 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
     }
 
     /// <summary>
-    /// Picks a connection to evict with the clock algorithm: the next one that is unused since the last search, preferably without calls.
+    /// Picks a connection to evict, using the clock (second-chance) algorithm. Looks for one that has been unused since it was last
+    /// examined, and prefers one with no pending calls.
     /// </summary>
     private ClientConnection? LeastUsed()
     {
@@ -200,7 +202,8 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
     }
 
     /// <summary>
-    /// Closes the connection that has held the most memory for more than a second, unless those that are being closed release enough.
+    /// Frees memory by closing the connection that has held the most for over a second. Does nothing if the connections that are already
+    /// closing will free enough.
     /// </summary>
     private void MakeRoom()
     {
@@ -227,8 +230,8 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
                 largest = Math.Max(largest, connection.HeldFor(TimeSpan.Zero, time));
             }
 
-            // Close nothing if enough memory is already being freed, or if another connection holds much more but has not yet held it for a
-            // second.
+            // Spare this connection if another one holds over twice as much memory and just has not held it long enough to be chosen. Also
+            // spare it if enough memory is already being freed.
             if (worst is null || most < largest / 2 || left <= limits.Bytes / 2)
                 return;
             BeginClosing(worst);

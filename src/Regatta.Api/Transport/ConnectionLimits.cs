@@ -20,7 +20,7 @@ internal sealed record ConnectionLimits(int Connections, long Bytes, int Streams
     {
         if (connections == 0)
             connections = Math.Min(files, bytes / 2 / ConnectionBytes);
-        // One connection must not use up the memory with waiting calls.
+        // Cap the number of streams, so that one connection's pending calls cannot exceed its share of the memory.
         streams = Math.Min(streams, bytes / ClientConnection.Share / CallMemory.Least);
         return new ConnectionLimits((int)Math.Max(connections, 8), bytes, (int)Math.Max(streams, 1), requestBytes);
     }

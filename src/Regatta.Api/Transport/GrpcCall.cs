@@ -53,7 +53,8 @@ internal sealed class GrpcCall : Call
     public override string? BearerToken => BearerTokenOf(Headers, _port);
 
     /// <summary>
-    /// Whether the client set etcd's require-leader flag. etcd's JSON gateway uses the header name with the grpc-metadata- prefix.
+    /// Whether the client set etcd's require-leader flag. Clients of etcd's JSON gateway add the prefix "grpc-metadata-" to the header
+    /// name.
     /// </summary>
     public override bool RequiresLeader => Headers["hasleader"] == "true" || Headers["grpc-metadata-hasleader"] == "true";
 
@@ -97,8 +98,8 @@ internal sealed class GrpcCall : Call
             : null;
 
     /// <summary>
-    /// Returns the bearer token. On an etcd port, also accepts the header <c>token</c>, or <c>authorization</c> without a scheme, as etcd's
-    /// clients send them.
+    /// Returns the bearer token. An etcd port also accepts the forms that etcd clients send: a <c>token</c> header, or an
+    /// <c>authorization</c> header without the "Bearer" prefix.
     /// </summary>
     public static string? BearerTokenOf(IHeaderDictionary headers, Port port) => BearerTokenOf(headers)
         ?? (port.HasEtcdRules && ((string?)headers["token"] ?? headers.Authorization) is { Length: > 0 } token ? token : null);

@@ -5,8 +5,8 @@ using Regatta.Server.Sites.Reports;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Implements the standard gRPC health check (grpc.health.v1). If the request's <c>service</c> field is a table name, it reports that
-/// table's readiness; if it is empty or names a gRPC service, the node's.
+/// Implements the standard gRPC health check (grpc.health.v1). Reports the node's readiness if the request's <c>service</c> field is empty
+/// or names a gRPC service. Reports a table's readiness if the field names a table.
 /// </summary>
 internal sealed class HealthService(Readiness readiness, TimeProvider time) : Health.HealthBase
 {

@@ -11,6 +11,6 @@ internal interface IPortServer : IAsyncDisposable
     /// <exception cref="IOException">The address cannot be used.</exception>
     Task StartAsync(CancellationToken cancellationToken);
 
-    /// <summary>Accepts no new connections and calls, and waits for running ones; aborts them when cancelled.</summary>
+    /// <summary>Stops accepting connections and calls, and waits for running calls to finish. Cancelling the token aborts them.</summary>
     Task StopAsync(CancellationToken cancellationToken);
 }

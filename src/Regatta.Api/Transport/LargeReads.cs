@@ -7,8 +7,8 @@ namespace Regatta.Api.Transport;
 /// fill the thread pool's queue and delay writes, Raft and new connections for seconds. Thread-safe.
 /// </summary>
 /// <remarks>
-/// A reply's size is not known before the read. So while the port is serving large reads, every read is queued unless its connection has
-/// made many small reads since its last large one.
+/// A reply's size is not known in advance, so it is predicted. If the port has recently served a large read, every read is assumed to be
+/// large and is queued. A connection is exempt once it has made many small reads in a row.
 /// </remarks>
 internal sealed class LargeReads(TimeProvider time)
 {

@@ -9,8 +9,9 @@ using Regatta.Server;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Gives a status and a reason to the errors that the gRPC library raises while it reads a request. A malformed frame would otherwise be
-/// mistaken for a damaged file or a broken connection, or get UNKNOWN, which tells a client that its write may have been applied.
+/// Translates the errors that the gRPC library raises while reading a request into server errors. Without this, a malformed frame would be
+/// reported as a damaged file, a broken connection or UNKNOWN. UNKNOWN would wrongly tell the client that its write might have been
+/// applied.
 /// </summary>
 internal static class LibraryErrors
 {
@@ -33,7 +34,7 @@ internal static class LibraryErrors
 
     private static ServerError? Of(StatusCode code, string message) => code switch
     {
-        // Add no error details to DEADLINE_EXCEEDED: their absence tells the client that the node did not answer.
+        // Leave DEADLINE_EXCEEDED without error details. That is how clients recognize a call that the node never answered.
         StatusCode.OK or StatusCode.DeadlineExceeded => null,
         StatusCode.ResourceExhausted => new(ErrorKind.RequestTooLarge, message),
         StatusCode.Unimplemented => new(ErrorKind.UnknownMethod, message),

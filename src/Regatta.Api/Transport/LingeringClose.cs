@@ -5,9 +5,9 @@ using Microsoft.AspNetCore.Connections.Features;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Delays the closing of an HTTP/2 connection so that the client can close it first and reliably receives the GOAWAY frame, which tells it
-/// which calls are safe to retry. If the server closed the socket at once, a request in flight would cause a TCP reset, and the client
-/// could lose that frame.
+/// Delays closing an HTTP/2 connection, so that the client receives the GOAWAY frame and can close first. GOAWAY tells the client which
+/// calls are safe to retry. If the server closed the socket immediately, a request in flight would cause a TCP reset, and the frame could
+/// be lost.
 /// </summary>
 /// <remarks>RFC 9113, section 6.8; RFC 9112, section 9.6.</remarks>
 internal sealed class LingeringClose(IDuplexPipe socket) : PipeReader, IDuplexPipe
@@ -51,6 +51,7 @@ internal sealed class LingeringClose(IDuplexPipe socket) : PipeReader, IDuplexPi
 
     public override void Complete(Exception? exception = null)
     {
-        // Do nothing, or the next incoming bytes would end the connection. The socket completes its reader when it is closed.
+        // Deliberately empty. If the socket's reader were completed now, the next incoming bytes would end the connection. The socket
+        // completes the reader itself when it closes.
     }
 }

@@ -5,8 +5,8 @@ using Regatta.Server;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Parses session tokens (the revisions that a client has seen), with a fixed-size cache: a client sends the same token again until it sees
-/// a new revision. Thread-safe.
+/// Parses session tokens and keeps the results in a fixed-size cache. Caching pays off because a client repeats the same token until it
+/// sees a new revision. Thread-safe.
 /// </summary>
 internal sealed class ParsedTokens
 {

@@ -3,7 +3,9 @@ namespace Regatta.Api.Transport;
 /// <summary>What <see cref="GuardedMethod"/> needs to know about a request that is not a protobuf message.</summary>
 internal interface IPlainRequest
 {
-    /// <summary>The request changes nothing, so it can run again once there is memory for its reply.</summary>
+    /// <summary>
+    /// Whether the request is read-only. If so, it can safely be run again later when there is no memory for its reply now.
+    /// </summary>
     bool IsRead { get; }
 }
 

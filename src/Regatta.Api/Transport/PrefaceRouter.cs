@@ -8,10 +8,12 @@ using Microsoft.AspNetCore.Server.Kestrel.Core;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Serves HTTP/1.1 beside HTTP/2 on a port without TLS, where the first bytes of a connection tell the protocol (RFC 9113, section 3.3).
-/// Kestrel has only one protocol for such a port. So it gets a second endpoint for HTTP/1.1, which has no socket, and connections that do
-/// not begin with the HTTP/2 preface are passed to that endpoint's handler.
+/// Serves both HTTP/1.1 and HTTP/2 on one plaintext port, by inspecting the first bytes of each connection (RFC 9113, section 3.3).
 /// </summary>
+/// <remarks>
+/// Without TLS, Kestrel supports only one protocol per endpoint. We therefore add a second endpoint for HTTP/1.1, which has no socket.
+/// Connections that do not start with the HTTP/2 preface are passed to its handler.
+/// </remarks>
 internal sealed class PrefaceRouter
 {
     private ConnectionDelegate? _http1;

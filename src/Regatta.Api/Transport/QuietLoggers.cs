@@ -30,7 +30,7 @@ internal sealed class QuietLoggers(ILoggerFactory loggers) : ILoggerFactory
 
     public void Dispose()
     {
-        // The inner factory belongs to the caller who started the node.
+        // Do not dispose the wrapped factory. It is owned by the code that started the node.
     }
 
     /// <summary>A logger that drops messages below the level Warning.</summary>

@@ -132,7 +132,7 @@ internal sealed class ShortPath(ClientConnections connections)
 
     private sealed class ShortCall(HttpContext http, string method, DateTime deadline) : HttpCall(http, method, deadline)
     {
-        // In the same format as the gRPC library's, for the audit log.
+        // Formats the client's address for the audit log, in the same way as the gRPC library.
         protected override string PeerCore => Http.Connection.RemoteIpAddress is { AddressFamily: AddressFamily.InterNetworkV6 } address
             ? $"ipv6:[{address}]:{Http.Connection.RemotePort}"
             : $"ipv4:{Http.Connection.RemoteIpAddress}:{Http.Connection.RemotePort}";

@@ -19,7 +19,10 @@ internal static class SiteMetadata
     /// <summary>A client header with a percent-encoded note on a write, which appears in the key's history.</summary>
     public const string Message = "regatta-message";
 
-    /// <summary>A header from tools such as the web console: the read or watch must not count for or against a staged release.</summary>
+    /// <summary>
+    /// A header that tools such as the web console set, so that their reads and watches are ignored when judging the health of a staged
+    /// release.
+    /// </summary>
     public const string Observer = "regatta-observer";
 
     /// <summary>A client header with the percent-encoded name under which the application accepts or rejects staged releases.</summary>
@@ -31,7 +34,8 @@ internal static class SiteMetadata
     // The state of the follower site's copy of the table, as INCARNATION.REVISION.CHAIN. CHAIN is the history hash in hexadecimal.
     private const string StateName = "regatta-followed-state";
 
-    // A RelayOrder, encoded as RELAYS.KIND.EPOCH.SITE.BY. KIND is "repeatable" or "once"; the last three fields are the SiteEpoch.
+    // The header that carries a RelayOrder, as RELAYS.KIND.EPOCH.SITE.BY. KIND is "repeatable" or "once". The last three fields are the
+    // Number, Site and By properties of its SiteEpoch.
     private const string OrderName = "regatta-relay";
     private const string Repeatable = "repeatable";
 

@@ -3,11 +3,11 @@ using Grpc.Core;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>
-/// Binds every gRPC method with <c>object</c> as its request and reply type. <c>AddMethod</c> is generic and virtual, so Native AOT would
-/// otherwise build all the types that it uses at run time, for each pair of message types. That took half of a node's startup time, and
-/// memory that is never freed.
-/// </summary>
+/// <summary>Registers every gRPC method with <c>object</c> as its request and reply type, to speed up startup under Native AOT.</summary>
+/// <remarks>
+/// <c>AddMethod</c> is a generic virtual method, so the types that it uses are built at run time for each pair of message types. With the
+/// real message types, this took half of a node's startup time and used memory that was never freed.
+/// </remarks>
 internal sealed class UntypedBinder(ServiceBinderBase inner) : ServiceBinderBase
 {
     public override void AddMethod<TRequest, TResponse>(

@@ -36,7 +36,8 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
             using RemoteFiles files = new(requestStream, responseStream, time);
             long incarnation = await restores.RestoreAsync(call, table, files.ReadAsync, token);
             await call.EndAsync(error: null);
-            // A node shutdown must not cancel this reply, or the client would wrongly be told that nothing was written.
+            // The table is already restored, so use a token that a node shutdown does not cancel. The client would otherwise be told that
+            // nothing was written.
             await responseStream.WriteAsync(
                 new RestoreResponse { Restored = new RestoredTable { Incarnation = (ulong)incarnation, Revision = table.Files.Revision } },
                 context.CancellationToken);
@@ -74,7 +75,8 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
             {
                 if (_isBroken)
                     throw new IOException("the client took too long to send a part of a file");
-                // Stays set if this read is cancelled: its late answer would be mistaken for the answer to the next read.
+                // Mark the stream as broken until the answer arrives. If this read is cancelled, the flag stays set, so that the next read
+                // cannot mistake the late answer for its own.
                 _isBroken = true;
                 await replies.WriteAsync(
                     new RestoreResponse { Part = new FilePart { File = (uint)file, Offset = (ulong)offset, Count = (uint)count } }, token);

@@ -37,8 +37,8 @@ internal sealed class MaintenanceService(TableFeeds feeds, TableRestores restore
             catch (ServerException e) when (e.Error.General is ErrorKind.InvalidArgument or ErrorKind.FailedPrecondition
                 or ErrorKind.Unauthenticated or ErrorKind.PermissionDenied)
             {
-                // Drain the stream first: Go Regatta's restore command shows the error only if it could send everything, and otherwise
-                // prints "EOF".
+                // Read the rest of the stream before failing. If Go Regatta's restore command cannot finish sending, it prints "EOF"
+                // instead of our error.
                 while (await requestStream.MovesOnAsync(time, token))
                 {
                     // Discard the remaining chunks.

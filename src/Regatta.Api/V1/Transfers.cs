@@ -26,7 +26,7 @@ internal static class Transfers
             }
             catch (Exception e) when (e is IOException or TimeoutException)
             {
-                // A cancelled Raft proposal throws the same exceptions, so check for cancellation first.
+                // Check for cancellation first, because a cancelled Raft proposal also throws IOException or TimeoutException.
                 token.ThrowIfCancellationRequested();
                 throw ServerError.Unavailable(e.Message).ToException();
             }

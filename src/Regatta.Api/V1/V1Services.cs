@@ -37,7 +37,7 @@ internal sealed class V1Services(
         if (options.TablesEnabled)
             port.Add(binder => Protocol.V1.Tables.BindService(binder, tables));
 
-        // Generic clients use either version of the reflection protocol.
+        // Serve both versions of gRPC reflection, because some tools use v1 and others use v1alpha.
         port.Add(binder => Reflection.BindService(binder, new LazyReflection(Descriptors)));
         port.Add(binder => ReflectionAlpha.BindService(binder, new LazyAlphaReflection(Descriptors)));
     }

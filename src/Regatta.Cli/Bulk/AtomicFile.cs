@@ -17,7 +17,7 @@ internal sealed class AtomicFile : IDisposable
 
     private AtomicFile(string path)
     {
-        // Report errors now and not after everything was written.
+        // Fail early, rather than after all the data has been written.
         if (Directory.Exists(path))
             throw new IOException("it is a directory");
         if (OpenSpecial(path) is { } special)
@@ -30,7 +30,7 @@ internal sealed class AtomicFile : IDisposable
             ? link.ResolveLinkTarget(returnFinalTarget: true)!.FullName
             : Path.GetFullPath(path);
         _temporary = $"{_target}.{Environment.ProcessId}.tmp";
-        // The file that is replaced may be private, so the new one is private until Commit gives it the same permissions.
+        // The existing file might be confidential, so only the owner can access the new file until Commit copies the old permissions to it.
         _stream = File.Exists(_target)
             ? FileModes.OpenPrivate(_temporary, FileMode.Create, FileShare.Read)
             : new FileStream(_temporary, FileMode.Create, FileAccess.Write, FileShare.Read, bufferSize: 0);

@@ -32,10 +32,10 @@ internal sealed class LoadReport
     public void Write(OutputSink output, OutputFormat format) =>
         Records.WriteOne(output, format, ("written", _written), ("failed", _failed));
 
-    /// <summary>Prints which lines failed, and what is known about the others.</summary>
+    /// <summary>Prints the input lines that failed, and how much of the input was imported.</summary>
     /// <param name="error">The writer for standard error.</param>
     /// <param name="source">The file's name.</param>
-    /// <param name="skipping">Whether the load skips refused records.</param>
+    /// <param name="skipping">True if the import continues after a rejected record.</param>
     public void Explain(TextWriter error, string source, bool skipping)
     {
         foreach ((string lines, string message) in Runs())

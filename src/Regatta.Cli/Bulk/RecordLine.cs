@@ -6,8 +6,8 @@ using Regatta.Protocol;
 namespace Regatta.Cli.Bulk;
 
 /// <summary>
-/// Parses one input line of <c>import</c>: a JSON object with "key" or "key_b64" and "value" or "value_b64". The revisions that
-/// <c>kv get -o jsonl</c> prints are ignored; any other field is an error, since it may be mistyped.
+/// Parses one input line of <c>import</c>: a JSON object with a key ("key" or "key_b64") and a value ("value" or "value_b64"). Ignores the
+/// revision fields that <c>kv get -o jsonl</c> prints, and rejects any other field to catch typos.
 /// </summary>
 internal static class RecordLine
 {

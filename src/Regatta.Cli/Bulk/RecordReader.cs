@@ -8,16 +8,16 @@ using Regatta.Client;
 namespace Regatta.Cli.Bulk;
 
 /// <summary>
-/// Reads the input of <c>import</c>, one key-value record per line. One run per instance. <see cref="BytesRead"/> may be read by any
-/// thread.
+/// Reads the input of <c>import</c>, one key-value record per line. An instance can be used only once. <see cref="BytesRead"/> is safe to
+/// read from any thread.
 /// </summary>
 /// <param name="input">JSON lines.</param>
 /// <param name="fromLine">The first line to parse, counted from 1; earlier lines are skipped.</param>
 /// <param name="skipMalformed">Skip malformed lines instead of stopping at the first one.</param>
 internal sealed class RecordReader(Stream input, long fromLine, bool skipMalformed)
 {
-    // Much longer than the largest value with every byte escaped as \u00NN. Without a limit, a file without line breaks would fill the
-    // memory.
+    // Limits the line length, so that a file without line breaks cannot exhaust memory. The largest value still fits easily, even with
+    // every byte escaped as \u00NN.
     private const int MaxLineBytes = 64 << 20;
 
     private const int KeptErrors = 100;

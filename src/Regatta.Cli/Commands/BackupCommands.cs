@@ -102,7 +102,7 @@ internal static class BackupCommands
         });
     }
 
-    /// <summary>The newest complete backup, or else the newest of all.</summary>
+    /// <summary>Returns the newest backup that covers all tables. If there is none, returns the newest backup of any kind.</summary>
     private static StoredBackup? Newest(BackupList backups) =>
         backups.Certain(backups.NewestFirst.OrderByDescending(static backup => backup.Manifest.IsComplete).FirstOrDefault());
 

@@ -195,8 +195,8 @@ internal static class BackupRestoreCommand
     }
 
     /// <summary>
-    /// Builds the error for a restore that failed partway, listing which tables were restored. Uses an exit code that means "nothing was
-    /// changed" only if that is true.
+    /// Builds the error for a restore that failed partway, listing which tables were restored. If the restore has already changed the site,
+    /// replaces any exit code that would imply that nothing was changed.
     /// </summary>
     private static CommandException Stopped(
         (int Code, string Message, string Hint) failure, StoredBackup backup, string[] names, int done, bool hasChanged)

@@ -116,7 +116,7 @@ internal sealed class CommonOptions(CommandContext context)
             {
                 return await action(run, token);
             }
-            // WrongPort probes the endpoint over the real network, so skip it if the context supplies its own channels.
+            // WrongPort probes the endpoint over the real network, so skip that diagnosis if a custom channel factory is in use.
             catch (RegattaException e) when (WrongPort.IsPossible(e) && context.OpenChannel is null)
             {
                 throw await WrongPort.ExplainAsync(e, run.Connection, token);
@@ -182,7 +182,7 @@ internal sealed class CommonOptions(CommandContext context)
     public SavedSignIn? SignInFor(ParseResult parsed)
     {
         SignInFile file = new(context);
-        // An empty token counts too: a script whose secret is missing must not run as the person who has signed in.
+        // Even an empty token overrides the saved sign-in. Otherwise, a script whose secret is missing would run as the signed-in user.
         bool hasOwnIdentity = context.Environment.ContainsKey("REGATTA_TOKEN") || ((Option<string>[])[Token, TokenFile, Certificate])
             .Any(option => parsed.GetResult(option) is { } given && (!given.Implicit || parsed.GetValue(option) is { Length: > 0 }));
         if (hasOwnIdentity || !file.Exists || parsed.GetResult(Endpoints) is null || parsed.CommandResult.Command.Name == LoginCommand.Name)
@@ -202,7 +202,8 @@ internal sealed class CommonOptions(CommandContext context)
 
     private static string ReadToken(string file) => file.Length > 0 ? UserFile.ReadText(file).Trim() : "";
 
-    // Falls back to the environment variable itself, because the parser may not have computed the default of --context yet.
+    // Loads the selected context. Reads the environment variable directly if --context has no value, because the parser might not have
+    // computed that option's default yet.
     private static SavedContext Saved(CommandContext context, SymbolResult result) => SavedContexts.Load(context.Environment).Find(
         result.GetValue<string>("--context") is { Length: > 0 } name ? name : Variable(context, SavedContexts.Variable, ""),
         context.Environment);
@@ -235,8 +236,8 @@ internal sealed class CommonOptions(CommandContext context)
     }
 
     /// <summary>
-    /// Computes an option's default. A context named with --context takes precedence over the environment variable, which takes precedence
-    /// over a context selected in any other way.
+    /// Computes an option's default. The order of precedence is: the saved context named by --context, the option's environment variable,
+    /// and the saved context that is otherwise active.
     /// </summary>
     private static string Default(
         CommandContext context, SymbolResult result, string variable, Func<SavedContext, string?> setting, string otherwise)

@@ -30,7 +30,9 @@ internal sealed class Confirmation
     /// <summary>
     /// Prints the plan and asks for confirmation. The plan goes to standard output in a dry run, and to standard error otherwise.
     /// </summary>
-    /// <param name="plan">One fact per line: what happens, what is lost, and where a better copy is.</param>
+    /// <param name="plan">
+    /// The lines of the plan. They say what will happen, which data will be lost, and where to find a better copy of that data.
+    /// </param>
     /// <param name="answer">What the operator types to confirm, such as the name of the table.</param>
     /// <returns>False if this is a dry run, in which case the command must not change anything.</returns>
     /// <exception cref="CommandException">The operator has not confirmed.</exception>

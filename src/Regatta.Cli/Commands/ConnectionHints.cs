@@ -6,8 +6,8 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Cli.Commands;
 
 /// <summary>
-/// Builds the connection options for the commands that hints suggest. Each option is preceded by a space. The secret in --token is never
-/// included.
+/// Builds the connection options to append when the CLI suggests a command to the user. Each option is preceded by a space. The secret in
+/// --token is never included.
 /// </summary>
 internal sealed class ConnectionHints(ParseResult parsed, CommonOptions common, IReadOnlyDictionary<string, string> environment)
 {
@@ -16,7 +16,10 @@ internal sealed class ConnectionHints(ParseResult parsed, CommonOptions common, 
 
     private string Identity => Typed(common.Authorities) + Typed(common.Certificate) + Typed(common.Key) + Typed(common.TokenFile);
 
-    /// <summary>Quotes a word for a shell. Addresses are reported by other sites, which must not be able to inject commands.</summary>
+    /// <summary>
+    /// Quotes a word for the shell. Suggested commands contain addresses reported by other sites, so quoting is needed to prevent command
+    /// injection.
+    /// </summary>
     public static string Quoted(string word) =>
         word.Length > 0 && word.All(static letter => char.IsAsciiLetterOrDigit(letter) || "-_.,:/@".Contains(letter))
             ? word

@@ -32,7 +32,8 @@ internal static class ContextCommands
                 Cacert = File(parsed, common.Authorities),
                 TokenFile = File(parsed, common.TokenFile),
             };
-            // Losing its endpoints would silently send later commands to this machine.
+            // If no endpoints were given, merge the new settings into the existing context. Replacing it would drop its endpoints, and
+            // later commands would silently go to localhost.
             if (given.Endpoints is null && given != new SavedContext()
                 && saved.WithDevSites(context.Environment).FirstOrDefault(one => one.Key == wanted).Value is { } known)
                 given = given.Over(known);

@@ -46,7 +46,9 @@ internal sealed class Invocation(ParseResult parsed, CommonOptions common, Comma
     public Task PrintFieldsAsync(params (string Name, object? Value)[] fields) =>
         context.PrintAsync(output => Records.WriteOne(output, Format(), fields));
 
-    /// <summary>Starts the next screen of a command that repeats. Without a terminal, prints an empty line.</summary>
+    /// <summary>
+    /// Clears the screen before a repeating command prints its table again. If the output is not a terminal, prints an empty line instead.
+    /// </summary>
     public Task ClearScreenAsync() => Format(OutputFormat.Table) == OutputFormat.Table
         ? context.PrintLineAsync(context.OutputIsTerminal ? "\e[H\e[2J" : "")
         : Task.CompletedTask;

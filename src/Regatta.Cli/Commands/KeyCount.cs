@@ -6,8 +6,8 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary>How many keys a command is about to delete or replace, for its plan.</summary>
-/// <param name="Text">Such as "12 keys at revision 40", or why the number is unknown.</param>
+/// <summary>The number of keys that a command is about to delete or replace, shown to the user before confirmation.</summary>
+/// <param name="Text">A description such as "12 keys at revision 40", or the reason why the count is unknown.</param>
 /// <param name="IsDenied">True if the caller has no permission to read the keys.</param>
 internal sealed record KeyCount(string Text, bool IsDenied)
 {

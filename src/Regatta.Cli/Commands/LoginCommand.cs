@@ -49,8 +49,8 @@ internal static class LoginCommand
     }
 
     /// <summary>
-    /// Returns an ID token. For new nodes, reuses a saved sign-in from the same issuer. Logging in again at the same nodes starts a fresh
-    /// sign-in, so that the user can switch accounts.
+    /// Returns an ID token. The first login to these nodes reuses a saved sign-in from the same issuer, if there is one. A repeated login
+    /// always starts a fresh sign-in, so that the user can switch accounts.
     /// </summary>
     private static async Task<string> GetTokenAsync(
         SignInInfo site, string[] nodes, CommandContext context, CancellationToken cancellationToken)
@@ -74,7 +74,8 @@ internal static class LoginCommand
             using IDisposable locked = await file.LockAsync(cancellationToken);
             List<SavedSignIn> all = file.Read();
             SavedSignIn next = replace(all.Find(IsOfSite));
-            // Save this sign-in first: commands use the first match, and an entry from the site's previous issuer may match too.
+            // Put this sign-in at the top of the file. Commands use the first matching entry, and an old entry from the site's previous
+            // issuer might also match.
             file.Write([next with { Nodes = [.. next.Nodes.Union(nodes)] }, .. all.Where(one => !IsOfSite(one))]);
             return next.IdToken;
         }

@@ -7,7 +7,7 @@ namespace Regatta.Cli.Commands;
 /// <summary>The last step of <c>regatta backup restore</c>: restores the backup's quotas if the site has none.</summary>
 internal static class RestoredQuotas
 {
-    /// <summary>A failure is only a warning, because the tables have been restored.</summary>
+    /// <summary>Restores the quotas. A failure produces only a warning, because the tables have already been restored.</summary>
     public static async Task InstallAsync(Invocation run, StoredBackup backup, CancellationToken token)
     {
         if (backup.Manifest.Catalogue?.Quotas is not { } json)

@@ -150,7 +150,8 @@ internal static class SiteNodeCommands
     /// <returns>The remaining nodes.</returns>
     private static async Task<IEnumerable<SiteNode>> RemoveAsync(Invocation run, ulong node, CancellationToken token)
     {
-        // A node that removes itself replies only when it has left, and answers no further call.
+        // If the node that receives this call is the one being removed, it replies only after it has left, and cannot be polled afterwards.
+        // So use a long timeout, and check the reply before polling.
         using RegattaClient client = PatientClient.Of(run, PatientClient.FetchTimeout);
         ChangeNodeResponse reply = await client.Site.ChangeNodeAsync(node, "", token);
         return HasLeft(reply.Nodes) ? reply.Nodes : await WaitAsync(run, HasLeft, token);

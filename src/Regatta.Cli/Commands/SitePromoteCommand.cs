@@ -86,7 +86,8 @@ internal static class SitePromoteCommand
                 run.Warn(
                     $"table {table.Name}: "
                         + $"revisions {table.Revision + 1} to {table.FormerLeaderRevision} of the former leader site are missing here");
-            // Missing revisions are a failure when taking over from Go Regatta. With --force, the operator has accepted the loss.
+            // Missing revisions fail the command only in a takeover from Go Regatta. In a forced promotion, the operator has already
+            // accepted the loss.
             return request.FromGoRegatta && lacking.Length > 0 ? ExitCode.Failed : ExitCode.Ok;
         });
     }

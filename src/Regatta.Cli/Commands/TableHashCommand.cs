@@ -44,7 +44,7 @@ internal static class TableHashCommand
     {
         foreach (NodeHash node in reply.Nodes.Where(node => node.Error.Length > 0))
             run.Warn($"node {node.NodeId}: {node.Error}");
-        // For past revisions there is no hash of the content.
+        // Ignore empty content hashes. For a past revision, a node can report only the hash of its history (ChainHash).
         bool same = answers.Select(node => node.ChainHash).Distinct().Count() <= 1
             && answers.Select(node => node.Hash).Where(hash => !hash.IsEmpty).Distinct().Count() <= 1;
         if (!same)

@@ -41,8 +41,8 @@ internal static class DevCommand
         command.SetAction((parsed, token) =>
         {
             string root = Root(parsed);
-            // Default to the sites of the last run, because any of them may have been promoted to leader site.
             ThrowIfUnreadable(root);
+            // Default to the sites of the last run, because any of them may have been promoted to leader site.
             DevManifest? last = DevManifest.Load(root);
             DevTopology size = DevTopology.Parse(parsed.GetValue(nodes) ?? last?.Nodes ?? 3, parsed.GetValue(sites) ?? last?.Sites ?? "1");
             return RunAsync(root, size, Options(root, size, parsed.GetValue(port), parsed.GetValue(level)!), context, token);
@@ -84,7 +84,7 @@ internal static class DevCommand
             {
                 DevSites sites = new(nodes, network);
                 await sites.ApplyAsync(request, token);
-                // A restarted node has new ports if the system chose them.
+                // Publish the addresses again, because a restarted node gets new ports if the operating system assigns them.
                 Publish(sites);
                 return sites.Describe();
             }, running));

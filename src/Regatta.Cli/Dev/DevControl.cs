@@ -8,8 +8,8 @@ using Regatta.Cli.Settings;
 namespace Regatta.Cli.Dev;
 
 /// <summary>
-/// Both ends of the channel from <c>regatta dev set</c> to the running <c>regatta dev</c>: one JSON document in each
-/// direction of a loopback connection.
+/// The client and server through which <c>regatta dev set</c> controls a running <c>regatta dev</c>. Each loopback connection carries one
+/// JSON request and one JSON reply.
 /// </summary>
 internal sealed class DevControl : IDisposable
 {
@@ -75,7 +75,7 @@ internal sealed class DevControl : IDisposable
         }
         catch (JsonException)
         {
-            // Some other program has connected.
+            // Ignore the connection. Invalid JSON means that it came from some other program.
         }
     }
 

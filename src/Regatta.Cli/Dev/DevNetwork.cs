@@ -16,7 +16,9 @@ internal sealed class DevNetwork(IEnumerable<string> sites, TimeProvider clock) 
 
     public Uplink UplinkOf(string site) => _uplinks[site];
 
-    /// <summary>Starts the relays between these nodes, and returns the options that make the nodes use them.</summary>
+    /// <summary>
+    /// Starts the TCP proxies between nodes of different sites, and returns node options that route replication through them.
+    /// </summary>
     public NodeOptions[] Connect(NodeOptions[] nodes) =>
     [
         .. nodes.Select(node => node with

@@ -8,9 +8,10 @@ namespace Regatta.Cli.Dev;
 
 /// <summary>Assigns the ports of the nodes that <c>regatta dev</c> runs, all on 127.0.0.1.</summary>
 /// <remarks>
-/// With a base port P, node n of site s has port P + 100 s + 10 (n - 1) for clients, and the next four for replication, peers, REST and
-/// etcd's API. With the default base port, the etcd ports start at 2379 if they are free. Without a base port, several sites get a block of
-/// free ports, because they must know each other's addresses before they start. For one site the system chooses all but the peer ports.
+/// With base port P, the client port of node n at site s is <c>P + 100 * s + 10 * (n - 1)</c>. The next four ports are for replication,
+/// peers, REST and the etcd API. With the default base port, the etcd ports start at 2379 instead, if those ports are free. Without a base
+/// port, a single site lets the operating system choose all but its peer ports. Multiple sites must know each other's addresses before they
+/// start, so they get a block of free ports.
 /// </remarks>
 internal sealed class DevPorts
 {
@@ -82,10 +83,13 @@ internal sealed class DevPorts
     private static int Stride(int site, int node) => (SiteStride * site) + (NodeStride * (node - 1));
 
     /// <summary>
-    /// Finds the first of several consecutive free ports by binding and releasing them. Another process may take one before the node does;
-    /// then the node reports that it cannot listen. The data directory decides where the search starts, so concurrent runs look in
-    /// different places and a restart usually gets its old ports.
+    /// Finds a block of consecutive free ports and returns its first port. The ports are not reserved, so a node fails to listen if another
+    /// process takes one first.
     /// </summary>
+    /// <remarks>
+    /// The search starts at a hash of the data directory's path. Concurrent runs therefore search different ranges, and a restart usually
+    /// gets the same ports.
+    /// </remarks>
     private static int FreeBlock(int count, string directory)
     {
         int blocks = (LastProbed - FirstProbed) / count;

@@ -4,7 +4,7 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Dev;
 
-/// <summary><c>regatta dev set</c>: causes and ends faults at the sites of a running <c>dev</c>.</summary>
+/// <summary><c>regatta dev set</c>: injects or clears simulated faults at the sites of a running <c>regatta dev</c>.</summary>
 internal static class DevSetCommand
 {
     // Delays are capped because bytes already in flight stay delayed even after the site is set to `up` again.

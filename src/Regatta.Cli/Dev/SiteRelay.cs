@@ -24,7 +24,7 @@ internal sealed class SiteRelay(Uplink from, Uplink to, int port, TimeProvider c
         await Task.WhenAll(CopyAsync(caller, callee, open), CopyAsync(callee, caller, open));
     }
 
-    // Reading continues while earlier chunks wait, so their delays overlap as they do on a long cable.
+    // Keeps reading while earlier chunks are being delayed, so that the delays overlap instead of adding up, as on a real network.
     private async Task CopyAsync(Stream source, Stream target, CancellationTokenSource open)
     {
         Channel<Chunk> inFlight = Channel.CreateBounded<Chunk>(MaxChunks);

@@ -1,12 +1,14 @@
 namespace Regatta.Cli.Dev;
 
-/// <summary>The state of one dev site's link to all other sites. Any thread may read it; one at a time may change it.</summary>
+/// <summary>
+/// The state of one dev site's simulated link to all other sites. Reads are thread-safe, but changes must not be made concurrently.
+/// </summary>
 internal sealed class Uplink : IDisposable
 {
     private volatile CancellationTokenSource _cut = new();
     private long _delayTicks;
 
-    /// <summary>Added to everything that the site sends to or receives from another site.</summary>
+    /// <summary>The latency added to all traffic between this site and other sites, in each direction.</summary>
     public TimeSpan Delay
     {
         get => new(Volatile.Read(ref _delayTicks));
@@ -21,7 +23,7 @@ internal sealed class Uplink : IDisposable
     public void Heal()
     {
         Delay = TimeSpan.Zero;
-        // The old source is not disposed: a relay may be reading its token, and it holds no resources.
+        // Do not dispose the old token source, because a SiteRelay might still read its token. It holds no resources anyway.
         if (_cut.IsCancellationRequested)
             _cut = new CancellationTokenSource();
     }

@@ -18,8 +18,8 @@ internal sealed class ApplyTransaction(FolderState seen, IReadOnlyList<Change> c
     };
 
     /// <summary>
-    /// Builds a read-only transaction that tests the size limits. It has the keys and values of <see cref="Request"/>, goes through the
-    /// same nodes, and is slightly smaller. If it is too large, so is the write.
+    /// Builds a read-only transaction that tests whether <see cref="Request"/> exceeds the size limits. This probe carries the same keys
+    /// and values through the same nodes, and is slightly smaller. If the probe is too large, so is the real write.
     /// </summary>
     public TxnRequest SizeProbe() => new()
     {

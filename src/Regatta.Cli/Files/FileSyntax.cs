@@ -24,15 +24,15 @@ internal static partial class FileSyntax
         }
     }
 
-    /// <summary>Whether a file looks as if Helm, Jinja or ERB still have to turn it into YAML.</summary>
+    /// <summary>Whether a YAML file looks like an unrendered Helm, Jinja or ERB template.</summary>
     public static bool IsTemplate(string path, ByteString content) =>
         ConfigSyntax.IsYaml(path) && TemplateTag().IsMatch(BlockScalar().Replace(Text(content), ""));
 
     private static string Text(ByteString content) => content.ToStringUtf8().TrimStart('\uFEFF');
 
     /// <summary>
-    /// Matches a template tag such as <c>{{</c> at the start of a line or value, or one that nests quotes in a quoted value. Tags
-    /// elsewhere, as in alert rules, are valid YAML.
+    /// Matches template tags, such as <c>{{</c>, in the places where they break YAML: at the start of a line or value, or inside a quoted
+    /// value if the tag itself contains quotes. Tags in other places are valid YAML, and occur in alert rules, for example.
     /// </summary>
     [GeneratedRegex("""^[ \t-]*([^\s:#]+:[ \t]+)?(\{\{|\{%|<%|"[^"\n]*\{\{[^}"\\\n]*")""", RegexOptions.Multiline)]
     private static partial Regex TemplateTag();

@@ -13,8 +13,8 @@ internal sealed class FileTree
     private const long MaxBytes = 1 << 30;
 
     /// <summary>
-    /// Overhead charged against the size limit for each directory entry. Symbolic links to directories could otherwise produce any number
-    /// of empty entries.
+    /// The bytes that each directory entry counts toward the size limit, even if it is empty. This bounds the number of entries, which
+    /// symbolic links to directories could otherwise multiply.
     /// </summary>
     private const int EntryBytes = 1 << 10;
 
@@ -58,8 +58,10 @@ internal sealed class FileTree
         !Values.ContainsKey(key) && KeyPaths.Layout([key]).TryGetValue(key, out string? path) && _rules.Ignores(path, isDirectory: false);
 
     /// <summary>Makes the changes on disk, one file at a time.</summary>
-    /// <param name="layout">The paths of the table's keys.</param>
-    /// <exception cref="CommandException">A link, or a file that has to stay, is in the way; nothing was changed.</exception>
+    /// <param name="layout">Maps each key to the relative path of its file.</param>
+    /// <exception cref="CommandException">
+    /// A path to be written conflicts with a symbolic link or with a file that must be kept. Nothing was changed.
+    /// </exception>
     public void Write(IReadOnlyList<Change> changes, Dictionary<ByteString, string> layout)
     {
         HashSet<string> folders = [.. layout.Values.SelectMany(KeyPaths.Folders)];
@@ -71,7 +73,7 @@ internal sealed class FileTree
         {
             if (writes.ContainsKey(key) || !(folders.Contains(path) || KeyPaths.Folders(path).Any(files.Contains)))
                 continue;
-            // The key's file clashes with a directory of the same name, so rewrite the file at its new path.
+            // The value is unchanged, but the file must move: the new layout needs a directory where there is now a file, or the reverse.
             writes[key] = layout.ContainsKey(key)
                 ? Values[key]
                 : throw Refused(path, "matches no key in the table, and is in the way of a file to export", "delete it, or add --prune");

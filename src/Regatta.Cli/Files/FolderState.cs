@@ -13,7 +13,7 @@ internal sealed record FolderState(KeyFolder Folder, ulong Revision, Dictionary<
     public static Task<FolderState> ReadAsync(RegattaClient client, KeyFolder folder, Consistency consistency, CancellationToken token) =>
         ReadAsync(client, folder, new RangeRequest { Consistency = consistency }, token);
 
-    /// <param name="read">Says how fresh the state must be.</param>
+    /// <param name="read">A request whose consistency options are used for the read.</param>
     public static async Task<FolderState> ReadAsync(RegattaClient client, KeyFolder folder, RangeRequest read, CancellationToken token)
     {
         RangeRequest request = new(read) { Table = folder.Table, Key = folder.Keys.Key, RangeEnd = folder.Keys.RangeEnd };
@@ -22,16 +22,21 @@ internal sealed record FolderState(KeyFolder Folder, ulong Revision, Dictionary<
             folder, pages[0].Header.Revision, pages.SelectMany(static page => page.Kvs).ToDictionary(pair => folder.RelativeKey(pair.Key)));
     }
 
-    /// <summary>Reconstructs an earlier state from the changelog. Needs the right to read the whole table.</summary>
-    /// <returns>The state, and the number of the table's keys that were left as they are now because they have or had a lease.</returns>
+    /// <summary>
+    /// Reconstructs the folder's state at an earlier revision from the changelog. Requires read access to the whole table.
+    /// </summary>
+    /// <returns>
+    /// The state, and the number of skipped keys in the whole table. Keys that have or had a lease are skipped, and keep their current
+    /// state.
+    /// </returns>
     public static async Task<(FolderState State, ulong Skipped)> ReadPastAsync(
         RegattaClient client, KeyFolder folder, ulong revision, CancellationToken token)
     {
         FolderState state = await ReadAsync(client, folder, Consistency.Site, token);
         List<CompareResponse> pages =
             await client.History.CompareAsync(new PastState { Table = folder.Table, Revision = revision }, token).ToListAsync(token);
-        // The differences are relative to the revision in their header. If the table was written between the two calls, first bring the
-        // state up to that revision.
+        // The table might have changed between the read and the comparison above. If so, first advance the state to the revision that the
+        // comparison used.
         if (pages[0].Header.Revision > state.Revision)
             await state.ReplayAsync(client, pages[0].Header.Revision, token);
         foreach (Difference difference in pages.SelectMany(static page => page.Differences))
@@ -43,7 +48,7 @@ internal sealed record FolderState(KeyFolder Folder, ulong Revision, Dictionary<
     public Dictionary<ByteString, ByteString> UnleasedValues() =>
         Pairs.Where(static pair => pair.Value.Lease == 0).ToDictionary(static pair => pair.Key, static pair => pair.Value.Value);
 
-    /// <summary>0 if the key does not exist.</summary>
+    /// <summary>Returns the key's mod revision, or 0 if the key does not exist.</summary>
     public long ModRevision(ByteString key) => Pairs.GetValueOrDefault(key)?.ModRevision ?? 0;
 
     public override string ToString() => $"{Folder} at revision {Revision}";

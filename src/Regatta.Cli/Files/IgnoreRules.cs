@@ -3,7 +3,10 @@ using Regatta.Platform;
 
 namespace Regatta.Cli.Files;
 
-/// <summary>The ignore files of a tree. As in git, the last match wins, and an ignored directory hides all it contains.</summary>
+/// <summary>
+/// Applies the .regattaignore files of a directory tree. As in Git, the last matching rule wins, and ignoring a directory ignores
+/// everything in it.
+/// </summary>
 internal sealed class IgnoreRules(string root)
 {
     public const string FileName = ".regattaignore";

@@ -6,7 +6,9 @@ using Regatta.Cli.Settings;
 
 namespace Regatta.Cli.Files;
 
-/// <summary>Reads many keys from one YAML or JSON file. Nested maps are folders, and scalars are values, exactly as written.</summary>
+/// <summary>
+/// Reads keys and values from one YAML or JSON file. Nested maps become key prefixes, and each scalar becomes a value, exactly as written.
+/// </summary>
 internal static class KeyDocument
 {
     public const string Explanation = "each entry of the file becomes a key; to store the file as one value, apply its directory";

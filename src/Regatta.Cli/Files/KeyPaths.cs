@@ -7,8 +7,9 @@ using Google.Protobuf;
 namespace Regatta.Cli.Files;
 
 /// <summary>
-/// Converts keys to relative paths and back, in the same way on every system. Only a name that is unsafe or ambiguous is escaped, so
-/// a key can neither leave its directory nor reach .git or the state of <c>sync</c>. docs/how-to/files.md lists the escapes.
+/// Converts keys to relative file paths and back, in the same way on every platform. Names are escaped only if they are unsafe or
+/// ambiguous. Escaping ensures that no path points outside the directory, into .git, or at the state files of <c>sync</c>. See
+/// docs/how-to/files.md for the rules.
 /// </summary>
 internal static partial class KeyPaths
 {
@@ -81,7 +82,10 @@ internal static partial class KeyPaths
     /// <summary>Whether a name could refer to .git. Some file systems ignore case, and HFS+ also ignores invisible characters.</summary>
     public static bool IsGit(string name) => Invisible().Replace(name, "").Equals(".git", StringComparison.OrdinalIgnoreCase);
 
-    /// <summary>False if Windows would refuse the path, or open another directory, a stream or a device.</summary>
+    /// <summary>
+    /// Returns false if Windows would reject the path, or would interpret it as a different directory, an alternate data stream or a
+    /// device.
+    /// </summary>
     public static bool IsSafeOnWindows(string path) => !path.Split('/').Any(SpecialOnWindows().IsMatch);
 
     /// <summary>The path of a key that is not also a folder.</summary>

@@ -4,7 +4,7 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Files;
 
-/// <summary>A pattern in the syntax of gitignore(5), without the negation.</summary>
+/// <summary>A path pattern in gitignore(5) syntax. This class does not handle negation with "!".</summary>
 /// <remarks>
 /// The <c>Matcher</c> library class is used only to translate wildcards into a regex. The library's own matching differs from git's: it
 /// lets <c>/*.c</c> match <c>a/b.c</c>.

@@ -7,11 +7,11 @@ using Regatta.Storage.Files;
 namespace Regatta.Cli.Files;
 
 /// <summary>
-/// The state that <c>regatta sync</c> needs after a restart. It is saved per snapshot of the files, so that state and files change
-/// atomically.
+/// The state that <c>regatta sync</c> needs after a restart. Each version of the synced files has its own copy, so that the state and the
+/// files change together atomically.
 /// </summary>
 /// <param name="Session">The session token, which keeps a lagging site from serving an older revision.</param>
-/// <param name="ExecPending">The command of --exec has not yet succeeded for these files.</param>
+/// <param name="ExecPending">True if the --exec command has not yet succeeded for these files.</param>
 internal sealed record SyncState(string Table, string Prefix, ulong Revision, string Session, bool ExecPending)
 {
     /// <exception cref="CommandException">The file is damaged.</exception>

@@ -12,9 +12,10 @@ namespace Regatta.Cli.Files;
 
 /// <summary>A directory whose files are all replaced in one atomic, crash-safe step. One process owns it. Not thread-safe.</summary>
 /// <remarks>
-/// Programs depend on the names and inotify events of a Kubernetes ConfigMap volume, so this follows kubelet's AtomicWriter.
-/// <c>NAME</c> links to <c>..data/NAME</c>, and <c>..data</c> links to the snapshot <c>..TIME</c>. A switch replaces <c>..data</c>, and
-/// ends by deleting the old snapshot. Snapshots share no files, because a watcher of a file waits for its deletion.
+/// The layout follows kubelet's AtomicWriter, because programs rely on the file names and inotify events of a Kubernetes ConfigMap volume.
+/// Each version of the files is stored in a snapshot directory named <c>..TIME</c>. The link <c>..data</c> points to the current snapshot,
+/// and each top-level <c>NAME</c> is a link to <c>..data/NAME</c>. An update replaces <c>..data</c> and then deletes the old snapshot.
+/// Snapshots never share files, because programs that watch a file detect an update by its deletion.
 /// </remarks>
 [UnsupportedOSPlatform("windows")]
 internal sealed class SyncedDirectory : IDisposable
@@ -31,8 +32,8 @@ internal sealed class SyncedDirectory : IDisposable
     private const string NewLinkName = "..data_tmp";
 
     /// <summary>
-    /// The most files to fsync one by one. Beyond that, syncing the whole file system is faster, although it also waits for other programs'
-    /// data.
+    /// The maximum number of files to fsync individually. For more files, syncing the whole file system is faster, even though that also
+    /// flushes other programs' data.
     /// </summary>
     private const int MostSingleSyncs = 100;
 
@@ -76,7 +77,7 @@ internal sealed class SyncedDirectory : IDisposable
 
     public void SaveState(SyncState state) => state.Save(Path.Join(States, Current));
 
-    /// <summary>Switches to these files and this state, unless the directory has the same files already.</summary>
+    /// <summary>Atomically replaces the directory's files and sync state, unless the files are unchanged.</summary>
     /// <param name="files">The file contents, indexed by their paths from <see cref="KeyPaths"/>.</param>
     /// <returns>True if the files were replaced.</returns>
     public bool Publish(Dictionary<string, ByteString> files, SyncState state, CancellationToken token)
@@ -162,7 +163,7 @@ internal sealed class SyncedDirectory : IDisposable
             using FileStream file = new(
                 Path.Join(Root, name, path),
                 new FileStreamOptions { Mode = FileMode.CreateNew, Access = FileAccess.Write, BufferSize = 0, UnixCreateMode = mode });
-            // The umask may have removed bits.
+            // Set the mode again, because the umask might have cleared some permission bits when the file was created.
             File.SetUnixFileMode(file.SafeFileHandle, mode);
             file.Write(value.Span);
         }

@@ -11,7 +11,7 @@ internal sealed class NextSteps(ConnectionHints connection)
 {
     private const string CheckAgain = "status --wait 1m";
 
-    /// <param name="isHere">Whether the site is the one that answered.</param>
+    /// <param name="isHere">True if the finding is about the site that the command is connected to.</param>
     /// <param name="leaderSite">The leader site's report, or null if the leader site is unknown.</param>
     public (string Advice, string Command) For(HealthFinding finding, SiteReport site, bool isHere, SiteReport? leaderSite)
     {
@@ -29,7 +29,8 @@ internal sealed class NextSteps(ConnectionHints connection)
             Kind.NoMajority => ("Start or reconnect the other nodes. If they are lost for good", "site recover --help"),
             Kind.SiteSilent or Kind.NoReport when site.Endpoint.Length > 0 => ("Ask the site itself", "status"),
             Kind.SiteSilent => ("Start or reconnect the site, then", CheckAgain),
-            // Suggest a promotion only if the site that answered has lost the leader site itself, not if another site reports that.
+            // Suggest a promotion only if the site that we are connected to cannot reach the leader site. A report from another site is not
+            // enough.
             Kind.LeaderSiteUnreachable when isHere => ("If the leader site is lost for good", "site promote --force --dry-run"),
             Kind.NodeUnreachable => ("Start, reconnect or replace the node", "node list"),
             Kind.NotReady or Kind.Lagging or Kind.LeaderSiteUnreachable => ("See the affected tables", "table list"),

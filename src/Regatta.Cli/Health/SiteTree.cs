@@ -9,8 +9,8 @@ namespace Regatta.Cli.Health;
 internal sealed record SiteLine(SiteView Site, int Depth, int Below);
 
 /// <summary>
-/// Arranges each site below the relay site that it replicates from. The sites' reports differ in age and can therefore describe a cycle,
-/// which is broken at one site.
+/// Arranges sites in a tree, each below the relay that it replicates from. Reports from different times can form a cycle, in which case one
+/// link is dropped.
 /// </summary>
 internal sealed class SiteTree
 {
@@ -33,10 +33,12 @@ internal sealed class SiteTree
     public SiteView? UpstreamOf(SiteView site) => site.Report.Leads ? null : _byId.GetValueOrDefault(site.Report.Upstream);
 
     /// <summary>
-    /// Picks the most important sites and returns them in tree order, each below its relays. The priority is: the local site, the leader
-    /// site, sites with the worst problems, then relays. Sites whose relay has stopped reporting come last. A branch ranks as high as its
-    /// most important site.
+    /// Selects the most important sites and returns them in tree order, together with the relays that they replicate through.
     /// </summary>
+    /// <remarks>
+    /// The local site ranks highest, followed by the leader site, the sites with the worst problems, and relays. Sites whose relay has
+    /// stopped reporting rank lowest. Each subtree is sorted by its highest-ranking site.
+    /// </remarks>
     public SiteLine[] Lines(IEnumerable<SiteView> sites, int most)
     {
         ILookup<SiteView?, SiteView> children = sites

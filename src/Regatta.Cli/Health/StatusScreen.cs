@@ -6,7 +6,9 @@ using static Regatta.Protocol.V1Ext.HealthResponse.Types;
 
 namespace Regatta.Cli.Health;
 
-/// <summary>The output of <c>regatta status</c> for people. Long lists are cut after their worst entries, to fit on one screen.</summary>
+/// <summary>
+/// The human-readable output of <c>regatta status</c>. Long lists show only their worst entries, so that the output fits on one screen.
+/// </summary>
 internal sealed class StatusScreen(StatusView view, OutputSink output, bool showsAll, DateTimeOffset now)
 {
     private const int MostProblems = 5;

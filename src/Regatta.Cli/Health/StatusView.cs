@@ -12,7 +12,9 @@ internal sealed record FindingView(SiteReport Site, HealthFinding Finding, (stri
     public string Message => Finding.Detail.Length > 0 ? $"{Finding.Message} ({Finding.Detail})" : Finding.Message;
 }
 
-/// <summary>What is known of a site now. A figure is null if it is unknown, or if the last report is too old to vouch for it.</summary>
+/// <summary>
+/// A site's current status, prepared for display. A value is null if it is unknown, or if the site's last report is too old to be trusted.
+/// </summary>
 internal sealed record SiteView(SiteReport Report, bool IsHere)
 {
     /// <summary>The site's most urgent health finding, or null if it has none.</summary>
@@ -20,7 +22,7 @@ internal sealed record SiteView(SiteReport Report, bool IsHere)
 
     public bool IsCurrent => Worst is not (Kind.SiteSilent or Kind.NoReport);
 
-    /// <summary>Whether the site has ever said which backups and certificates it has.</summary>
+    /// <summary>Whether the site has ever sent a report. If it has not, the state of its backups and certificates is unknown.</summary>
     public bool HasReported => Report.Endpoint.Length > 0;
 
     public string? Role => Report.Leads ? "leader" : Report.HasAgeMs ? "follower" : null;
@@ -51,7 +53,7 @@ internal sealed record SiteView(SiteReport Report, bool IsHere)
         : null;
 }
 
-/// <summary>Prepares a health check for all output formats.</summary>
+/// <summary>The result of a health check, with its sites and findings sorted for display. All output formats use it.</summary>
 internal sealed class StatusView
 {
     public StatusView(HealthResponse health, NextSteps steps)

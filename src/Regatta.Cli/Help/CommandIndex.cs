@@ -3,7 +3,9 @@ using Regatta.Cli.Input;
 
 namespace Regatta.Cli.Help;
 
-/// <summary>The summary and examples of every command, grouped by task as in <c>regatta --help</c>. A new command needs one line.</summary>
+/// <summary>
+/// Lists every command with its summary and examples, grouped by task as in <c>regatta --help</c>. Add an entry here for each new command.
+/// </summary>
 internal static class CommandIndex
 {
     public static readonly IReadOnlyList<(string Task, Entry[] Entries)> Groups =

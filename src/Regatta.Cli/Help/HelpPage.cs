@@ -6,7 +6,7 @@ using Regatta.Cli.Input;
 namespace Regatta.Cli.Help;
 
 /// <summary>Prints the help of a command for <c>--help</c> and <c>--help-all</c>.</summary>
-/// <param name="connection">The options that most commands share. <c>--help</c> only names them.</param>
+/// <param name="connection">The connection options that most commands share. <c>--help</c> lists their names without descriptions.</param>
 internal sealed class HelpPage(IReadOnlyList<Option> connection, bool showsAll) : SynchronousCommandLineAction
 {
     public override bool ClearsParseErrors => true;

@@ -9,8 +9,8 @@ using Regatta.Security;
 namespace Regatta.Cli.Imports;
 
 /// <summary>
-/// Runs read-only calls at the members of one etcd cluster, with a deadline, failover and a login. Failures are
-/// <see cref="EtcdException"/>s. Thread-safe.
+/// Sends read-only calls to an etcd cluster. It handles deadlines, login and failover between members, and throws
+/// <see cref="EtcdException"/> if a call fails. Thread-safe.
 /// </summary>
 /// <param name="options">The endpoints, certificates, timeout and clock.</param>
 /// <param name="login">The etcd user and password, or null if etcd needs none.</param>
@@ -35,7 +35,9 @@ internal sealed class EtcdConnection(ClientOptions options, AuthenticateRequest?
 
     private volatile string? _token;
 
-    /// <summary>Tries each member, and logs in again if the token has expired.</summary>
+    /// <summary>
+    /// Runs a call, and retries it on the other etcd members after a transient failure. Logs in again if the auth token has expired.
+    /// </summary>
     public async Task<TReply> CallAsync<TReply>(Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> call, CancellationToken token)
     {
         for (int attempts = 0; ; attempts++)
@@ -56,7 +58,7 @@ internal sealed class EtcdConnection(ClientOptions options, AuthenticateRequest?
         }
     }
 
-    /// <summary>Opens a watch stream at the member that has answered the last call, with that call's token.</summary>
+    /// <summary>Opens a watch stream, reusing the etcd member and the auth token of the last call.</summary>
     /// <returns>The stream, and a function that translates its errors.</returns>
     public (AsyncDuplexStreamingCall<WatchRequest, WatchResponse> Stream, Func<RpcException, EtcdException> Failure) Watch(
         CancellationToken token)
@@ -100,7 +102,7 @@ internal sealed class EtcdException(StatusCode status, string message) : Excepti
 {
     public StatusCode Status => status;
 
-    /// <summary>The same call may succeed later.</summary>
+    /// <summary>Whether a retry of the call might succeed.</summary>
     public bool IsTransient { get; init; }
 
     /// <summary>Converts this failure to a command error with an exit code and a hint.</summary>

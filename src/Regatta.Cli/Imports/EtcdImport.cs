@@ -8,8 +8,8 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Cli.Imports;
 
 /// <summary>
-/// The steps of <c>regatta migrate</c>. It keeps no state of its own: each step asks the table how far the import is, so it can be repeated
-/// after any failure. For one caller at a time.
+/// Implements the steps of <c>regatta migrate</c>. Each step reads the import's progress from the target table, so it is safe to repeat
+/// after any failure. Not thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0040.</remarks>
 internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string table, CommandContext context)
@@ -20,12 +20,18 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
     /// </summary>
     private const int SampleKeys = 1000;
 
-    /// <summary>The placeholder TTL in seconds for a lease that has already ended in etcd. A later revision deletes its keys.</summary>
+    /// <summary>
+    /// The TTL in seconds to use when an imported key's lease has already ended in etcd. It is only a placeholder, because a later etcd
+    /// revision deletes the key.
+    /// </summary>
     private const long EndedLeaseTtl = 60;
 
     private const int MostCopies = 3;
 
-    /// <summary>The number of consecutive failures after which the command gives up. While following etcd, it retries forever.</summary>
+    /// <summary>
+    /// The number of consecutive failures after which the command gives up. The limit does not apply while the command is following etcd's
+    /// live changes.
+    /// </summary>
     private const int MostFailures = 60;
 
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
@@ -33,7 +39,8 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
     private readonly ImportCheck _check = new(etcd, client, table);
 
     /// <summary>
-    /// The retries left. Zero until both etcd and Regatta have answered once, because an earlier failure probably means a wrong address.
+    /// The number of retries left. Nothing is retried until both etcd and Regatta have answered once, because a failure before then
+    /// probably means that an address is wrong.
     /// </summary>
     private int _retries;
     private bool _hasAnswered;
@@ -41,8 +48,10 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
     /// <summary>True once the table has been verified and etcd's changes are being applied as they happen.</summary>
     public bool IsFollowing { get; private set; }
 
-    /// <summary>Copies etcd or continues an earlier import, catches up, and verifies the table.</summary>
-    /// <param name="history">How many revisions before etcd's latest a new copy starts, if etcd still has them.</param>
+    /// <summary>
+    /// Copies etcd's keys to the table, or resumes an earlier import. Then applies etcd's newer changes and verifies the table.
+    /// </summary>
+    /// <param name="history">The number of past revisions to include in a new copy, as far as etcd still has them.</param>
     /// <param name="restarts">Whether to discard an unfinished import and start over.</param>
     /// <param name="follows">Whether to keep applying etcd's changes until cancelled, or until another command finishes the import.</param>
     /// <returns>The verified revision and its number of keys. Null if another command has finished the import.</returns>
@@ -56,8 +65,8 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
                 "to import again, run `regatta table delete` first");
         }
 
-        // Each copy of the table has an incarnation number (0 for none). `obsolete` is the unfinished import to replace, and `own` is the
-        // import that is known to come from this etcd.
+        // An import is identified by its table's incarnation number, and 0 means no import. `obsolete` is an unfinished import that must be
+        // replaced. `own` is the import that we know came from this etcd cluster.
         (long obsolete, long own) = (restarts ? found.Incarnation : 0, 0);
         for (int copies = 1; ; copies++)
         {
@@ -227,8 +236,8 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
 
     private async Task<ImportStatus> SwitchAsync(ImportStatus status, CancellationToken token)
     {
-        // etcd's clients should be stopped by now, so this is the last revision that they saw. Leases that expire in etcd after it stay
-        // alive in the table.
+        // etcd's clients should have been stopped by now, so the import ends at etcd's current revision. If a lease expires in etcd after
+        // that revision, it still exists in the table.
         long last = await etcd.RevisionAsync(token);
         await ThrowIfOtherAsync(status, token);
         status = await CatchUpAsync(status, last, token);

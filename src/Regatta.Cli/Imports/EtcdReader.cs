@@ -28,14 +28,14 @@ internal sealed class EtcdReader(EtcdConnection etcd)
 
     private ulong? _cluster;
 
-    /// <summary>Names the cluster, after the first <see cref="RevisionAsync"/>.</summary>
+    /// <summary>A name that identifies the etcd cluster. Only valid after the first call to <see cref="RevisionAsync"/>.</summary>
     public string Source => $"etcd cluster {_cluster:x}";
 
-    /// <summary>etcd's newest revision. Linearizable.</summary>
+    /// <summary>Gets etcd's current revision with a linearizable read.</summary>
     public async Task<long> RevisionAsync(CancellationToken token) =>
         (await RangeAsync(new RangeRequest { Key = Zero, CountOnly = true }, token)).Header.Revision;
 
-    /// <summary>The oldest revision from <paramref name="wanted"/> on that etcd can still read.</summary>
+    /// <summary>Returns <paramref name="wanted"/> if etcd still has that revision, or else the oldest revision that it has.</summary>
     public async Task<long> OldestAsync(long wanted, CancellationToken token)
     {
         try
@@ -95,8 +95,8 @@ internal sealed class EtcdReader(EtcdConnection etcd)
             yield break;
         List<Event> batch = [];
         (long last, long bytes) = (after, 0);
-        // Start at `after`, not `after + 1`: older etcd versions silently omit the deletions of the start revision if they were compacted
-        // at exactly that revision.
+        // Start one revision early. If a watch starts exactly at the compaction revision, older etcd versions silently omit that revision's
+        // deletions.
         WatchCreateRequest request = new() { Key = Zero, RangeEnd = Zero, StartRevision = after, PrevKv = withPrevious };
         await foreach ((WatchResponse response, bool hasNext) in WatchAsync(request, token))
         {

@@ -4,8 +4,9 @@ namespace Regatta.Cli.Input;
 internal static class Suggestions
 {
     /// <summary>
-    /// Returns the candidate closest to the word, if the edit distance is at most one or a quarter of the word's length. Otherwise returns
-    /// the only candidate that starts with the word, or null, because a wrong suggestion is worse than none.
+    /// Returns the candidate that the user probably meant, or null if there is no good match. The closest candidate matches if its edit
+    /// distance is at most <c>max(1, word length / 4)</c>. Failing that, a candidate matches if it is the only one that starts with the
+    /// word.
     /// </summary>
     public static string? Of(string word, IEnumerable<string> candidates)
     {

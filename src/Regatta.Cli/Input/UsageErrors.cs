@@ -4,7 +4,10 @@ using System.CommandLine.Parsing;
 
 namespace Regatta.Cli.Input;
 
-/// <summary>Rewords the errors of the command-line library, which name .NET types. The library has no error codes, only text.</summary>
+/// <summary>
+/// Rewrites the command-line library's parse errors, because they mention .NET types. Errors are recognized by their text, since the
+/// library has no error codes.
+/// </summary>
 internal static class UsageErrors
 {
     public static string Describe(ParseError error)

@@ -3,8 +3,8 @@ using Regatta.Cli.Running;
 namespace Regatta.Cli.Input;
 
 /// <summary>
-/// Opens files named on the command line, with better error messages than the runtime's, which reports "access denied" for a directory and
-/// treats an empty name as a bug.
+/// Opens files named on the command line, and reports failures clearly. The runtime's own errors are misleading: it reports "access denied"
+/// for a directory, and treats an empty path as a programming error.
 /// </summary>
 internal static class UserFile
 {

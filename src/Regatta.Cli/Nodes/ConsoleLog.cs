@@ -24,7 +24,7 @@ internal static class ConsoleLog
     /// <param name="holdsWarnings">Called for each warning; returns true to drop it. Only used if the log level is exactly Warning.</param>
     public static ILoggerFactory Open(NodeOptions node, CommandContext context, Func<bool> holdsWarnings) =>
         LoggerFactory.Create(builder => Format(builder, node.LogsJson, context)
-            // Silence the host's log, because the node's own error message already includes the web server's error.
+            // Silence the .NET host's logger. It would log web server errors that the node already reports itself.
             .AddFilter("Microsoft.Extensions.Hosting", LogLevel.None)
             .Services.Configure(Options)
             .Configure<LoggerFilterOptions>(filter => filter.Rules.Add(new LoggerFilterRule(

@@ -18,15 +18,16 @@ internal static class NodeRunner
     private static readonly TimeSpan ReadyInterval = TimeSpan.FromMilliseconds(200);
 
     /// <summary>
-    /// How long nodes that start together may take to connect, even on a busy machine. Warnings are hidden for at most this long.
+    /// The longest that nodes started together normally take to connect to each other, even on a busy machine. Startup warnings are hidden
+    /// for at most this long.
     /// </summary>
     private static readonly TimeSpan UsualStart = TimeSpan.FromSeconds(30);
 
     // The number of readiness checks before "not ready" is printed. It is normal for tables to have no Raft leader at first.
     private const int UsualIntervals = 15;
 
-    /// <param name="options">The options of each node. The first node's also configure logging and telemetry for the process.</param>
-    /// <param name="context">Output and environment.</param>
+    /// <param name="options">The options of each node. Logging and telemetry for the whole process use the first node's options.</param>
+    /// <param name="context">Provides the output streams and the environment.</param>
     /// <param name="supervisor">Work to run alongside the nodes, or null for none.</param>
     /// <param name="stop">Cancelled to stop the nodes.</param>
     /// <returns>0 after a requested stop, 1 if a node could not start or failed.</returns>
@@ -34,7 +35,7 @@ internal static class NodeRunner
         IReadOnlyList<NodeOptions> options, CommandContext context, NodeSupervisor? supervisor, CancellationToken stop)
     {
         NativeHeap.Configure();
-        // The clock must include the time that the machine was suspended.
+        // Replace the system clock with BootClock, which keeps counting while the machine is suspended.
         TimeProvider clock = context.Clock == TimeProvider.System ? BootClock.Instance : context.Clock;
         long begun = clock.GetTimestamp();
         bool areStarted = options.Count == 1;
@@ -62,7 +63,7 @@ internal static class NodeRunner
         }
         catch (OperationCanceledException) when (stop.IsCancellationRequested)
         {
-            // Stopped by request during the start.
+            // A stop was requested while the nodes were starting.
             return ExitCode.Ok;
         }
     }
@@ -96,8 +97,8 @@ internal static class NodeRunner
     }
 
     /// <summary>
-    /// Prints `ready` and notifies systemd once every table accepts writes on every node. If that takes long, prints the reason once. A
-    /// damaged table prevents `ready`, although the other tables are served.
+    /// Waits until every table accepts writes on every node, then prints "ready" and notifies systemd. If the wait is long, prints the
+    /// reason once. While any table is damaged, "ready" is not printed, even though the other tables are available.
     /// </summary>
     private static async Task SayWhenReadyAsync(StartedNodes nodes, CommandContext context, CancellationToken stop)
     {

@@ -22,7 +22,9 @@ internal sealed class StartedNodes : IAsyncDisposable
     /// <summary>All nodes, in the order in which their options were passed.</summary>
     public ImmutableArray<StartedNode> All { get; private set; }
 
-    /// <summary>Reasons why not every table accepts writes, with the node's name if there are several.</summary>
+    /// <summary>
+    /// The reasons why some tables do not accept writes. If the process runs several nodes, each reason starts with its node's name.
+    /// </summary>
     public IReadOnlyList<string> NotReadyReasons =>
     [
         .. Alive.SelectMany(started => started.Node.NotReadyReasons.Select(
@@ -61,7 +63,7 @@ internal sealed class StartedNodes : IAsyncDisposable
             All.Where(static node => node.IsKilled).Select(static node => node.Node.StopAsync(new CancellationToken(canceled: true))));
     }
 
-    /// <summary>Starts those of the chosen nodes that were killed.</summary>
+    /// <summary>Restarts each selected node that was killed earlier.</summary>
     /// <exception cref="NodeStartException">A node cannot start. The chosen nodes then all stay down.</exception>
     public async Task RestartAsync(Func<NodeOptions, bool> isChosen, CancellationToken stop)
     {

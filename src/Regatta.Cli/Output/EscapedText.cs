@@ -101,7 +101,8 @@ internal static class EscapedText
         }
     }
 
-    // Control characters control terminals; format characters (such as direction overrides) can make text misleading.
+    // These characters are unsafe to print. Terminals interpret control characters, and format characters such as direction overrides can
+    // disguise text.
     private static bool IsUnsafe(Rune rune) => Rune.GetUnicodeCategory(rune)
         is UnicodeCategory.Control or UnicodeCategory.Format or UnicodeCategory.LineSeparator or UnicodeCategory.ParagraphSeparator;
 

@@ -8,8 +8,8 @@ using Google.Protobuf;
 namespace Regatta.Cli.Output;
 
 /// <summary>
-/// Prints a command's result rows in the output format chosen with <c>-o</c>. A cell is text, an integer, a list of texts, or null
-/// (unknown). A column's name is its JSON field name and, in upper case, its heading. In JSON, records may be nested.
+/// Prints a command's result rows in the format chosen with <c>-o</c>. A cell holds a string, an integer or a list of strings, or null if
+/// its value is unknown. Column names become JSON field names or upper-case table headings. JSON output also supports nested records.
 /// </summary>
 internal static class Records
 {

@@ -8,8 +8,8 @@ internal static class TableText
 {
     private const int Gap = 3;
 
-    /// <param name="headings">One per column.</param>
-    /// <param name="rows">Cells without line breaks. They are not wrapped: lines wrapped by the terminal are easier to read.</param>
+    /// <param name="headings">The heading of each column.</param>
+    /// <param name="rows">The cells of each row, which must not contain line breaks. Long rows are left for the terminal to wrap.</param>
     public static string Render(IReadOnlyList<string> headings, IEnumerable<IReadOnlyList<string>> rows)
     {
         IReadOnlyList<string>[] lines = [headings, .. rows];

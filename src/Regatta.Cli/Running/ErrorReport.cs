@@ -45,7 +45,7 @@ internal static class ErrorReport
         _ => (ExitCode.Failed, "this is a bug: " + exception, "please report it with the text above"),
     };
 
-    /// <summary>The connection failed, as opposed to a node answering that it is unavailable.</summary>
+    /// <summary>Whether the call failed because of a connection error. False if a node replied that it is unavailable.</summary>
     public static bool NoNodeAnswers(RegattaException e) => e is
     {
         Kind: FailureKind.Unreachable, Status: StatusCode.Unavailable, InnerException: RpcException { Status.DebugException: not null },

@@ -1,8 +1,8 @@
 namespace Regatta.Cli.Running;
 
 /// <summary>
-/// Standard input with reads that can be cancelled. The system's read cannot be interrupted, so it continues on its own thread, which does
-/// not keep the process alive. Do not read again after a cancellation.
+/// Wraps standard input so that reads can be cancelled. The underlying system call cannot be interrupted, so a cancelled read keeps running
+/// on a background thread. Do not read again after a cancellation.
 /// </summary>
 internal sealed class InterruptibleInput(Stream source) : Stream
 {

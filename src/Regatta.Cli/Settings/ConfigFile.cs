@@ -5,8 +5,8 @@ using Regatta.Node.Options;
 namespace Regatta.Cli.Settings;
 
 /// <summary>
-/// Reads a node's configuration file. Options have their full names (<c>api.address: ...</c>) or are nested (<c>api: {address: ...}</c>).
-/// An option with several values can be written as a list, and <c>raft.initial-members</c> as a map. Unknown keys are errors.
+/// Reads a node's configuration file. An option can be written with its full name, as in <c>api.address: ...</c>, or nested, as in <c>api:
+/// {address: ...}</c>. Options with several values accept a list, and <c>raft.initial-members</c> accepts a map. Unknown keys are errors.
 /// </summary>
 internal sealed class ConfigFile
 {

@@ -4,7 +4,7 @@ namespace Regatta.Cli.Settings;
 /// <param name="Place">Where the value is written, for error messages: the file, and the line if known.</param>
 internal abstract record ConfigNode(string Place)
 {
-    /// <summary>The line in <see cref="Place"/>; 0 if unknown.</summary>
+    /// <summary>The element's line number in the file, or 0 if it is unknown.</summary>
     public long Line { get; init; }
 }
 

@@ -7,7 +7,8 @@ using Regatta.Node.Options;
 namespace Regatta.Cli.Settings;
 
 /// <summary>
-/// Prints the effective settings as a YAML file that a node can be started with, each followed by its source. Secrets are masked.
+/// Prints a node's effective settings as a usable YAML configuration file. A comment after each setting says where it came from. Secrets
+/// are masked.
 /// </summary>
 internal static partial class ConfigPrinter
 {
@@ -16,7 +17,7 @@ internal static partial class ConfigPrinter
         StringBuilder text = new();
         foreach ((string name, string value) in OptionCatalog.Effective(settings.Options))
         {
-            // Commented out: otherwise the mask would be read as the secret.
+            // Comment out masked secrets, so that a node started with this file does not use the mask as the real value.
             string comment = value == OptionDefinition.Mask ? "# " : "";
             text.Append($"{comment}{name}: {Quoted(value)}  # {settings.SourceOf(name)}\n");
         }

@@ -12,7 +12,8 @@ namespace Regatta.Cli.Settings;
 internal static partial class ConfigSyntax
 {
     /// <exception cref="FormatException">
-    /// The text does not have the format of the file's extension; the message contains the position.
+    /// The file extension is unknown, or the text is not valid in the format that the extension implies. The message gives the position of
+    /// a syntax error.
     /// </exception>
     public static ConfigNode Read(string path, string text) =>
         IsJson(path) ? OfJson(path, ParseJson(path, text, allowsRepeatedNames: false))
@@ -23,7 +24,7 @@ internal static partial class ConfigSyntax
 
     public static bool IsYaml(string path) => Path.GetExtension(path).ToUpperInvariant() is ".YAML" or ".YML";
 
-    /// <summary>Allows comments and trailing commas, as .NET does in appsettings.json.</summary>
+    /// <summary>Parses JSON. Comments and trailing commas are allowed, as in .NET's appsettings.json.</summary>
     /// <exception cref="FormatException">The text is not JSON; the message contains the position.</exception>
     public static JsonElement ParseJson(string path, string text, bool allowsRepeatedNames)
     {
@@ -62,7 +63,7 @@ internal static partial class ConfigSyntax
         _ => throw new FormatException($"{path} has several documents; only one is allowed"),
     };
 
-    /// <summary>Allows any indentation inside quotes, as Kubernetes and libyaml do.</summary>
+    /// <summary>Parses YAML. Like Kubernetes and libyaml, it accepts any indentation in a multi-line quoted value.</summary>
     /// <exception cref="FormatException">The text is not YAML; the message contains the position.</exception>
     public static YamlStream ParseYaml(string path, string text)
     {

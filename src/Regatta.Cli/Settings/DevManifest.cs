@@ -6,11 +6,11 @@ using Regatta.Protocol;
 namespace Regatta.Cli.Settings;
 
 /// <summary>
-/// The file in the data directory of <c>regatta dev</c> that tells other commands how to reach the dev sites. The file is kept after the
-/// process exits, so that a selected dev context still resolves between runs.
+/// A file in the data directory of <c>regatta dev</c> that tells other commands how to connect to its sites. The file is kept after the
+/// process exits, because the user's current CLI context might still refer to one of those sites.
 /// </summary>
 /// <param name="ControlPort">Where the process listens for <c>regatta dev set</c>.</param>
-/// <param name="RunId">Identifies the process, since another one may get the port later.</param>
+/// <param name="RunId">Identifies this run, because another process might later listen on the same port.</param>
 /// <param name="Contexts">The connection options of each site, by context name.</param>
 /// <param name="Nodes">The default of --nodes for the next run.</param>
 /// <param name="Sites">The default of --sites for the next run.</param>

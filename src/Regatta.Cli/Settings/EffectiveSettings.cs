@@ -2,7 +2,10 @@ using Regatta.Node.Options;
 
 namespace Regatta.Cli.Settings;
 
-/// <summary>A node's options after merging all sources. Priority: flag, environment, file, default.</summary>
+/// <summary>
+/// A node's options, merged from all sources. Flags take precedence, followed by environment variables, the configuration file and the
+/// defaults.
+/// </summary>
 /// <param name="Options">The merged options; invalid values are ignored.</param>
 /// <param name="Sources">The source of each value that is not a default, by option name.</param>
 /// <param name="Errors">The error messages of all sources, even for values that another source overrides.</param>

@@ -8,8 +8,8 @@ using Regatta.Protocol;
 namespace Regatta.Cli.Settings;
 
 /// <summary>
-/// Connection options saved by <c>regatta context set</c>: endpoints, table and credentials. Null means the usual default. Paths are
-/// absolute.
+/// The connection options saved by <c>regatta context set</c>: endpoints, table and credentials. If a property is null, the option's
+/// default applies. File paths are absolute.
 /// </summary>
 internal sealed record SavedContext
 {
@@ -25,7 +25,7 @@ internal sealed record SavedContext
 
     public string? TokenFile { get; init; }
 
-    /// <summary>Fills the settings that this context lacks from another one.</summary>
+    /// <summary>Returns a copy of this context in which unset options are taken from the other context.</summary>
     public SavedContext Over(SavedContext other) => new()
     {
         Endpoints = Endpoints ?? other.Endpoints,
@@ -72,7 +72,9 @@ internal sealed record SavedContexts(string Current, SortedDictionary<string, Sa
         file.Commit();
     }
 
-    /// <summary>The saved contexts and one for each site of <c>regatta dev</c>. A saved context wins if both have the same name.</summary>
+    /// <summary>
+    /// Returns the saved contexts, plus a context for each site of <c>regatta dev</c>. If two have the same name, the saved one is used.
+    /// </summary>
     public IEnumerable<KeyValuePair<string, SavedContext>> WithDevSites(IReadOnlyDictionary<string, string> environment) =>
         All.UnionBy(DevManifest.Load(DevManifest.DefaultDirectory(environment))?.Contexts ?? [], static context => context.Key);
 

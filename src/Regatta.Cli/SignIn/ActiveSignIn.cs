@@ -89,7 +89,8 @@ internal sealed class ActiveSignIn : IAsyncDisposable
         // Check the file again, because another command may have renewed the token in the meantime.
         if (all[index] is { RefreshToken: { } refreshToken } due && IsDue(due))
         {
-            // Save a later renewal time first, so that the next commands do not each wait for an issuer that is down.
+            // Postpone the next renewal before contacting the issuer. Otherwise, if the issuer is down, every later command would wait for
+            // it too.
             all[index] = due with { RenewAt = Now + RetryDelay };
             file.Write(all);
             using IssuerClient issuer = IssuerClient.Create();

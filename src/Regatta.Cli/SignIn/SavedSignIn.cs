@@ -25,7 +25,7 @@ internal sealed record SavedSignIn(string Issuer, string ClientId, string TokenE
 
     public bool IsFrom(string issuer, string clientId) => Issuer == issuer && ClientId == clientId;
 
-    /// <summary>Takes the tokens from the issuer's reply. They are renewed after half of their lifetime.</summary>
+    /// <summary>Returns a copy with the tokens from the issuer's reply. Their renewal is due halfway through their lifetime.</summary>
     /// <exception cref="IssuerException">The reply is a refusal, or has no ID token.</exception>
     public SavedSignIn With(OpenIdConnectMessage reply, DateTimeOffset now)
     {

@@ -109,7 +109,7 @@ internal static class TxnOperationLine
 
     private static ByteString Bytes(TxnWord word) => ByteString.CopyFrom(word.Bytes);
 
-    // An empty range end would mean a single key in the protocol.
+    // Reject an empty range end, because the server would treat the request as one for a single key.
     private static ByteString NotEmpty(ByteString end) =>
         end.IsEmpty ? throw new FormatException("RANGE_END is empty; leave it out for one key") : end;
 }

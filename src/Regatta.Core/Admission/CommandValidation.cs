@@ -6,8 +6,9 @@ namespace Regatta.Core.Admission;
 /// Validates a client request before it is executed or proposed. A check returns null if the request is valid. Pure and thread-safe.
 /// </summary>
 /// <remarks>
-/// The order of the checks decides which error a client gets: 1. options, 2. keys are present, 3. limits. The steps are separate because
-/// the server checks after 1 that a table is named, and after 2 that it exists. For a transaction, all checks are in step 3.
+/// Validation has three steps, and their order decides which error a client gets. Step 1 checks the options, step 2 checks that a key is
+/// given, and step 3 checks the limits. They are separate methods because the server checks for a table name after step 1, and for the
+/// table's existence after step 2. Transactions are validated entirely in step 3.
 /// </remarks>
 public static class CommandValidation
 {

@@ -32,8 +32,8 @@ public sealed class TxnLoad : IDisposable
     public bool IsTooLarge => _left <= 0;
 
     /// <summary>
-    /// The work limit for a transaction's range reads while it is applied. If the table has grown since the estimate and the limit is
-    /// reached, the read returns a partial result with <c>more</c> set. Writes always complete.
+    /// The work budget for a transaction's range reads when it is applied. The budget can run out if the table has grown since the cost was
+    /// estimated. A read then returns a partial result with <c>more</c> set, but writes always complete.
     /// </summary>
     internal static ScanWork OfRanges => new(2 * Most);
 
@@ -54,7 +54,7 @@ public sealed class TxnLoad : IDisposable
     }
 
     /// <summary>Continues the estimate for about <paramref name="units"/> nanoseconds.</summary>
-    /// <returns>True: the estimate is complete.</returns>
+    /// <returns>True if the estimate is complete.</returns>
     public bool Advance(long units)
     {
         ScanWork work = new(Math.Min(units, _left));
@@ -90,7 +90,9 @@ public sealed class TxnLoad : IDisposable
         return branch.OfType<TxnOp.Range>().Select(range => new Part(TableQueries.Query(range), budget));
     }
 
-    /// <summary>The transaction's etcd range reads. They get no page limit, because etcd responses are not paged.</summary>
+    /// <summary>
+    /// Returns the transaction's range reads that use etcd's API. Their page size is unlimited, because etcd responses are not paged.
+    /// </summary>
     private static IEnumerable<Part> Selections(TxnCommand txn)
     {
         PageBudget budget = new(int.MaxValue);

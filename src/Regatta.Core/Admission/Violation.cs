@@ -1,7 +1,7 @@
 namespace Regatta.Core.Admission;
 
 /// <summary>The reason why a request is invalid.</summary>
-/// <param name="Reason">Message for the client. The same text as in Go Regatta, if it has one for the case.</param>
+/// <param name="Reason">The error message for the client. It matches Go Regatta's message for the same error, if there is one.</param>
 public readonly record struct Violation(ViolationKind Kind, string Reason)
 {
     /// <summary>

@@ -1,7 +1,9 @@
 namespace Regatta.Core.Apply;
 
 /// <summary>A committed Raft entry to apply to a table.</summary>
-/// <param name="Payload">Written by <c>EntryWriter</c>; empty for entries without commands (a new leader's no-op, configuration).</param>
+/// <param name="Payload">
+/// The commands, encoded by <c>EntryWriter</c>. Empty for a new leader's no-op entry and for configuration entries.
+/// </param>
 /// <param name="Results">Receives the results of the entry's commands, in order; null if no caller on this node waits for them.</param>
 public readonly record struct CommittedEntry(long Index, long Term, ReadOnlyMemory<byte> Payload, ICommandResults? Results);
 

@@ -1,8 +1,8 @@
 namespace Regatta.Core.Apply;
 
 /// <summary>
-/// The key ranges deleted by the current apply step (Raft entries applied in one atomic write), disjoint and in ascending order. A range
-/// delete adds one element, however many keys it removes.
+/// Tracks the key ranges deleted by commands that have been applied but not yet written to the store. The ranges are disjoint and sorted. A
+/// range delete is stored as one range, no matter how many keys it removes.
 /// </summary>
 internal sealed class DeletedRanges
 {
@@ -32,7 +32,7 @@ internal sealed class DeletedRanges
         return below > 0 && range.Contains(key);
     }
 
-    /// <summary>Adds a range that is neither a single key nor empty, and merges it with overlapping ones.</summary>
+    /// <summary>Adds a range, and merges it with any that it overlaps. The range must not be empty or a single key.</summary>
     public void Add(KeyRange range)
     {
         int first = FirstNotBelow(range.Start.Span);

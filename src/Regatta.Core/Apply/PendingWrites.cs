@@ -14,10 +14,12 @@ internal struct PendingRecord
 }
 
 /// <summary>
-/// Buffers the single-key puts and deletes of the current apply step (Raft entries applied in one atomic write), so that later commands can
-/// read them. A hash index serves point reads. The key order for range reads, which are rarer, is only built when needed. Keys and values
-/// are slices of the step's entries, not copies.
+/// Holds single-key puts and deletes that have been applied but not yet written to the store, so that later commands can read them.
 /// </summary>
+/// <remarks>
+/// Point reads use a hash index. Range reads are rarer, so their sorted index is built on demand. Keys and values point into the Raft
+/// entries and are not copied.
+/// </remarks>
 internal sealed class PendingWrites
 {
     /// <summary>

@@ -3,10 +3,13 @@ using System.Runtime.CompilerServices;
 namespace Regatta.Core.Apply;
 
 /// <summary>
-/// Caches the headers (revisions, version, lease) of one table's recently written keys: a put needs the previous header, and looking it up
-/// is expensive if the table is not in the CPU cache (decision 0010). All tables of the process share its slots. They grow with use to
-/// 13 MiB, for 131,072 keys of at most 63 bytes. Not thread-safe, but instances for different tables may be used concurrently.
+/// Caches the headers (revisions, version and lease) of a table's recently written keys. Every put needs the key's previous header, which
+/// is slow to look up when the table's data is not in the CPU cache. See decision 0010.
 /// </summary>
+/// <remarks>
+/// All tables in the process share the cache's memory. It grows on demand to 13 MiB, enough for 131,072 keys of up to 63 bytes. An instance
+/// is not thread-safe, but different instances can be used concurrently.
+/// </remarks>
 internal sealed class RecentHeaders
 {
     private const int Ways = 4;
@@ -20,7 +23,10 @@ internal sealed class RecentHeaders
     private static readonly Lock[] Locks = [.. Enumerable.Range(0, Stripes).Select(static _ => new Lock())];
     private static long _lastOwner;
 
-    /// <summary>Tags this table's slots. Tags are never reused, so taking a new one invalidates all its entries.</summary>
+    /// <summary>
+    /// The tag that marks this table's entries in the shared cache. Tags are never reused, so switching to a new tag invalidates all of the
+    /// table's entries.
+    /// </summary>
     private long _owner = NewOwner();
 
     public bool TryGet(ReadOnlySpan<byte> key, out RecordHeader header)
@@ -78,7 +84,7 @@ internal sealed class RecentHeaders
         return stripe.AsSpan((set / Stripes * Ways) & (stripe.Length - 1), Ways);
     }
 
-    /// <summary>An empty slot of the set, or else one to evict.</summary>
+    /// <summary>Returns an empty slot in the given cache set. If the set is full, returns a slot to overwrite.</summary>
     /// <param name="draw">Selects the slot to evict. Any number that varies between puts will do.</param>
     private static ref Slot Free(int set, long draw)
     {

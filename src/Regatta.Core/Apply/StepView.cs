@@ -1,8 +1,8 @@
 namespace Regatta.Core.Apply;
 
 /// <summary>
-/// The table as the command being applied sees it: the stored state, overlaid with the pending writes of the current step (Raft entries
-/// applied in one atomic write), including the command's own. Needed because the write batch cannot be read.
+/// The view of the table that commands read while they are applied. It overlays the stored state with all pending writes, including those
+/// of the current command. The overlay is needed because the store's write batch cannot be read.
 /// </summary>
 internal sealed class StepView : ITableView
 {

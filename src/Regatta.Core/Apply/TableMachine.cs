@@ -4,12 +4,11 @@ using Regatta.Core.Codecs;
 namespace Regatta.Core.Apply;
 
 /// <summary>
-/// The Raft state machine of one table: applies committed entries to its store. The same entries lead to the same state, revisions and
-/// chain hash (hash of the history) on every node of every site, however they are grouped into calls. Not thread-safe: one applier per
-/// table.
+/// The Raft state machine of one table, which applies committed entries to the table's store. It is deterministic: the same entries produce
+/// the same data, revisions and history hash on every node of every site, regardless of how they are batched. Not thread-safe.
 /// </summary>
 /// <param name="store">Must have no other writer, because the machine caches what it has written.</param>
-/// <param name="pageBytes">Maximum bytes of records in the answer to one transaction; never influences the state.</param>
+/// <param name="pageBytes">The maximum bytes of records in a transaction's response. It never affects the table's state.</param>
 /// <param name="site">Id of this node's site. The table accepts client writes only while this site is the leader site.</param>
 public sealed class TableMachine(ITableStore store, int pageBytes, Guid site)
 {
@@ -33,10 +32,10 @@ public sealed class TableMachine(ITableStore store, int pageBytes, Guid site)
     public Action<long, ReplicatedBatch>? Skipped { init => _step.Skipped = value; }
 
     /// <summary>
-    /// Applies entries in one atomic write to the store, or in several if they replace many old values. Skips entries at or below the
-    /// applied index, which were applied before a restart. If this throws, the command results are invalid and the node must stop, or it
-    /// would diverge from its peers.
+    /// Applies entries to the store, normally in one atomic write. The write is split if the entries replace many old values. Entries that
+    /// were already applied before a restart are skipped.
     /// </summary>
+    /// <remarks>If this method throws, the command results are invalid, and the node must stop to avoid diverging from its peers.</remarks>
     /// <exception cref="InvalidDataException">A payload is damaged or of an unknown format, or an entry is missing.</exception>
     public void Apply(ReadOnlySpan<CommittedEntry> entries)
     {

@@ -1,6 +1,6 @@
 namespace Regatta.Core.Apply;
 
-// Applies the commands of staged releases, which roll a table's changes out to one ring (group of sites) at a time.
+// The part of TableStep that applies the commands of staged releases.
 internal sealed partial class TableStep
 {
     public Staging Staging { get; private set; }
@@ -30,8 +30,8 @@ internal sealed partial class TableStep
         return null;
     }
 
-    // A staged table and its rings (the copies that groups of sites read) use disjoint revision numbers, because clients see them under one
-    // name. These overloads give an epoch change or a history break a revision number that belongs to this table.
+    // A staged table can use only the revision numbers reserved for it (see Staging). These overloads adjust an epoch change or a history
+    // break so that it gets one of those numbers.
     private TableCommand InSlot(EpochCommand command) => Staging.IsStaged
         ? new ReleaseCommand(_incarnation, Revision, Staging.After(Revision), Staging) { Epoch = command.Epoch }
         : command;

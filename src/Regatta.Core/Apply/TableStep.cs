@@ -8,10 +8,13 @@ using Regatta.Core.Queries;
 namespace Regatta.Core.Apply;
 
 /// <summary>
-/// Executes the commands of one apply step (Raft entries applied in one atomic write) in order, and collects their writes in one batch.
-/// Each command sees the changes of earlier ones. It gets the next revision and extends the hash of the history, even if it changes nothing
-/// (exceptions: see <c>TableCommand</c>). Results are only created if a caller waits for them, and never influence the state.
+/// Executes the commands of one or more Raft entries in order, and collects their changes in one atomic write batch. Each command sees the
+/// changes of earlier ones.
 /// </summary>
+/// <remarks>
+/// A command gets the next revision and extends the history hash even if it changes nothing; <c>TableCommand</c> lists the exceptions.
+/// Results are built only if a caller is waiting for them, and never affect the table's state.
+/// </remarks>
 /// <param name="site">Id of this node's site. Client writes are rejected unless this site is the leader site.</param>
 internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
 {
@@ -46,13 +49,13 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
     /// <summary>The running hash of the table's history at <see cref="Revision"/>.</summary>
     public ChainHash Chain { get; private set; }
 
-    /// <summary>The site epoch (which site accepts writes) at <see cref="Revision"/>.</summary>
+    /// <summary>The site epoch, which identifies the leader site as of <see cref="Revision"/>.</summary>
     public SiteEpoch Epoch { get; private set; }
 
     /// <summary>Reads before this revision are refused. See <see cref="CompactCommand"/>.</summary>
     public long Compacted { get; private set; }
 
-    /// <summary>The latest history break (revision jump after a recovery) at or before <see cref="Revision"/>.</summary>
+    /// <summary>The latest history break at or before <see cref="Revision"/>.</summary>
     public HistoryBreak Break { get; private set; }
 
     /// <summary>Whether a <see cref="RetireCommand"/> has announced that the table is about to be deleted or replaced.</summary>
@@ -269,7 +272,10 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
             : null;
     }
 
-    /// <summary>The compares see the state before the transaction; each operation of the chosen branch sees the earlier ones.</summary>
+    /// <summary>
+    /// Executes a transaction. Its compares see the state before the transaction, and each operation sees the effects of earlier
+    /// operations.
+    /// </summary>
     private CommandResult? Txn(TxnCommand txn, bool wantResult)
     {
         TxnBranch branch = TxnBranch.Choose(view, txn);
@@ -286,7 +292,7 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
         return wantResult ? new TxnResult(Revision, branch.Succeeded, responses) : null;
     }
 
-    /// <returns>Empty if no caller waits for the answer.</returns>
+    /// <returns>The result of each operation, or an empty array if no caller is waiting for the response.</returns>
     private ImmutableArray<TxnOpResult> Perform(TxnBranch branch, PageBudget? budget, ref ScanWork work)
     {
         var responses = budget is null ? null : ImmutableArray.CreateBuilder<TxnOpResult>(branch.Operations.Length);
@@ -355,11 +361,11 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
         long lease = put.Lease;
         if (put.KeepsLease && view.TryGetHeader(put.Key.Span, out RecordHeader present))
             lease = present.Lease;
-        // A put from another site carries its lease's TTL, so create the lease here. Also replace a stale lease with the same id and
-        // another TTL: revoking a lease that has no keys creates no revision, so it is not replicated.
+        // A replicated put carries its lease's TTL, so that this site can create the lease. If the lease exists with a different TTL, it is
+        // stale and is replaced. That can happen because the revocation of a lease without keys is not replicated.
         if (put.LeaseTtl > 0 && Leases.TtlOf(lease) != put.LeaseTtl)
             Leases.Grant(lease, put.LeaseTtl, Entry.Index, Batch);
-        // The transaction itself may have deleted the key whose value is to be kept.
+        // Find can return null here, because an earlier operation in this transaction might have deleted the key.
         return Put(put.Key, put.KeepsValue ? Find(put.Key)?.Value ?? default : put.Value, wantPrevious, lease);
     }
 
@@ -415,7 +421,7 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
 
         if (count > FewKeys)
             Batch.DeleteRange(range.Start.Span, _lastDeleted.Written);
-        // Record the range even if it had no keys, so that later scans can skip its old tombstones.
+        // Mark the range as deleted even if it had no keys, so that later scans can skip the store's old tombstones in that range.
         view.DeleteRange(range);
         if (count > 0)
             _changes.DeleteRange(range, count, Batch, Revision);

@@ -57,8 +57,8 @@ public static class ChangeCodec
     }
 
     /// <summary>
-    /// Returns the preceding revision if the record is a history break or a release, both of which skip revision numbers. Null for all
-    /// other records.
+    /// If the record is a history break or a release, which both jump over revision numbers, returns the revision before the jump.
+    /// Otherwise returns null.
     /// </summary>
     public static long? ReadPrevious(ReadOnlySpan<byte> record)
     {

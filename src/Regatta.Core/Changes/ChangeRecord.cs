@@ -2,9 +2,11 @@ using System.Collections.Immutable;
 
 namespace Regatta.Core.Changes;
 
-/// <summary>The effects of one command, as stored in the changelog: without compares, reads and operations that had no effect.</summary>
-/// <param name="Chain">The chain hash (running hash of the table's history) after these changes.</param>
-/// <param name="Changes">In order; empty for a command that changed nothing.</param>
+/// <summary>
+/// The changes that one command made, as stored in the changelog. Compares, reads and operations that had no effect are left out.
+/// </summary>
+/// <param name="Chain">The running hash of the table's history after these changes.</param>
+/// <param name="Changes">The changes in execution order. Empty if the command changed nothing.</param>
 public sealed record ChangeRecord(ChainHash Chain, ImmutableArray<Change> Changes)
 {
     /// <summary>Builds a command that reproduces these changes, for replication to follower sites.</summary>
@@ -42,7 +44,7 @@ public abstract record Change
     public sealed record Put(ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, long CreateRevision, long Version, long Replaced)
         : Change
     {
-        /// <summary>The key's lease; 0: none.</summary>
+        /// <summary>The id of the key's lease, or 0 if it has none.</summary>
         public long Lease { get; init; }
 
         /// <summary>The time to live of the key's lease, in seconds.</summary>
@@ -63,8 +65,10 @@ public abstract record Change
     /// <param name="Removed">Number of deleted keys.</param>
     public sealed record DeleteRange(KeyRange Range, long Removed) : Change;
 
-    /// <summary>A new site epoch (the period in which one site is the leader site) begins. The only change of its revision.</summary>
-    /// <param name="Incarnation">Identifies the table that the epoch applies to; a copy of that table ignores it.</param>
+    /// <summary>The leader site changed, which starts a new site epoch. This is always the only change in its revision.</summary>
+    /// <param name="Incarnation">
+    /// Identifies the table that the epoch applies to. A table that was copied from that one ignores the epoch.
+    /// </param>
     public sealed record Epoch(SiteEpoch Begun, Incarnation Incarnation) : Change;
 
     /// <summary>A revision jump after a recovery (see <see cref="BreakCommand"/>). Its revision has no other change.</summary>

@@ -10,17 +10,20 @@ namespace Regatta.Core.Changes;
 /// </summary>
 internal sealed class ChangeWriter
 {
-    /// <summary>Approximate size of the parts with removed keys, so that deleting a whole table does not create one huge record.</summary>
+    /// <summary>
+    /// The keys removed by a range delete are stored in chunks of about this size, so that deleting all of a table's keys does not create
+    /// one huge record.
+    /// </summary>
     public const int PartBytes = 64 << 10;
 
     /// <summary>
-    /// Limits the bytes of old values that one write batch copies to the changelog, because the batch is held in memory. Only a very large
-    /// Raft entry can reach the limit, since batches end well below it (see <see cref="Apply.TableStep.IsFull"/>).
+    /// The maximum bytes of old values that one write batch copies to the changelog. This bounds the batch's memory use. Only a very large
+    /// Raft entry can reach the limit, because a batch stops taking entries much earlier (see <see cref="Apply.TableStep.IsFull"/>).
     /// </summary>
     public const int MaxSavedBytes = 64 << 20;
 
-    // The chain hash covers [previous hash][revision][operations]; the record is [format][hash][operations]. Both are contiguous in one
-    // buffer, because the operations are written at their final position. So nothing is copied.
+    // The hash input is [previous hash][revision][operations], and the stored record is [format][hash][operations]. They share one buffer
+    // to avoid copying the operations: after hashing, the record's header overwrites the bytes just before them.
     private const int HashedHead = ChainHash.Bytes + sizeof(long);
     private const int RecordStart = HashedHead - ChangeCodec.HeaderBytes;
 
@@ -33,7 +36,7 @@ internal sealed class ChangeWriter
     /// <summary>Bytes of overwritten or deleted records copied to the changelog in the current write batch.</summary>
     public long SavedBytes { get; private set; }
 
-    /// <summary>Nothing has changed in this revision yet.</summary>
+    /// <summary>Whether no change has been recorded for the current revision yet.</summary>
     public bool IsEmpty => _changes == 0;
 
     public void BeginStep() => SavedBytes = 0;
@@ -51,7 +54,7 @@ internal sealed class ChangeWriter
         BinaryPrimitives.WriteInt64LittleEndian(head[ChainHash.Bytes..], revision);
     }
 
-    /// <param name="replaced">Mod revision of the replaced record; 0: none.</param>
+    /// <param name="replaced">The mod revision of the overwritten record, or 0 if the key is new.</param>
     /// <param name="leaseTtl">The TTL of the key's lease, in seconds. Ignored if the key has no lease.</param>
     public void Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, in RecordHeader header, long replaced, long leaseTtl)
     {

@@ -44,7 +44,7 @@ internal ref struct ByteReader(ReadOnlyMemory<byte> source, string what)
 
     public long Signed() => Sizes.UnZigZag(Varint());
 
-    /// <summary>A revision, version or count: never negative.</summary>
+    /// <summary>Reads a non-negative varint, such as a revision, version or count.</summary>
     public long Natural()
     {
         ulong value = Varint();
@@ -70,8 +70,8 @@ internal ref struct ByteReader(ReadOnlyMemory<byte> source, string what)
     }
 
     /// <summary>
-    /// Reads the number of items that follow. Each takes at least <paramref name="smallest"/> bytes, so a damaged number cannot cause a
-    /// larger allocation than the data justifies.
+    /// Reads an item count, and checks that the remaining data can hold that many items of <paramref name="smallest"/> bytes each. This
+    /// keeps a corrupt count from causing a huge allocation.
     /// </summary>
     public int Count(int smallest)
     {
@@ -79,7 +79,7 @@ internal ref struct ByteReader(ReadOnlyMemory<byte> source, string what)
         return count <= (ulong)(Remaining / smallest) ? (int)count : throw Corrupt($"{count} items are announced in {Remaining} bytes");
     }
 
-    /// <summary>A byte of flags. Bits outside <paramref name="known"/> are refused.</summary>
+    /// <summary>Reads a byte of flags. Throws if any bit outside <paramref name="known"/> is set.</summary>
     public byte Flags(byte known)
     {
         byte flags = Byte();

@@ -36,14 +36,16 @@ internal sealed class ByteWriter(int initialCapacity)
         return target;
     }
 
-    /// <summary>Bytes written earlier, to fill in values that are known only later.</summary>
+    /// <summary>Returns a writable span over bytes that were already written, so that the caller can fill in a placeholder.</summary>
     public Span<byte> Patch(int start, int count) => _buffer.AsSpan(0, Length).Slice(start, count);
 
     public void Byte(byte value) => Take(1)[0] = value;
 
     public void UInt32(uint value) => BinaryPrimitives.WriteUInt32LittleEndian(Take(sizeof(uint)), value);
 
-    /// <summary>Varint, seven bits per byte, lowest first: lengths and revisions are mostly small.</summary>
+    /// <summary>
+    /// Writes a varint: seven bits per byte, least significant first. This saves space, because most lengths and revisions are small.
+    /// </summary>
     public void Varint(ulong value)
     {
         Span<byte> target = Take(Sizes.Varint(value));

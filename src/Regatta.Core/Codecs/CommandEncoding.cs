@@ -90,7 +90,7 @@ internal static class CommandEncoding
     /// <summary>Bytes in the smallest encoded compare: an empty key, operator, target, an empty value and a one-byte number.</summary>
     private const int SmallestCompare = 6;
 
-    /// <summary>Minimum size: a put of an empty key and value.</summary>
+    /// <summary>The size in bytes of the smallest encoded operation, which is a put with an empty key and value.</summary>
     private const int SmallestOperation = 4;
 
     public static void Write(ByteWriter writer, TableCommand command)
@@ -187,7 +187,7 @@ internal static class CommandEncoding
         return ReadKind(ref reader);
     }
 
-    /// <summary>Reads the rest of a command after its kind.</summary>
+    /// <summary>Reads the fields of a command whose type tag has already been read.</summary>
     public static TableCommand ReadBody(ref ByteReader reader, CommandKind kind, CommandOrigin? origin)
     {
         TableCommand command = ReadBody(ref reader, kind);
@@ -234,7 +234,7 @@ internal static class CommandEncoding
 
     public static long SizeOf(SiteEpoch epoch) => Sizes.Varint(checked((ulong)epoch.Number)) + (2 * IdBytes);
 
-    // Author and message share one field, so a write without a message needs no byte for it.
+    // The author and the message share one field, so that an absent message takes no space.
     private static string TextOf(CommandOrigin origin) => origin.Message.Length == 0 ? origin.Author : $"{origin.Author}\0{origin.Message}";
 
     private static CommandKind Known(byte kind, in ByteReader reader) =>

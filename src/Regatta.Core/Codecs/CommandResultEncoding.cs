@@ -30,7 +30,9 @@ public static class CommandResultEncoding
 
     private const byte Set = 1;
 
-    /// <summary>Minimum size: an empty key and value, and three numbers of one byte.</summary>
+    /// <summary>
+    /// The size in bytes of the smallest encoded record, which has an empty key, an empty value and three one-byte numbers.
+    /// </summary>
     private const int SmallestRecord = 5;
 
     /// <summary>Bytes in the smallest encoded response, which is a put without a previous record.</summary>
@@ -70,7 +72,9 @@ public static class CommandResultEncoding
         return writer.Written.ToArray();
     }
 
-    /// <summary>Keys and values are slices of the bytes, which must not change while the result is used.</summary>
+    /// <summary>
+    /// Decodes a result. Its keys and values point into the input buffer, which must not change while the result is in use.
+    /// </summary>
     /// <exception cref="InvalidDataException">
     /// The bytes are truncated, damaged, of an unknown format, or contain more than one result.
     /// </exception>

@@ -39,7 +39,10 @@ public ref struct EntryReader
         return command is not null;
     }
 
-    /// <summary>An upper bound of the table's revision after the remaining commands: some of them may take no revision.</summary>
+    /// <summary>
+    /// Returns an upper bound on the table's revision once the remaining commands are applied. It is not exact, because some commands might
+    /// not create a revision.
+    /// </summary>
     /// <param name="incarnation">The incarnation of the table that the entry will be applied to.</param>
     /// <param name="revision">The table's revision before the next command.</param>
     public long RevisionAfter(Incarnation incarnation, long revision)
@@ -59,12 +62,16 @@ public ref struct EntryReader
             _ => before + 1,
         };
 
-        // This must be the exact revision, not an upper bound: the next batch only counts if it starts at exactly this revision.
+        // Compute the exact revision for replicated commands. It decides whether the next replicated batch is applied or skipped, so an
+        // upper bound is not enough.
         static long AfterReplicated(long before, TableCommand next) =>
             (next as ReleaseCommand)?.Revision ?? (next as BreakCommand)?.Revision ?? before + 1;
     }
 
-    /// <summary>Returns the entry's snapshot installation command, or null if it has none. The null case reads only one byte.</summary>
+    /// <summary>
+    /// Returns the entry's snapshot installation command, or null if it has none. This is cheap for other entries, because only one byte is
+    /// inspected.
+    /// </summary>
     /// <exception cref="InvalidDataException">The payload is damaged, or contains an installation and other commands.</exception>
     public static InstallCommand? ReadInstall(ReadOnlyMemory<byte> payload)
     {

@@ -8,7 +8,7 @@ public sealed class EntryWriter
 {
     internal const byte Format = 1;
 
-    /// <summary>Bytes of an entry without commands.</summary>
+    /// <summary>The size of the entry's header, in bytes.</summary>
     public const int HeaderBytes = 1 + sizeof(uint);
 
     private readonly ByteWriter _writer;
@@ -40,7 +40,7 @@ public sealed class EntryWriter
         Count++;
     }
 
-    /// <summary>The payload, without a copy. Append nothing afterwards.</summary>
+    /// <summary>Returns the payload without copying it. Do not append more commands afterwards.</summary>
     public ReadOnlyMemory<byte> ToPayload()
     {
         BinaryPrimitives.WriteUInt32LittleEndian(_writer.Patch(1, sizeof(uint)), (uint)Count);

@@ -8,7 +8,7 @@ public static class ProposalEncoding
 {
     internal const byte Format = 1;
 
-    /// <summary>Keys and values are copied into an array of the final size.</summary>
+    /// <summary>Encodes a command into a new array of exactly the required size.</summary>
     /// <exception cref="ArgumentException">Commands of this type cannot be encoded.</exception>
     public static ReadOnlyMemory<byte> Encode(TableCommand command)
     {
@@ -18,7 +18,9 @@ public static class ProposalEncoding
         return writer.Detach();
     }
 
-    /// <summary>Keys and values are slices of the bytes, which must not change while the command is used.</summary>
+    /// <summary>
+    /// Decodes a command. Its keys and values point into the input buffer, which must not change while the command is in use.
+    /// </summary>
     /// <exception cref="InvalidDataException">
     /// The bytes are truncated, damaged, of an unknown format, or contain more than one command.
     /// </exception>

@@ -1,10 +1,12 @@
 namespace Regatta.Core.Codecs;
 
 /// <summary>
-/// Encodes a key's version and lease, and decodes a key's whole metadata (<c>RecordHeader</c>), for the changelog and command results.
+/// Encodes and decodes a key's metadata in the changelog and in command results. The encoder writes only the version and lease, whereas the
+/// decoder reads a whole <c>RecordHeader</c>.
 /// </summary>
 /// <remarks>
-/// Layout: <c>[version]</c>, or with a lease <c>[0] [lease] [version]</c> (no record has version 0).
+/// The layout is <c>[version]</c> without a lease, and <c>[0] [lease] [version]</c> with one. The leading 0 is unambiguous, because no
+/// record has version 0.
 /// </remarks>
 internal static class RecordHeaderEncoding
 {

@@ -11,7 +11,7 @@ internal static class Sizes
 
     public static int Bytes(ReadOnlyMemory<byte> value) => Varint((uint)value.Length) + value.Length;
 
-    /// <summary>Zigzag encoding: small negative numbers become small, too.</summary>
+    /// <summary>Zigzag-encodes a signed number, so that negative numbers near zero also make short varints.</summary>
     public static ulong ZigZag(long value) => (ulong)((value << 1) ^ (value >> 63));
 
     public static long UnZigZag(ulong value) => (long)(value >> 1) ^ -(long)(value & 1);

@@ -4,8 +4,8 @@ using System.Runtime.InteropServices;
 namespace Regatta.Core.Queries;
 
 /// <summary>
-/// Evaluates the conditions of a transaction. Each record is read only once: keys are looked up, and overlapping ranges are read together
-/// in key order. So the cost is proportional to records plus conditions, not to their product.
+/// Evaluates the conditions of a transaction. Conditions on the same key or on overlapping ranges are evaluated together, so each record is
+/// read only once. The cost is therefore O(records + conditions) instead of O(records * conditions).
 /// </summary>
 /// <remarks>
 /// An unknown operator or target evaluates to false and never throws. Validation rejects such compares before they are proposed, and
@@ -25,7 +25,7 @@ internal sealed class CompareScan : IDisposable
     /// <summary>Index of the next compare to start. Earlier compares have succeeded or are still in <see cref="_active"/>.</summary>
     private int _next;
 
-    /// <summary>The last key that was looked up; empty: none.</summary>
+    /// <summary>The last key that was looked up. Empty before the first lookup.</summary>
     private ReadOnlyMemory<byte> _key;
     private bool _exists;
     private RecordHeader _header;
@@ -39,8 +39,8 @@ internal sealed class CompareScan : IDisposable
     private readonly List<Compare> _active = [];
 
     /// <summary>
-    /// The number of records scanned so far. When a count compare becomes active, this number is added to its operand, so that the two can
-    /// be compared directly at the end of its range.
+    /// The number of records scanned so far. Count compares share this counter: when the scan enters a compare's range, the current total
+    /// is added to the expected count. When the scan leaves the range, the new total is compared with that sum.
     /// </summary>
     private long _passed;
 
@@ -120,7 +120,10 @@ internal sealed class CompareScan : IDisposable
     private static bool HoldsForMissing(in Compare compare) =>
         compare.Target is not (CompareTarget.Exists or CompareTarget.Value) && Matches(compare, default, default);
 
-    /// <summary>Every key of a range must match. An empty range fails, unless it counts as a missing key.</summary>
+    /// <summary>
+    /// Evaluates range compares. A compare holds if every key in its range matches. A range without keys fails, unless etcd's rules apply
+    /// and it is treated as a missing key.
+    /// </summary>
     private bool? HoldForRanges(ref ScanWork work)
     {
         if (_cursor is null)
@@ -154,7 +157,7 @@ internal sealed class CompareScan : IDisposable
         return null;
     }
 
-    /// <summary>The union of the next overlapping ranges.</summary>
+    /// <summary>Finds the next group of compares whose ranges overlap, and returns the union of those ranges.</summary>
     private KeyRange Overlapping()
     {
         KeyRange union = _compares[_next].Keys;
@@ -238,7 +241,7 @@ internal sealed class CompareScan : IDisposable
         return true;
     }
 
-    /// <summary>Compares with the stored value as the left operand.</summary>
+    /// <summary>Evaluates a compare against one record. The record supplies the left operand.</summary>
     private static bool Matches(in Compare compare, in RecordHeader header, ReadOnlySpan<byte> value) => compare.Target switch
     {
         CompareTarget.Exists or CompareTarget.Count => true,

@@ -6,7 +6,7 @@ namespace Regatta.Core.Queries;
 public interface IAnswerReader<out T> : IDisposable
 {
     /// <summary>Reads for about <paramref name="units"/> nanoseconds.</summary>
-    /// <returns>True: the answer is complete, see <see cref="Take"/>.</returns>
+    /// <returns>True if the response is complete. Call <see cref="Take"/> to get it.</returns>
     bool Advance(long units);
 
     T Take();

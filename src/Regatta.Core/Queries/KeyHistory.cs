@@ -19,9 +19,9 @@ public sealed class KeyHistory(ITableReader table, ReadOnlyMemory<byte> key, lon
     /// <summary>The main changelog record (part 0) of the revision being read.</summary>
     private ReadOnlyMemory<byte> _first;
 
-    /// <summary>Reads the next changes.</summary>
-    /// <param name="found">Gets the changes of the key, oldest first, one for each revision.</param>
-    /// <returns>False: there are no more.</returns>
+    /// <summary>Searches the next portion of the changelog.</summary>
+    /// <param name="found">Receives the key's changes, oldest first, and at most one per revision.</param>
+    /// <returns>False if the end of the changelog was reached.</returns>
     /// <exception cref="TableClosedException">The table was closed.</exception>
     public bool Advance(int maxBytes, ICollection<KeyChange> found)
     {
@@ -48,7 +48,7 @@ public sealed class KeyHistory(ITableReader table, ReadOnlyMemory<byte> key, lon
             _first = record.Record;
         }
 
-        // Most records do not have the key, and need not be decoded.
+        // Most records do not contain the key, so search the raw bytes before decoding.
         if (record.Record.Span.IndexOf(key.Span) >= 0)
             Find(record, found);
     }
@@ -69,13 +69,14 @@ public sealed class KeyHistory(ITableReader table, ReadOnlyMemory<byte> key, lon
         else if (ChangeCodec.IsWanted(record.Part, record.Record.Span, ChangeParts.RemovedKeys))
         {
             RemovedKeys removed = ChangeCodec.ReadRemovedKeys(record.Record);
-            // A later change of the revision may have put the key again.
+            // Ignore this range delete if a later operation in the same revision put the key again.
             if ((_last is null || removed.Position > _position) && removed.Keys.Any(one => IsKey(one.Key)))
                 Note(removed.Position, record.Revision, null);
         }
         else if (!_hasFound && ChangeCodec.ReadSaved(record.Record).FirstOrDefault(one => IsKey(one.Key)) is { } replaced)
         {
-            // The revision that wrote this old value is not in the searched changelog, so report the saved copy, without an author.
+            // This old value was written before the revisions being searched. Report it from its saved copy, which does not record the
+            // author.
             found.Add(new KeyChange(replaced.Header.ModRevision, replaced, null));
         }
     }
@@ -98,6 +99,6 @@ public sealed class KeyHistory(ITableReader table, ReadOnlyMemory<byte> key, lon
 }
 
 /// <summary>One entry in a key's history: a put or delete, with its revision and author.</summary>
-/// <param name="Record">The key after the change; null: it was deleted.</param>
-/// <param name="Origin">Who made the change, and when; null: unknown.</param>
+/// <param name="Record">The key's record after the change, or null if the key was deleted.</param>
+/// <param name="Origin">The author and time of the change, or null if they are unknown.</param>
 public sealed record KeyChange(long Revision, KeyRecord? Record, CommandOrigin? Origin);

@@ -1,8 +1,8 @@
 namespace Regatta.Core.Queries;
 
 /// <summary>
-/// Remaining bytes of a reply. The first record always fits, otherwise a record larger than a page could never be returned. All range
-/// operations of a transaction share one budget, because they are in one reply.
+/// Tracks how many more bytes fit in a response. The first record is always admitted, so that a record larger than a page can still be
+/// returned. All range reads in a transaction share one budget, because they share one response.
 /// </summary>
 internal sealed class PageBudget(int bytes)
 {
@@ -11,7 +11,9 @@ internal sealed class PageBudget(int bytes)
 
     public void OpenAnswer() => _left -= PageSize.AnswerBytes;
 
-    /// <summary>Subtracts the record's bytes; false (and nothing subtracted) if it must wait for the next page.</summary>
+    /// <summary>
+    /// Deducts a record's size from the budget. If the record does not fit, returns false and leaves the budget unchanged.
+    /// </summary>
     public bool TryAdmit(int keyBytes, int valueBytes)
     {
         long size = (long)keyBytes + valueBytes + PageSize.RecordBytes;

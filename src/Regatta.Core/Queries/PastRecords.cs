@@ -14,13 +14,16 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
 {
     private readonly IChangeReader _changes = table.OpenChanges(revision + 1, ChangeParts.All);
 
-    /// <summary>The first change of each key that changed.</summary>
+    /// <summary>For each changed key, its first change after the requested revision.</summary>
     private readonly Dictionary<ReadOnlyMemory<byte>, FirstChange> _replaced = new(KeyComparer.Instance);
 
     /// <summary>The old records found so far for the changed keys.</summary>
     private readonly Dictionary<ReadOnlyMemory<byte>, KeyRecord> _records = new(KeyComparer.Instance);
 
-    /// <summary>Keys whose values are still to be looked up, by the revision that wrote them. Null until all changes are read.</summary>
+    /// <summary>
+    /// The keys whose old values still need to be looked up, grouped by the revision that wrote those values. Null until all changes have
+    /// been read.
+    /// </summary>
     private Queue<IGrouping<long, ReadOnlyMemory<byte>>>? _wanted;
 
     /// <summary>Number of changed keys that were found so far.</summary>
@@ -33,7 +36,8 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
     public long Bytes { get; private set; }
 
     /// <summary>
-    /// The changed keys in order, with their old records (null: none). Complete once <see cref="Advance"/> returns false.
+    /// The changed keys in key order, each with its old record, or with null if it did not exist then. The list is complete once
+    /// <see cref="Advance"/> returns false.
     /// </summary>
     public IReadOnlyList<KeyValuePair<ReadOnlyMemory<byte>, KeyRecord?>> Records =>
         [.. _replaced.Keys.Order(KeyComparer.Instance).Select(key => KeyValuePair.Create(key, _records.GetValueOrDefault(key)))];
@@ -59,7 +63,7 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
         return _wanted.Count > 0;
     }
 
-    /// <returns>False: there are no more changes.</returns>
+    /// <returns>False if there are no more changes to read.</returns>
     private bool Read(int maxBytes)
     {
         switch (_changes.Read(maxBytes))
@@ -123,12 +127,13 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
         }
         else if (known.Revision == change.Revision && known.Position > change.Position)
         {
-            // The keys of a range delete are read after the revision's other changes, even if the delete ran first.
+            // This change ran before the one already recorded. It was read later because the changelog stores a range delete's keys after
+            // the revision's other changes.
             _replaced[key] = change;
         }
     }
 
-    /// <summary>Finds the values that a revision has written.</summary>
+    /// <summary>Looks up the old values of a group of keys in the revision that wrote them.</summary>
     private void LookUp(IGrouping<long, ReadOnlyMemory<byte>> keys)
     {
         HashSet<ReadOnlyMemory<byte>> wanted = new(keys, KeyComparer.Instance);
@@ -149,9 +154,11 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
             throw new RevisionCompactedException($"the changelog has lost a value of revision {keys.Key}");
     }
 
-    /// <summary>The first change of a key after the earlier revision: it identifies the record that the key had then.</summary>
+    /// <summary>
+    /// A key's first change after the requested revision. The record that this change replaced is the one to reconstruct.
+    /// </summary>
     /// <param name="Position">Index of the change within its revision.</param>
-    /// <param name="Replaced">The key's mod revision before the change; 0: the key did not exist.</param>
+    /// <param name="Replaced">The key's mod revision before the change, or 0 if the key did not exist.</param>
     private readonly record struct FirstChange(long Revision, int Position, long Replaced);
 }
 

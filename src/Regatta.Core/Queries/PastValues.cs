@@ -3,11 +3,11 @@ using Regatta.Core.Changes;
 
 namespace Regatta.Core.Queries;
 
-/// <summary>
-/// Looks up the old value of an overwritten or deleted key in the changelog: in the revision that wrote it or, if that was compacted, in
-/// the copy saved by the revision that replaced it (see <see cref="ITableStore.SavesBefore"/>). Caches the revisions read last, because
-/// many keys often share them. Not thread-safe.
-/// </summary>
+/// <summary>Looks up the old value of an overwritten or deleted key in the changelog. Not thread-safe.</summary>
+/// <remarks>
+/// It first tries the revision that wrote the value. If that was compacted, it uses the copy that was saved when the value was replaced
+/// (see <see cref="ITableStore.SavesBefore"/>). The most recently read revisions are cached, because many lookups often need the same ones.
+/// </remarks>
 /// <param name="open">Opens a changelog reader that starts at the given revision.</param>
 public sealed class PastValues(Func<long, ChangeParts, IChangeReader> open)
 {

@@ -6,8 +6,8 @@ namespace Regatta.Core.Queries;
 /// </summary>
 /// <param name="present">A view at a later revision. It is disposed with this one.</param>
 /// <param name="replaced">
-/// Scans a key range in the history. For each key, in order, it returns the record that the key's first change after
-/// <paramref name="revision"/> replaced. If that record is itself newer than the revision, the key did not exist then.
+/// Opens a cursor over the old records in a key range, in key order. For each key, the cursor yields the first record that was overwritten
+/// or deleted after <paramref name="revision"/>. If that record was also written after the revision, the key did not exist at the revision.
 /// </param>
 public sealed class PastView(ITableView present, long revision, Func<KeyRange, ITableCursor> replaced) : ITableView
 {

@@ -1,6 +1,6 @@
 namespace Regatta.Core.Queries;
 
-/// <summary>A single key as a cursor: a point read is cheaper than a scan that ends after one step.</summary>
+/// <summary>A cursor over a single key. It uses a point lookup, which is cheaper than a scan.</summary>
 internal sealed class PointCursor(ITableView view, ReadOnlyMemory<byte> key, bool withValue) : ITableCursor
 {
     private bool _moved;

@@ -16,7 +16,7 @@ public sealed class RangeReader(ITableView view, RangeQuery query, int pageBytes
     /// <summary>
     /// Reads for about <paramref name="units"/> nanoseconds, at most to the end of the page. Do not call it again after the last page.
     /// </summary>
-    /// <returns>True: the page is complete, see <see cref="Take"/>.</returns>
+    /// <returns>True if the page is complete. Call <see cref="Take"/> to get it.</returns>
     public bool Advance(long units)
     {
         ScanWork work = new(units);
@@ -24,8 +24,8 @@ public sealed class RangeReader(ITableView view, RangeQuery query, int pageBytes
     }
 
     /// <summary>
-    /// Returns the complete page; the next call of <see cref="Advance"/> starts another one. <see cref="RangePage.More"/> is true on every
-    /// page but the last, and on the last one if the limit ended the answer.
+    /// Returns the completed page. The next call to <see cref="Advance"/> starts a new one. <see cref="RangePage.More"/> is true if another
+    /// page follows, or if the query's limit cut off further matches.
     /// </summary>
     public RangePage Take()
     {

@@ -3,8 +3,8 @@ using System.Collections.Immutable;
 namespace Regatta.Core.Queries;
 
 /// <summary>
-/// Finds the records that match a query, page by page. Filters are applied before the limit. The scan looks one record ahead, so that
-/// <c>more</c> is exact, and pages are not empty unless the budget was already used up.
+/// Finds the records that match a query, page by page. Filters are applied before the limit. The scan reads one record ahead, so that it
+/// sets <c>more</c> only if another match exists. This avoids an empty extra page, unless the size budget was already used up.
 /// </summary>
 internal sealed class RangeScan : IDisposable
 {
@@ -37,9 +37,9 @@ internal sealed class RangeScan : IDisposable
     /// <summary>The last page is complete.</summary>
     public bool Finished { get; private set; }
 
-    /// <summary>Reads until the page is complete or the budget is used up.</summary>
-    /// <param name="budget">Pass the same budget until the page is complete.</param>
-    /// <returns>False: the page is not complete; call again to continue.</returns>
+    /// <summary>Reads until the page is complete or the work budget runs out.</summary>
+    /// <param name="budget">The space left in the page. Pass the same instance until the page is complete.</param>
+    /// <returns>True if the page is complete. Otherwise, call again to continue.</returns>
     public bool Advance(PageBudget budget, ref ScanWork work)
     {
         if (!_isOpen)

@@ -62,7 +62,10 @@ public sealed class RevisionLog(ITableReader table, ReadOnlyMemory<byte> prefix,
 
     private static long Previous(in StoredChange first) => ChangeCodec.ReadPrevious(first.Record.Span) ?? first.Revision - 1;
 
-    /// <summary>The revision that is being read. The keys of its range deletes are in further parts, of which there may be many.</summary>
+    /// <summary>
+    /// Builds the summary of the revision being read. This can take several reads, because the keys removed by range deletes can span many
+    /// changelog records.
+    /// </summary>
     private sealed class OpenRevision
     {
         private readonly ReadOnlyMemory<byte> _prefix;
@@ -129,15 +132,15 @@ public sealed class RevisionLog(ITableReader table, ReadOnlyMemory<byte> prefix,
 }
 
 /// <summary>What one revision has changed, without the values.</summary>
-/// <param name="Origin">Who made the change, and when; null: unknown.</param>
+/// <param name="Origin">The author and time of the change, or null if they are unknown.</param>
 /// <param name="Keys">The first <see cref="RevisionLog.MostKeys"/> changes, in the order in which they were made.</param>
-/// <param name="Changes">The number of all puts and deleted keys.</param>
+/// <param name="Changes">The total number of puts and deleted keys.</param>
 public sealed record RevisionSummary(long Revision, CommandOrigin? Origin, ImmutableArray<LoggedKey> Keys, long Changes)
 {
-    /// <summary>If this revision is a history break (a jump after a recovery), the revision before the jump. Otherwise null.</summary>
+    /// <summary>If this revision is a history break, the last revision before the break. Otherwise null.</summary>
     public long? BreakAfter { get; init; }
 
-    /// <summary>The site epoch (change of the leader site) that begins at this revision. Its number is 0 if none begins.</summary>
+    /// <summary>The new site epoch, if the leader site changed at this revision. Otherwise the epoch's number is 0.</summary>
     public SiteEpoch Epoch { get; init; }
 }
 

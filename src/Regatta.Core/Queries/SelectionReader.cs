@@ -16,7 +16,7 @@ public sealed class SelectionReader(ITableView view, Selection selection, long m
     private long _bytes;
 
     /// <summary>Reads for about <paramref name="units"/> nanoseconds.</summary>
-    /// <returns>True: the answer is complete, see <see cref="Take"/>.</returns>
+    /// <returns>True if the response is complete. Call <see cref="Take"/> to get it.</returns>
     /// <exception cref="AnswerTooLargeException">The response would exceed the maximum size.</exception>
     public bool Advance(long units)
     {
@@ -92,5 +92,5 @@ public sealed class SelectionReader(ITableView view, Selection selection, long m
     }
 }
 
-/// <summary>A response that cannot be split into pages is too large.</summary>
+/// <summary>Thrown when a response exceeds the size limit and cannot be split into pages.</summary>
 public sealed class AnswerTooLargeException(string message) : Exception(message);

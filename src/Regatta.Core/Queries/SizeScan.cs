@@ -1,10 +1,10 @@
 namespace Regatta.Core.Queries;
 
-/// <summary>Adds the records of a view to a <see cref="SizeCounter"/>, in time slices.</summary>
+/// <summary>Measures a table's size incrementally by adding the size of each record to a <see cref="SizeCounter"/>.</summary>
 public static class SizeScan
 {
     /// <param name="units">Approximately how long to read, in nanoseconds.</param>
-    /// <returns>True: the cursor is at its end, or the counter has become invalid.</returns>
+    /// <returns>True if the scan is over, because the cursor has reached its end or the counter has become invalid.</returns>
     public static bool Advance(ITableCursor cursor, SizeCounter counter, long units)
     {
         ArgumentNullException.ThrowIfNull(cursor);

@@ -13,8 +13,8 @@ public static class TableQueries
         return reader.Take();
     }
 
-    /// <summary>The answer to a query for a single key that was read without a view.</summary>
-    /// <param name="read">Must have the value unless the query only needs keys or a count.</param>
+    /// <summary>Builds the response to a single-key query from the result of a point lookup.</summary>
+    /// <param name="read">The lookup's result. It must include the value, unless the query asks only for keys or a count.</param>
     public static RangePage Point(in PointRead read, RangeQuery query)
     {
         using var view = new PointView(read);
@@ -22,7 +22,7 @@ public static class TableQueries
     }
 
     /// <summary>Executes a read-only transaction in one call. Use <see cref="TxnReader"/> to execute it incrementally.</summary>
-    /// <exception cref="ArgumentException">The transaction writes; it must be proposed.</exception>
+    /// <exception cref="ArgumentException">The transaction contains writes, so it must go through Raft.</exception>
     public static TxnResult Evaluate(ITableView view, TxnCommand txn, int pageBytes)
     {
         using var reader = new TxnReader(view, txn, pageBytes);
@@ -31,7 +31,7 @@ public static class TableQueries
     }
 
     /// <summary>Answers a read-only transaction of etcd's API: a <see cref="TxnResult"/> or <see cref="TxnRefusedResult"/>.</summary>
-    /// <exception cref="ArgumentException">The transaction writes; it must be proposed.</exception>
+    /// <exception cref="ArgumentException">The transaction contains writes, so it must go through Raft.</exception>
     /// <param name="compacted">Reads before this revision are refused as compacted.</param>
     public static CommandResult EvaluateEtcd(ITableView view, TxnCommand txn, long compacted)
     {
@@ -47,9 +47,13 @@ public static class TableQueries
     }
 
     /// <summary>
-    /// Executes an etcd range read in a transaction. It needs no size limit, because <see cref="Admission.TxnLoad"/> checked its cost
-    /// beforehand. A read at a past revision returns an empty result: past data cannot change, so the caller reads it afterwards.
+    /// Executes an etcd range read within a transaction. No size limit is needed, because <see cref="Admission.TxnLoad"/> has already
+    /// checked the cost.
     /// </summary>
+    /// <remarks>
+    /// A read at a past revision returns an empty placeholder, and the caller performs the read after the transaction. That is safe because
+    /// past revisions never change.
+    /// </remarks>
     internal static TxnOpResult Select(ITableView view, TxnOp.Select read)
     {
         if (read.Selection.Revision > 0)

@@ -3,8 +3,8 @@ using System.Collections.Immutable;
 namespace Regatta.Core.Queries;
 
 /// <summary>
-/// The branch (success or failure) that a transaction's compares have selected. As in etcd, nested transactions choose theirs before
-/// anything changes.
+/// The success or failure branch that a transaction's compares have selected. As in etcd, the branches of nested transactions are also
+/// selected before any operation runs.
 /// </summary>
 internal sealed class TxnBranch
 {

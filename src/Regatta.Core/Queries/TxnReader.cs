@@ -15,11 +15,11 @@ public sealed class TxnReader : IAnswerReader<TxnResult>
     private readonly ImmutableArray<TxnOpResult>.Builder _responses = ImmutableArray.CreateBuilder<TxnOpResult>();
     private bool _succeeded;
 
-    /// <summary>The operations of the chosen branch; default until the compares are done.</summary>
+    /// <summary>The operations of the chosen branch. Unset until the compares have been evaluated.</summary>
     private ImmutableArray<TxnOp> _branch;
     private RangeScan? _scan;
 
-    /// <exception cref="ArgumentException">The transaction writes; it must be proposed.</exception>
+    /// <exception cref="ArgumentException">The transaction contains writes, so it must go through Raft.</exception>
     public TxnReader(ITableView view, TxnCommand txn, int pageBytes)
     {
         if (!txn.IsReadOnly)
@@ -31,7 +31,7 @@ public sealed class TxnReader : IAnswerReader<TxnResult>
     }
 
     /// <summary>Reads for about <paramref name="units"/> nanoseconds.</summary>
-    /// <returns>True: the answer is complete, see <see cref="Take"/>.</returns>
+    /// <returns>True if the response is complete. Call <see cref="Take"/> to get it.</returns>
     public bool Advance(long units)
     {
         ScanWork work = new(units);

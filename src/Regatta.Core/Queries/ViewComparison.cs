@@ -1,7 +1,9 @@
 namespace Regatta.Core.Queries;
 
-/// <summary>Finds the keys whose values differ between two views, in key order and in steps. Not thread-safe.</summary>
-/// <param name="differs">Gets copies of a key's record in the first and the second view; null where the key does not exist.</param>
+/// <summary>Compares two table views incrementally, in key order, to find the keys whose values differ. Not thread-safe.</summary>
+/// <param name="differs">
+/// Called for each such key with copies of its records in the first and second view. A record is null if that view lacks the key.
+/// </param>
 public sealed class ViewComparison(ITableView first, ITableView second, Action<KeyRecord?, KeyRecord?> differs) : IDisposable
 {
     private readonly ITableCursor _first = first.Scan(KeyRange.From(default));

@@ -24,7 +24,10 @@ using Regatta.Server.Sites.Relays;
 
 namespace Regatta.Node.Composition;
 
-/// <summary>The gRPC ports of a node: for other sites, for clients, and for etcd's clients. They start last and stop first.</summary>
+/// <summary>
+/// Runs a node's gRPC ports: the replication port, the client port and the etcd-compatible port. They start after the node's other
+/// components, and stop before them.
+/// </summary>
 internal sealed partial class GrpcPorts(
     V1Services v1, EtcdServices etcd, KvService kv, EtcdForwardedService forwarded, LogService log, SnapshotService snapshots,
     MetadataService metadata, LocalReads reads, TableFeeds feeds, NodeAddresses addresses, CallGuard guard, PortFactory factory,
@@ -66,7 +69,7 @@ internal sealed partial class GrpcPorts(
             addresses.BoundEtcd(table.Table, await StartEtcdAsync(table, cancellationToken));
     }
 
-    /// <summary>Accepts no new calls and waits for running ones; aborts them when cancelled.</summary>
+    /// <summary>Stops accepting calls, and waits for running calls to finish. If the token is cancelled, they are aborted.</summary>
     public async Task StopAsync(CancellationToken cancellationToken)
     {
         try

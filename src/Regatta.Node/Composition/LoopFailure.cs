@@ -3,8 +3,8 @@ using Microsoft.Extensions.Logging;
 namespace Regatta.Node.Composition;
 
 /// <summary>
-/// The first failure of one of the node's background loops. It stops the node, which would otherwise serve state that nothing updates, such
-/// as outdated access rules. Thread-safe.
+/// Records the first failure of any of the node's background loops. Such a failure stops the node, because it would otherwise keep running
+/// with stale state, such as outdated access rules. Thread-safe.
 /// </summary>
 internal sealed partial class LoopFailure(ILogger<LoopFailure> logger)
 {

@@ -28,9 +28,9 @@ using Regatta.WebConsole;
 namespace Regatta.Node.Composition;
 
 /// <summary>
-/// Starts the components of a node in dependency order, and closes them in reverse: data directory, HTTP port for operators, Raft groups,
-/// then a .NET host with the server and its gRPC ports. Each is registered for closing before the next one starts, so a failed start closes
-/// everything.
+/// Starts a node's components in dependency order, and closes them in reverse order. The data directory comes first, then the operators'
+/// HTTP port, the Raft groups, and finally a .NET host with the server and its gRPC ports. If startup fails, everything that has already
+/// started is closed.
 /// </summary>
 internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment environment, ILoggerFactory loggers, TimeProvider time)
 {
@@ -180,7 +180,8 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
             () => ports.V1.IdTokens?.Describe().Browser?.TokenEndpoint);
     }
 
-    // The configured members apply only at the first start. Refuse options that contradict the stored ones, instead of ignoring them.
+    // Throws if the options contradict the membership stored in the data directory. raft.initial-members takes effect only at the first
+    // start, so a mismatch would otherwise be silently ignored.
     private void ThrowUnlessItFits(NodeIdentity identity)
     {
         if (SecurityRules.ProblemsWith(options, identity.Nodes).FirstOrDefault() is { } exposed)

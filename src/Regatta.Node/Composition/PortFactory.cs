@@ -17,8 +17,8 @@ internal sealed partial class PortFactory(NodeOptions options, NodeEnvironment e
 
     private readonly ILogger _logger = loggers.CreateLogger<PortFactory>();
 
-    // The memory budget for calls. It defaults to only an eighth of the GC heap limit, because a message is in memory up to three times: as
-    // received, as an object, and on its way to the log or the client.
+    // The memory budget for in-flight calls. The default is only an eighth of the GC heap limit, because a message can have three copies in
+    // memory: the received bytes, the parsed object, and the bytes sent to the log or the client.
     private readonly long _bytes =
         options.MaxCallBytes > 0
             ? options.MaxCallBytes

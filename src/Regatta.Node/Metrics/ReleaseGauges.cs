@@ -4,7 +4,7 @@ using Regatta.Server.Releases.Steps;
 
 namespace Regatta.Node.Metrics;
 
-/// <summary>Defines the metrics of staged releases (gradual rollouts of a table's changes), as part of <see cref="NodeMetrics"/>.</summary>
+/// <summary>Defines the metrics of staged releases, as part of <see cref="NodeMetrics"/>.</summary>
 internal static class ReleaseGauges
 {
     public static void AddTo(Meter meter, ReleaseHealth releases)

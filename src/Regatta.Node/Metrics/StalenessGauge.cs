@@ -27,7 +27,7 @@ internal sealed class StalenessGauge(ServedTables served, Freshness freshness)
             table => new Measurement<double>(Seconds(table), new KeyValuePair<string, object?>("table", table.Name)))
         : [];
 
-    /// <summary>The values of the stalest tables, in the format of /metrics.</summary>
+    /// <summary>Returns this gauge's values for the most stale tables, in Prometheus text format.</summary>
     public string Stalest() => string.Concat(Measure().OrderByDescending(static one => one.Value).Take(MostLines).Select(Line));
 
     private static string Line(Measurement<double> one)

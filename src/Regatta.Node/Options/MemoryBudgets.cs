@@ -3,15 +3,16 @@ namespace Regatta.Node.Options;
 /// <summary>Fits the default sizes of caches and buffers into a small container or machine. See decision 0065.</summary>
 public static class MemoryBudgets
 {
-    // The available memory at which the full default sizes apply. .NET reports this much in a 1 GiB container, because it reserves a
-    // quarter for native memory.
+    // With at least this much available memory, the default sizes are not scaled down. It is what .NET reports in a 1 GiB container, after
+    // reserving a quarter for native memory.
     private const long FullBytes = 768L << 20;
     private const long MiB = 1 << 20;
 
     // The process's fixed memory overhead. It is deducted from the write buffers rather than the caches, which matter more on a small node.
     private const long FixedBytes = 48 * MiB;
 
-    // The floor for the replication message size limit. It fits the largest request or result page of a leader site with default limits.
+    // The size limit for replication messages is never scaled below this value. It is enough for the largest request or result page that a
+    // leader site allows by default.
     private const long LeastMessageBytes = 8 * MiB;
 
     /// <summary>

@@ -58,7 +58,7 @@ public sealed record NodeOptions : ServerOptions
     /// <summary>Whether the node opens a replication port for other sites.</summary>
     internal bool ServesFollowers => ReplicationEnabled && ReplicationAddress is not null;
 
-    /// <summary>The nodes of the site by id, including this one, and their addresses.</summary>
+    /// <summary>The id and address of each node in the site, including this one.</summary>
     public ImmutableArray<SiteMember> Members => RaftInitialMembers.IsEmpty
         ? [new SiteMember(RaftNodeId, RaftAddress)]
         : [.. RaftInitialMembers.Select(member => new SiteMember(member.Key, member.Value))];
@@ -69,7 +69,7 @@ public sealed record NodeOptions : ServerOptions
     /// <summary>Whether the site is configured with more than one node.</summary>
     internal bool HasOtherNodes => RaftInitialMembers.Count > 1;
 
-    /// <summary>Address for the other nodes of the site; unused on a single-node site.</summary>
+    /// <summary>The address at which the site's other nodes reach this node. Unused in a single-node site.</summary>
     public string RaftAddress { get; init; } = "127.0.0.1:8445";
 
     /// <summary>The maximum rate, in bytes per second, at which this node sends snapshots within its site. 0 means unlimited.</summary>

@@ -49,7 +49,9 @@ public abstract class OptionDefinition
     /// <summary>The allowed values, such as "1 to 65535"; empty if the type implies them.</summary>
     public abstract string Range { get; }
 
-    /// <summary>Environment variables that set the option: ours, then Go Regatta's. The first one that is set wins.</summary>
+    /// <summary>
+    /// The environment variables that set the option, with Regatta's names before Go Regatta's. The first one that is set wins.
+    /// </summary>
     public IReadOnlyList<string> EnvironmentNames =>
     [
         .. Names.Select(static name => "REGATTA_" + name.ToUpperInvariant().Replace('.', '_').Replace('-', '_')),

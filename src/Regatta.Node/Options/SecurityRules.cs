@@ -51,7 +51,8 @@ internal static class SecurityRules
     }
 
     /// <summary>
-    /// The callers that must present a certificate although no CA is set to verify it, each with the option that requires it.
+    /// Finds ports that require client certificates but have no CA to verify them. Returns who connects to each port, and the option that
+    /// requires the certificate.
     /// </summary>
     private static IEnumerable<(string Who, string Option)> Unknown(NodeOptions options)
     {

@@ -23,8 +23,8 @@ public sealed record TlsOptions
     public bool IsInsecure { get; init; }
 
     /// <summary>
-    /// The certificate files that the node received for its join token, used with other nodes and sites. Null if it did not join with a
-    /// token.
+    /// The certificate files that the node received in exchange for its join token, or null if it did not join with a token. They secure
+    /// its connections to other nodes and sites.
     /// </summary>
     internal CertificateFiles? Joined { get; init; }
 

@@ -22,8 +22,8 @@ internal static class GroupHosting
         await GroupHost.OpenAsync(directory, options, loggers, time, token);
 
     /// <summary>
-    /// Returns the history id (which identifies the leader site's data) for a site's first start. A leader site generates the id, and a
-    /// follower site fetches it.
+    /// Obtains the history id when a site first starts. A leader site generates this id to identify its data, and a follower site fetches
+    /// it.
     /// </summary>
     public static async Task<Guid> NewHistoryAsync(
         NodeOptions options, NodeCertificates certificates, StartProgress progress, ILoggerFactory loggers, TimeProvider time,

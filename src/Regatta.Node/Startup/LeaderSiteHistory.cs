@@ -6,13 +6,14 @@ using Regatta.Tables;
 namespace Regatta.Node.Startup;
 
 /// <summary>
-/// Asks the leader site for its history id (a random id that identifies that site's data) when a follower site starts for the first time,
-/// and retries until it answers. Generates an id if the leader site runs Go Regatta, which has none.
+/// Fetches the history id, which identifies the leader site's data, when a follower site first starts. Retries until the leader site
+/// answers. Go Regatta has no history id, so one is generated in that case.
 /// </summary>
 internal sealed partial class LeaderSiteHistory(
     ILeaderSite leader, StartProgress progress, TimeProvider time, ILogger<LeaderSiteHistory> logger)
 {
-    // Cycle detection cannot find new sites that wait for each other, because none has opened its replication port yet. So give a hint.
+    // Two new sites that follow each other would wait forever. We cannot detect that cycle, because neither has opened its replication port
+    // yet, so we give the operator a hint.
     private const string CycleHint =
         "if the upstream site is also waiting for its first start, "
             + "check that replication.leader-address does not point the two sites at each other (a cycle)";

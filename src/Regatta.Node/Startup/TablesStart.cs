@@ -74,14 +74,14 @@ internal sealed partial class TablesStart(
         }
     }
 
-    /// <summary>The part of the start that needs a majority. Call it after a read barrier on the catalogue.</summary>
+    /// <summary>Runs the startup steps that need a quorum. Call it after a read barrier has brought the catalogue up to date.</summary>
     private async Task CompleteAsync(CancellationToken cancellationToken)
     {
         // Ask the other sites first: one of them might have been promoted to leader site while this site was down.
         await gossip.AskAtStartAsync(cancellationToken);
         progress.Say("opening the tables");
-        // Reconcile before creating tables. This quarantines Raft groups on disk that the catalogue does not list, whose ids a new table
-        // could otherwise collide with.
+        // Reconcile first, to quarantine any Raft groups on disk that the catalogue does not list. Otherwise a new table could get the same
+        // id as one of them.
         await reconciler.PassAsync(cancellationToken);
         progress.Say(WaitsForMajority);
         if (directory.MayLackWrites && (!leadership.Leads || await breaks.BreakAllAsync(cancellationToken)))

@@ -10,7 +10,7 @@ namespace Regatta.Protocol.Channels;
 /// </summary>
 public static class BrokenCall
 {
-    /// <summary>Whether the request certainly never started at the node, so that even a write is safe to retry at another node.</summary>
+    /// <summary>Whether the request is known not to have been sent. If so, even a write is safe to retry on another node.</summary>
     public static bool NeverSent(RpcException e) => Of(e) is HttpRequestException failure && HadNoConnection(failure);
 
     /// <summary>

@@ -124,8 +124,8 @@ public sealed class ChannelSet : IDisposable
         return handler;
     }
 
-    // Do not use the handler's ConnectTimeout: it ends as a cancellation, which looks like a broken call. A SocketException shows that no
-    // connection was established.
+    // Enforce the timeout here, and report it as a SocketException, so that callers know the request was never sent. The handler's own
+    // ConnectTimeout reports a cancellation, which looks like a call that failed midway.
     private async ValueTask<Stream> ConnectAsync(DnsEndPoint endpoint, ReadActivity activity, CancellationToken token)
     {
         using CancellationTokenSource timeout = new(_settings.ConnectTimeout, _settings.Clock);

@@ -1,6 +1,6 @@
 namespace Regatta.Protocol.Channels;
 
-/// <summary>The reasons of errors that Regatta's own tools act on. docs/reference/api-errors.md describes all reasons.</summary>
+/// <summary>The error reason codes that Regatta's own tools check for. docs/reference/api-errors.md lists all codes.</summary>
 public static class ErrorReasons
 {
     public const string DraftExists = "DRAFT_EXISTS";

@@ -3,9 +3,9 @@ using System.Net;
 namespace Regatta.Protocol.Channels;
 
 /// <summary>
-/// An HTTP handler that marks requests as safe to retry if they failed before their body was sent: it reports them as connection errors.
-/// .NET does not distinguish this case, which occurs when a stopping node closes a new connection. See <c>BrokenCall.NeverSent</c>.
-/// Thread-safe.
+/// An HTTP handler that reports a connection error if a request fails before its body is sent, so that callers know it is safe to retry.
+/// This happens when a stopping node closes a new connection, and .NET does not distinguish it from other failures. See
+/// <c>BrokenCall.NeverSent</c>. Thread-safe.
 /// </summary>
 internal sealed class UnsentRequests(HttpMessageHandler inner) : DelegatingHandler(inner)
 {

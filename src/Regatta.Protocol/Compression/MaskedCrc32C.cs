@@ -4,7 +4,8 @@ using System.Numerics;
 namespace Regatta.Protocol.Compression;
 
 /// <summary>
-/// The checksum of the snappy framing format: CRC-32C, rotated and offset, so that checksums of data that contains checksums remain useful.
+/// The masked CRC-32C of the snappy framing format. Masking rotates the CRC and adds a constant, because a plain CRC is weak on data that
+/// contains its own CRC.
 /// </summary>
 internal static class MaskedCrc32C
 {

@@ -5,7 +5,7 @@ namespace Regatta.Protocol.Compression;
 /// </summary>
 internal abstract class MessageDecoder : IDisposable
 {
-    /// <summary>Decodes the next bytes of the message into a buffer that is not empty.</summary>
+    /// <summary>Decodes the next bytes of the message into the buffer, whose length must be at least 1.</summary>
     /// <returns>Number of bytes written; 0 only after the whole message was decoded and is complete.</returns>
     /// <exception cref="InvalidDataException">The input is damaged or ends early.</exception>
     public abstract int Read(Span<byte> buffer);

@@ -9,12 +9,15 @@ namespace Regatta.Protocol.Compression;
 /// <remarks>
 /// <para>Guarantees for received messages:</para>
 /// <list type="bullet">
-/// <item>a truncated or damaged message fails with INTERNAL and an error message, as the gRPC specification requires, and never yields a
-/// part of itself as the whole (as far as the format tells: snappy does not mark its end, and zstd's checksum is optional);</item>
-/// <item>it is decoded piece by piece as the caller reads, and the memory used on the way does not depend on sizes that the message
-/// claims to have. The receive limit of server and channel counts decoded bytes and ends the reading, so a decompression bomb costs no
-/// more than one message of the permitted size;</item>
-/// <item>a body of no bytes at all is an empty message, because some peers encode an empty message so.</item>
+/// <item>
+/// A truncated or damaged message fails with INTERNAL, as the gRPC specification requires. Detection is limited by the format: snappy has
+/// no end marker, and zstd's checksum is optional.
+/// </item>
+/// <item>
+/// Messages are decoded incrementally, and memory use does not depend on the sizes that they declare. The receive limit applies to decoded
+/// bytes, so a decompression bomb costs no more than one message of the maximum size.
+/// </item>
+/// <item>A zero-length body is accepted as an empty message, because some peers encode it that way.</item>
 /// </list>
 /// </remarks>
 public static class MessageEncodings

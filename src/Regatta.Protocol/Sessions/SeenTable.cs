@@ -1,8 +1,8 @@
 namespace Regatta.Protocol.Sessions;
 
 /// <summary>
-/// One table's entry in a <c>SessionToken</c>: the highest revision that the client has seen, and the table's incarnation (<c>History</c>
-/// and <c>Number</c>), which distinguishes it from a re-created table of the same name.
+/// One table's entry in a <c>SessionToken</c>, with the highest revision that the client has seen. <c>History</c> and <c>Number</c>
+/// distinguish the table from a recreated one of the same name.
 /// </summary>
 /// <param name="History">The history id: the random id that the leader site got when it was founded.</param>
 /// <param name="Number">
@@ -18,9 +18,9 @@ public readonly record struct SeenTable(Guid History, long Number, long Revision
     public const long LowestBreak = 100_000_000;
 
     /// <summary>
-    /// Returns the newer of two entries for the same table name and history ID. Once a recovery has made the revisions jump, the higher
-    /// revision wins, because a recovery can bring back a table with an older creation number. Otherwise the higher creation number wins,
-    /// because Go Regatta restarts a recreated table at revision 0.
+    /// Returns the newer of two entries for the same table name and history ID. Normally the higher creation number wins, because Go
+    /// Regatta restarts a recreated table at revision 0. After a history break the higher revision wins instead, because a recovery can
+    /// bring back a table with an older creation number.
     /// </summary>
     internal static SeenTable Later(in SeenTable one, in SeenTable other) => one.Rank().CompareTo(other.Rank()) >= 0 ? one : other;
 

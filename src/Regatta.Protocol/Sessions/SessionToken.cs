@@ -7,16 +7,17 @@ using Grpc.Core;
 namespace Regatta.Protocol.Sessions;
 
 /// <summary>
-/// A token that clients pass from call to call to get read-your-writes and monotonic reads at any node. For each table it holds the highest
-/// revision seen and the incarnation (which distinguishes the table from a re-created one of the same name). Immutable and thread-safe.
-/// Clients treat its text as opaque; nodes parse it. Merging two tokens keeps the newer entry of each table, and is commutative,
-/// associative and idempotent.
+/// A token that clients pass from call to call to get read-your-writes and monotonic reads at any node. It records the identity of each
+/// table that the client has used, and the highest revision seen there. The text is opaque to clients. Merging two tokens keeps the newer
+/// entry of each table, and is commutative, associative and idempotent. Immutable and thread-safe.
 /// </summary>
 /// <remarks>
-/// The text is base64url without padding. It encodes the version (1), then for each history ID (the leader site's random ID) that ID (16
-/// bytes, big endian) and its number of tables (varint). Each of those tables follows, sorted: the XXH3-64 hash of its name (8 bytes, big
-/// endian), its creation number (varint) and its revision (varint). <see cref="Join"/> stores a table's lowest revision as an extra entry
-/// in which the hash and the revision are complemented.
+/// <para>
+/// The text is base64url without padding. It encodes the version (1), followed by one section per history ID. A section starts with
+/// <c>[history ID, 16 bytes][table count, varint]</c>. Its tables follow in sorted order, each as <c>[XXH3-64 of the name, 8
+/// bytes][creation number, varint][revision, varint]</c>. Fixed-size fields are big-endian.
+/// </para>
+/// <para><see cref="Join"/> stores a table's lowest revision as an extra entry whose hash and revision are complemented.</para>
 /// </remarks>
 public sealed class SessionToken
 {
@@ -51,7 +52,7 @@ public sealed class SessionToken
     /// <summary>The token of a new session.</summary>
     public static SessionToken Empty { get; } = new([]);
 
-    /// <summary>The token as metadata.</summary>
+    /// <summary>The token as a gRPC header or trailer.</summary>
     public Metadata.Entry Entry => _entry ??= new Metadata.Entry(MetadataName, ToString());
 
     /// <summary>The number of entries. A table that was seen under several history IDs has one entry for each.</summary>
@@ -145,8 +146,8 @@ public sealed class SessionToken
     }
 
     /// <summary>
-    /// Merges the tokens of different sessions. A higher revision includes a lower one only if no recovery has discarded writes between
-    /// them. The result therefore also records each table's lowest revision, so that a node can check it; see <see cref="FindLowest"/>.
+    /// Merges the tokens of different sessions, and also records each table's lowest revision. A node needs that revision to check whether
+    /// a history break has discarded writes that one of the sessions saw. See <see cref="FindLowest"/>.
     /// </summary>
     public SessionToken Join(SessionToken other)
     {
@@ -156,7 +157,7 @@ public sealed class SessionToken
             if (seen.Number != SeenTable.NoIncarnation && _seen.TryGetValue(key, out SeenTable own) && own != seen
                 && Math.Max(own.Revision, seen.Revision) >= SeenTable.LowestBreak)
             {
-                // Store the complement: Merge keeps the higher value, which then corresponds to the lower revision.
+                // Merge always keeps the higher value. Store the complement, so that it keeps the lower revision here.
                 long complement = long.MaxValue - Math.Min(own.Revision, seen.Revision);
                 notes.Add(key with { Name = ~key.Name }, new SeenTable(key.History, SeenTable.NoIncarnation, complement));
             }
@@ -280,8 +281,8 @@ public sealed class SessionToken
     }
 
     /// <summary>
-    /// Identifies a table in a token: the history id (random id of the leader site) and a hash of the table's name. Hashing keeps a token
-    /// of fifty long names small.
+    /// Identifies a table in a token by the leader site's history id and a hash of the table's name. Hashing keeps the token small even
+    /// with many long names.
     /// </summary>
     private readonly record struct Key(Guid History, ulong Name) : IComparable<Key>
     {

@@ -3,8 +3,9 @@ using System.Collections.Immutable;
 namespace Regatta.Raft.Core;
 
 /// <summary>
-/// The terms and membership changes of a Raft log, in memory and without payloads: from <see cref="Start"/> (the snapshot's last entry, 0:
-/// none) to <see cref="Last"/>. Terms are run-length encoded, so even a long log takes a few bytes. Not thread-safe.
+/// An in-memory index of a Raft log's terms and membership changes, from <see cref="Start"/> to <see cref="Last"/>. It starts at the
+/// snapshot's last entry, or at 0 if there is no snapshot. Terms are run-length encoded, so even a long log takes only a few bytes. Not
+/// thread-safe.
 /// </summary>
 public sealed class LogIndex
 {

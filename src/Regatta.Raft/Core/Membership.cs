@@ -18,8 +18,8 @@ public readonly record struct Membership(NodeSet Voters, NodeSet Learners)
     public NodeSet All => Voters.Union(Learners);
 
     /// <summary>
-    /// Why <paramref name="next"/> cannot follow this membership in one step; null if it can. Any majority of the old voters and any of the
-    /// new ones must share a node, so at most one voter is added or removed.
+    /// Returns the reason why a direct change to <paramref name="next"/> is invalid, or null if it is valid. At most one voter can be added
+    /// or removed, so that the old and new majorities always overlap.
     /// </summary>
     public string? WhyNot(Membership next)
     {

@@ -17,8 +17,8 @@ public enum MessageKind
     VoteReply,
 
     /// <summary>
-    /// Raft's AppendEntries: <see cref="Message.Entries"/> follow the entry <see cref="Message.Index"/>, whose term is
-    /// <see cref="Message.LogTerm"/>. Without entries it tells the commit index.
+    /// Raft's AppendEntries. <see cref="Message.Index"/> and <see cref="Message.LogTerm"/> are prevLogIndex and prevLogTerm. A message
+    /// without <see cref="Message.Entries"/> still carries the commit index.
     /// </summary>
     Append,
 
@@ -30,7 +30,8 @@ public enum MessageKind
     AppendReply,
 
     /// <summary>
-    /// The entries that the receiver needs are compacted: it has to fetch the state up to <see cref="Message.Index"/> or later.
+    /// Tells the receiver to fetch a snapshot at <see cref="Message.Index"/> or later, because the entries that it needs have been
+    /// compacted.
     /// </summary>
     Snapshot,
 

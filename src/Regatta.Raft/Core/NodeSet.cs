@@ -11,7 +11,7 @@ public readonly record struct NodeSet(ulong Bits)
 
     public int Count => BitOperations.PopCount(Bits);
 
-    /// <exception cref="ArgumentOutOfRangeException">An id is not in the range.</exception>
+    /// <exception cref="ArgumentOutOfRangeException">An id is not between 1 and <c>MaxNodeId</c>.</exception>
     public static NodeSet Of(params IEnumerable<int> nodes)
     {
         ArgumentNullException.ThrowIfNull(nodes);
@@ -23,7 +23,7 @@ public readonly record struct NodeSet(ulong Bits)
 
     public bool Contains(int node) => node is >= 1 and <= MaxNodeId && (Bits & Bit(node)) != 0;
 
-    /// <exception cref="ArgumentOutOfRangeException">The id is not in the range.</exception>
+    /// <exception cref="ArgumentOutOfRangeException">The id is not between 1 and <c>MaxNodeId</c>.</exception>
     public NodeSet With(int node)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(node, 1);

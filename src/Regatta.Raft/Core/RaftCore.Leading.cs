@@ -10,7 +10,9 @@ public sealed partial class RaftCore
 
     public ReadOnlySpan<Progress> Progress => _progress;
 
-    /// <summary>The node that is to take over the leadership; no entries are accepted meanwhile. 0: none.</summary>
+    /// <summary>
+    /// The target of the leadership transfer in progress, or 0 if there is none. The leader accepts no proposals during a transfer.
+    /// </summary>
     public int Successor { get; private set; }
 
     /// <summary>

@@ -5,7 +5,7 @@ public enum Role
 {
     Follower = 1,
 
-    /// <summary>Asks whether an election would succeed; a follower in all other respects.</summary>
+    /// <summary>The node is running a pre-vote to find out whether it could win an election. Otherwise it behaves as a follower.</summary>
     PreCandidate,
     Candidate,
     Leader,
@@ -46,7 +46,7 @@ public sealed partial class RaftCore
         Commit = commit;
     }
 
-    /// <summary>An independent copy, for simulation. Messages that were not taken stay with the original.</summary>
+    /// <summary>Creates an independent copy for simulation. Pending outgoing messages are not copied.</summary>
     public RaftCore(RaftCore other)
     {
         ArgumentNullException.ThrowIfNull(other);
@@ -78,7 +78,7 @@ public sealed partial class RaftCore
 
     public Role Role { get; private set; } = Role.Follower;
 
-    /// <summary>The leader of this term; 0: none is known.</summary>
+    /// <summary>The node id of the current term's leader, or 0 if unknown.</summary>
     public int Leader { get; private set; }
 
     /// <summary>
@@ -133,8 +133,8 @@ public sealed partial class RaftCore
         switch (message.Kind)
         {
             case MessageKind.PreVote:
-                // The sender of a pre-vote is neither leading nor following. If it was our leader, stop following it; if we lead, probe it
-                // again.
+                // A pre-vote shows that the sender has stopped leading or following. If the sender was our leader, stop following it. If we
+                // are the leader, probe the sender so that it follows us again.
                 if (isCurrent && Leader == message.From)
                     Follow(leader: 0);
                 if (isCurrent && Role == Role.Leader)

@@ -4,11 +4,11 @@ namespace Regatta.Raft.Core;
 /// The result of <see cref="RaftCore.Receive"/>: tells the caller to write entries, fetch a snapshot, or handle a diverged log.
 /// </summary>
 /// <param name="AppendFrom">
-/// The log now ends with the message's entries from this index on: write them, and delete what was at these indexes and
-/// after them. 0: the log is unchanged.
+/// The caller must truncate its log at this index and write the message's entries from this index on. 0 if the log is unchanged.
 /// </param>
 /// <param name="SnapshotIndex">
-/// Fetch a snapshot of this index or a later one from the sender, then call <see cref="RaftCore.Restore"/>. 0: none is needed.
+/// The caller must fetch a snapshot at this index or later from the sender, then call <see cref="RaftCore.Restore"/>. 0 if no snapshot is
+/// needed.
 /// </param>
 /// <param name="IsContradiction">
 /// The logs have diverged: the leader lacks an entry that is committed on this node, or has a different one at its index. Raft rules this

@@ -138,7 +138,7 @@ public sealed partial class ConsensusLoop
                 return;
             (group.OwesReply, group.Acknowledged) = (false, (message.Term, message.Index));
             _trace?.Matched(group.Id, message.Term, message.Index);
-            // Cap the recorded index at the last entry received from this leader, which cannot count entries that it has not sent.
+            // Record no more than the last index that this leader has sent us, because it can only count those entries towards a commit.
             group.Replica.OnAcknowledged(
                 message.Term, Math.Min(message.Index, group.Received.Term == message.Term ? group.Received.Index : 0));
         }

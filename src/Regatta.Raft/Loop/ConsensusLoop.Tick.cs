@@ -49,7 +49,7 @@ public sealed partial class ConsensusLoop
             peer.Asks |= now > After(peer.AskedAt, _options.HeartbeatInterval / 2);
     }
 
-    /// <returns>False: the group needs no further tick.</returns>
+    /// <returns>True if the group's timeouts must be checked again on the next tick.</returns>
     private bool CheckTimeouts(LoopGroup group, bool isOffering, long now)
     {
         if (isOffering && group.Core.OfferSnapshots())
@@ -106,7 +106,7 @@ public sealed partial class ConsensusLoop
         }
     }
 
-    /// <returns>True: the group follows a leader that is alive.</returns>
+    /// <returns>True if this node follows a live leader in the group.</returns>
     private bool CheckLeader(LoopGroup group, long now)
     {
         RaftCore core = group.Core;
@@ -149,7 +149,10 @@ public sealed partial class ConsensusLoop
     /// </summary>
     private TimeSpan PatienceWith(Peer leader) => leader.IsConnected ? _options.ElectionTimeout : _options.ElectionTimeout / 4;
 
-    /// <summary>The delay before the first election. It is short, because the election timeout has passed already.</summary>
+    /// <summary>
+    /// How long to wait between giving up on a leader and starting an election. The delay is short, because the election timeout has
+    /// already passed.
+    /// </summary>
     private TimeSpan Delay(LoopGroup group)
     {
         TimeSpan longest = _options.MaxElectionTimeout - _options.ElectionTimeout;

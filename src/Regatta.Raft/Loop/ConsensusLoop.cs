@@ -102,7 +102,7 @@ public sealed partial class ConsensusLoop
         if (isDue)
             Tick(now);
         Settle();
-        // A step that ran no tick can bring the next tick forward, but must not postpone it.
+        // If the tick was not due in this step, it can be rescheduled to an earlier time but never to a later one.
         _nextTick = isDue ? NextTick(now) : Math.Min(_nextTick, NextTick(now));
     }
 

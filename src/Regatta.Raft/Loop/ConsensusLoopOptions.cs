@@ -11,7 +11,8 @@ public sealed record ConsensusLoopOptions
     public required TimeSpan ElectionTimeout { get; init; }
 
     /// <summary>
-    /// Maximum time until a node stands for election. Nodes choose at random, so that they rarely do so at the same time.
+    /// The maximum election timeout. Each node picks a random timeout up to this value, so that nodes rarely start elections at the same
+    /// time.
     /// </summary>
     public required TimeSpan MaxElectionTimeout { get; init; }
 

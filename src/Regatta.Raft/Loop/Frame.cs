@@ -11,7 +11,7 @@ internal enum FrameFlags : byte
 {
     None = 0,
 
-    /// <summary>The sender waits for an answer: the receiver sends its next frame at once.</summary>
+    /// <summary>Asks the receiver to reply with a frame immediately.</summary>
     Asks = 1,
 
     /// <summary>The sender has missed some of the frames that the receiver sent.</summary>
@@ -25,7 +25,7 @@ internal enum FrameFlags : byte
 /// <param name="Session">A random id that changes when the sender restarts.</param>
 /// <param name="Number">The frame's sequence number; it increases by one, so a gap shows lost frames.</param>
 /// <param name="AnsweredSession">
-/// The receiver's <c>Session</c> as last seen by the sender; 0: the sender has had no frame from it yet.
+/// The receiver's <c>Session</c> as last seen by the sender, or 0 if the sender has not received a frame yet.
 /// </param>
 /// <param name="Answered">The acknowledgement: <c>Number</c> of the last frame from the receiver that the sender has processed.</param>
 internal readonly record struct FrameHeader(FrameFlags Flags, ulong Session, long Number, ulong AnsweredSession, long Answered)

@@ -27,10 +27,12 @@ public interface IReplica
     /// <summary>Queues term and vote for the next sync.</summary>
     void Write(HardState state);
 
-    /// <summary>Queues an entry without content: the first one of this leader's term.</summary>
+    /// <summary>Queues the empty entry with which a new leader begins its term.</summary>
     void WriteEmpty(long term);
 
-    /// <summary>Queues entries of a leader. They replace what the log had from <paramref name="first"/> on.</summary>
+    /// <summary>
+    /// Queues entries received from the leader for writing. They replace any existing entries from index <paramref name="first"/> on.
+    /// </summary>
     /// <param name="records">The records made by <see cref="ConsensusLoopOptions.ToRecord"/>. The callee takes ownership of them.</param>
     void Write(long first, ReadOnlySpan<byte[]> records);
 
@@ -43,7 +45,7 @@ public interface IReplica
     /// <summary>The group's term, leader or role has changed.</summary>
     void OnChanged(GroupView view);
 
-    /// <summary>This node acknowledges to the leader of that term that its log matches up to <paramref name="index"/>.</summary>
+    /// <summary>Called when this node acknowledges the entries up to <paramref name="index"/> to the leader of the given term.</summary>
     void OnAcknowledged(long term, long index);
 
     /// <summary>Whether this node must refuse entries from the given leader, because their committed entries are known to differ.</summary>
@@ -54,7 +56,10 @@ public interface IReplica
     /// </summary>
     void OnContradiction(int leader, long term);
 
-    /// <summary>The leader has compacted entries that this node needs: it needs a snapshot at this index or later.</summary>
+    /// <summary>
+    /// Called when this node must fetch a snapshot at the given index or later, because the leader has compacted entries that the node
+    /// needs.
+    /// </summary>
     void NeedSnapshot(int leader, long index);
 }
 
@@ -66,7 +71,9 @@ public interface IConsensusTrace
     /// <summary>Records that this node has won the election for the given term.</summary>
     void Won(long group, long term);
 
-    /// <summary>This node acknowledges to the leader of that term that its log matches up to this index and is on disk.</summary>
+    /// <summary>
+    /// Records that this node has told the given term's leader that its log matches, and is on disk, up to the given index.
+    /// </summary>
     void Matched(long group, long term, long index);
 
     /// <summary>Records that this node, as leader, has received a member's acknowledgement of the entries up to the given index.</summary>

@@ -54,7 +54,7 @@ public sealed class LoopGroup
     /// <summary>The last term in which this node began to lead.</summary>
     internal long LedTerm { get; set; }
 
-    /// <summary>The last index that the leader of the present term has sent, with that term.</summary>
+    /// <summary>The current leader's term, and the last index received from that leader.</summary>
     internal (long Term, long Index) Received { get; set; }
 
     /// <summary>The term and index of the last acknowledgement that this node sent to a leader.</summary>
@@ -93,7 +93,7 @@ public sealed class LoopGroup
     /// Returns the latest time at which a majority is known to have followed this leader. This node's commit index covers everything that
     /// any node committed before that time.
     /// </summary>
-    /// <returns>A time stamp; null: this node does not lead, or no majority has answered yet.</returns>
+    /// <returns>A timestamp, or null if this node is not the leader or no majority has answered yet.</returns>
     public long? LastQuorumContact()
     {
         while (true)
@@ -102,8 +102,8 @@ public sealed class LoopGroup
             if (!view.IsReady)
                 return null;
             long contact = _loop.ContactOf(view);
-            // Retry if the view changed in the meantime. A member that stops following this leader is dropped from the view before its
-            // contact time advances, so with an unchanged view only true followers were counted.
+            // Retry if the view has changed, because we might have counted a member that no longer follows this leader. Such a member is
+            // always removed from the view before its contact time advances.
             if (ReferenceEquals(view, View))
                 return contact > 0 ? contact : null;
         }

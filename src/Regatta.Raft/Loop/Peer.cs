@@ -36,7 +36,7 @@ internal sealed class Peer(IPeerSender sender)
 
     public bool IsConnected => sender.IsConnected;
 
-    /// <summary>Time stamp of the last frame from the node; 0: there was none.</summary>
+    /// <summary>The timestamp of the last frame received from the peer, or 0 if there was none.</summary>
     public long HeardAt { get; private set; }
 
     /// <summary>Whether this node must send the peer a frame in reply, even an empty one.</summary>
@@ -65,7 +65,7 @@ internal sealed class Peer(IPeerSender sender)
 
     /// <summary>Processes the sequence number and acknowledgement in the header of a received frame.</summary>
     /// <param name="areLost">Messages between the two nodes were lost, in one direction or the other.</param>
-    /// <returns>False: the frame was overtaken by later ones and must be ignored.</returns>
+    /// <returns>False if the frame must be ignored because a newer one has already been received.</returns>
     public bool TryAccept(in FrameHeader header, long now, out bool areLost)
     {
         areLost = false;

@@ -66,7 +66,7 @@ internal sealed record EngineContext(
 /// <param name="Log">The group's Raft log, already opened.</param>
 internal sealed record GroupReplica(long GroupId, EntryLog Log, AppliedProgress Progress)
 {
-    /// <summary>The flushed index of the table's state, read back from disk.</summary>
+    /// <summary>Returns the index of the last entry that has been flushed to the table's files.</summary>
     public required Func<long> Flushed { get; init; }
 
     public required ILeaderCheck Leaders { get; init; }
@@ -75,8 +75,8 @@ internal sealed record GroupReplica(long GroupId, EntryLog Log, AppliedProgress 
     public required Func<bool> DefersElection { get; init; }
 
     /// <summary>
-    /// The leader (first argument) has compacted its log past this node's last entry. This node needs a snapshot at the given index
-    /// (second) or later. May be called repeatedly.
+    /// Called when this node needs a snapshot because the leader has compacted entries that it lacks. The arguments are the leader's node
+    /// id and the minimum snapshot index. Can be called repeatedly.
     /// </summary>
     public required Action<long, long> NeedSnapshot { get; init; }
 }

@@ -7,15 +7,17 @@ public sealed record GroupOptions
     public ConsensusEngine Engine { get; init; } = ConsensusEngine.Raft;
 
     /// <summary>
-    /// Approximate maximum bytes of commands in an entry. Smaller entries need more syncs under load; larger ones delay all callers with
-    /// one large message. A larger single command has its own entry.
+    /// The approximate maximum size of the commands batched into one log entry, in bytes. A lower limit needs more syncs under load, while
+    /// a higher one makes all callers wait for one large message. A command that exceeds the limit gets its own entry.
     /// </summary>
     public int EntryBytes { get; init; } = 1 << 20;
 
     /// <summary>Maximum number of commands in an entry.</summary>
     public int EntryCommands { get; init; } = 4096;
 
-    /// <summary>Maximum writes that wait for one table, including proposed ones. Further ones fail with "overloaded" at once.</summary>
+    /// <summary>
+    /// The maximum number of pending writes per table, including those already proposed. Further writes fail immediately with "overloaded".
+    /// </summary>
     public int MaxWaiting { get; init; } = 16_384;
 
     /// <summary>The maximum total size of the writes that are waiting for one table, in bytes.</summary>
@@ -24,18 +26,21 @@ public sealed record GroupOptions
     /// <summary>About this many bytes of entries are applied as one atomic write; readers see them together.</summary>
     public long ApplyBytes { get; init; } = 4L << 20;
 
-    /// <summary>Minimum election timeout. A group of one member leads at once.</summary>
+    /// <summary>The minimum election timeout. The sole member of a group becomes leader without waiting for it.</summary>
     public TimeSpan ElectionTimeout { get; init; } = TimeSpan.FromSeconds(1);
 
-    /// <summary>Maximum election timeout. Members choose at random, so that they rarely start elections at the same time.</summary>
+    /// <summary>
+    /// The maximum election timeout. Each member picks a random timeout up to this value, so that members rarely start elections at the
+    /// same time.
+    /// </summary>
     public TimeSpan MaxElectionTimeout { get; init; } = TimeSpan.FromSeconds(1.5);
 
     /// <summary>Heartbeat interval. Must be below half of <see cref="ElectionTimeout"/>.</summary>
     public TimeSpan HeartbeatInterval { get; init; } = TimeSpan.FromMilliseconds(200);
 
     /// <summary>
-    /// How often an idle leader sends a full AppendEntries broadcast, to verify that replication works. If it does not, the leader stops
-    /// sending heartbeats one election timeout later. The heartbeats in between are cheaper.
+    /// How often an idle leader verifies replication with a full AppendEntries broadcast instead of a cheap heartbeat. If replication is
+    /// stuck, the leader stops sending heartbeats after one election timeout.
     /// </summary>
     public TimeSpan BroadcastInterval => 5 * ElectionTimeout;
 
@@ -43,8 +48,8 @@ public sealed record GroupOptions
     public TimeSpan VoteTimeout { get; init; } = TimeSpan.FromSeconds(1);
 
     /// <summary>
-    /// Timeout of one AppendEntries, including the follower's sync. A follower that needs longer for 4 MiB counts as unavailable. Must be
-    /// below <see cref="StallTimeout"/>.
+    /// The timeout for one AppendEntries of up to 4 MiB, including the follower's sync. A follower that exceeds it counts as unavailable.
+    /// Must be below <see cref="StallTimeout"/>.
     /// </summary>
     public TimeSpan AppendTimeout { get; init; } = TimeSpan.FromSeconds(5);
 

@@ -36,7 +36,7 @@ internal interface IConsensus : IAsyncDisposable
     /// <summary>Replicates an entry. Completes when all writes in the entry have their outcome. Never throws.</summary>
     Task ReplicateAsync(ReadOnlyMemory<byte> payload, IProposalWaiters callers);
 
-    /// <summary>Sends the commit index to the followers. Called when no next entry is about to carry it.</summary>
+    /// <summary>Sends the commit index to the followers. Called when there is no upcoming AppendEntries to carry it.</summary>
     void TellCommit();
 
     /// <summary>Confirms with a majority that this node was still the leader at some point after the call began (ReadIndex).</summary>
@@ -47,7 +47,7 @@ internal interface IConsensus : IAsyncDisposable
     /// Returns the latest time at which this node is known to have been the leader. A commit index read after this call covers everything
     /// committed before that time.
     /// </summary>
-    /// <returns>A time stamp; null: this node does not lead, or no majority has answered yet.</returns>
+    /// <returns>A timestamp, or null if this node is not the leader or no majority has answered yet.</returns>
     long? LastQuorumContact();
 
     /// <summary>Transfers the leadership to the given peer. Call this only when no proposed entry is pending.</summary>

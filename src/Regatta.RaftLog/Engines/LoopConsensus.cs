@@ -108,7 +108,7 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
         using TimeLimit limit = new(_context.Options.CampaignTimeout, _context.Time, cancellationToken);
         try
         {
-            // Return as soon as any new leader is elected, even another node than the target: writes are held until then, and nodes that
+            // Return as soon as any node is elected, even if it is not the target. Writes are blocked until we return, and the nodes that
             // forwarded them wait only briefly for a former leader's reply.
             long elected = await WaitForLeaderAsync(
                 view => view.Leader != 0 && (view.Leader != _context.NodeId || view.Term > term), limit.Token).ConfigureAwait(false);
@@ -210,8 +210,8 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
     private partial void LogLeader(long group, long leader, long term);
 
     /// <summary>
-    /// Returns a reason to refuse a change of voters, or null if a majority of the new voters already know that they are members. The rest
-    /// do not vote yet, so they could not help to elect a new leader.
+    /// Returns the reason to refuse a change of voters, or null if it is safe. A majority of the new voters must already know that they are
+    /// members, because a node does not vote until it knows.
     /// </summary>
     private static string? WhyNot(RaftCore core, Membership next)
     {

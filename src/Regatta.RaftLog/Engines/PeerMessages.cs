@@ -19,7 +19,7 @@ internal static class PeerMessages
         return (At(body, 0), At(body, 1));
     }
 
-    /// <summary>A failure, <c>[failure u8][reason UTF-8]</c>, or an answer, <c>[0][bytes]</c>.</summary>
+    /// <summary>Encodes the result of a call: <c>[failure u8][reason UTF-8]</c> on failure, or <c>[0][answer]</c> on success.</summary>
     public static byte[] EncodeOutcome(GroupFailure failure, string? reason, ReadOnlySpan<byte> answer)
     {
         byte[] text = failure == GroupFailure.None ? [] : Encoding.UTF8.GetBytes(reason ?? "");

@@ -35,7 +35,7 @@ public sealed class ByteBudget(long limit)
             _taken += bytes;
     }
 
-    /// <summary>Completes when the bytes are taken; the taker gives them back with <see cref="Release"/>.</summary>
+    /// <summary>Waits until the bytes are available, and takes them. The caller must return them with <see cref="Release"/>.</summary>
     public ValueTask TakeAsync(long bytes, CancellationToken cancellationToken)
     {
         Waiter waiter;

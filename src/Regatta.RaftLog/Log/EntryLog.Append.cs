@@ -108,8 +108,8 @@ internal sealed partial class EntryLog
     }
 
     /// <summary>
-    /// Records that the table now uses another database, whose last applied entry is already committed in this log. Completes when the
-    /// record is synced.
+    /// Records that the table's data has moved to a new database. The last entry applied to that database must already be committed in this
+    /// log. Completes when the record is synced.
     /// </summary>
     /// <param name="state">The id of the new database.</param>
     public Task SwitchAsync(UInt128 state)
@@ -122,8 +122,8 @@ internal sealed partial class EntryLog
     }
 
     /// <summary>
-    /// Reserves bytes for a record in the budget for unsynced data that all groups share, so that a slow disk delays proposals instead of
-    /// exhausting memory.
+    /// Waits until a record fits into the budget for unsynced bytes, which all groups share. This way a slow disk delays proposals instead
+    /// of exhausting memory.
     /// </summary>
     public ValueTask ReserveAsync(long bytes, CancellationToken cancellationToken) => store.Budget.TakeAsync(bytes, cancellationToken);
 

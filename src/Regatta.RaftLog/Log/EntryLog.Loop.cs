@@ -12,12 +12,12 @@ internal sealed partial class EntryLog
     private readonly List<(long First, long Term)> _terms = [];
 
     /// <summary>
-    /// Whether entries are evicted from memory as soon as they are applied, so that they do not survive a garbage collection. The consensus
-    /// loop tracks their terms itself, and needs their contents again only for lagging followers.
+    /// Whether to evict entries from memory as soon as they are applied, so that the garbage collector frees them in generation 0. The
+    /// consensus loop needs applied entries only for lagging followers, because it tracks their terms itself.
     /// </summary>
     private bool _dropsApplied;
 
-    /// <summary>Too many bytes are waiting for a sync: no entry should be proposed now.</summary>
+    /// <summary>Whether so many bytes are waiting for a sync that new proposals should wait.</summary>
     public bool IsBacklogged => store.Budget.Taken >= store.Options.MaxPendingBytes;
 
     /// <summary>Creates the group's Raft core from this log. Call after <see cref="Open"/>.</summary>
@@ -34,8 +34,8 @@ internal sealed partial class EntryLog
     }
 
     /// <summary>
-    /// Queues the term and vote for writing. They can become visible at once, because the consensus loop sends nothing until they are
-    /// synced.
+    /// Sets the term and vote, and queues them for writing. It is safe to use them before the sync, because the consensus loop sends no
+    /// messages until then.
     /// </summary>
     public void WriteHardState(long term, long vote)
     {
@@ -80,7 +80,7 @@ internal sealed partial class EntryLog
         return LogRecord.Content(store.ReadEntry(group, index));
     }
 
-    /// <summary>Entries up to <paramref name="index"/> are committed, and synced here.</summary>
+    /// <summary>Advances the commit index to <paramref name="index"/>. The entries up to it must already be synced on this node.</summary>
     public void AdvanceCommit(long index)
     {
         lock (_gate)

@@ -1,7 +1,8 @@
 namespace Regatta.RaftLog.Log;
 
-// Advances a follower's commit index from the commit notices that the leader sends between its AppendEntries. An index is committed here if
-// the leader of a term has committed it and this log is known to match that leader's up to it. The two facts arrive in any order.
+// Advances a follower's commit index from the commit notices that the leader sends between AppendEntries messages. The follower commits an
+// index once it knows that the leader has committed it, and that its own log matches that leader's up to the index. It can learn these two
+// facts in either order.
 internal sealed partial class EntryLog
 {
     private Position _leaderCommit;
@@ -27,7 +28,8 @@ internal sealed partial class EntryLog
         Task durable;
         lock (_gate)
         {
-            // Also overwrite a position from a term that this node has not reached, so that it cannot block all later notices.
+            // Keep the newer position. But always replace a stored position whose term this node has not reached, because it would make all
+            // later notices look outdated.
             if (news.CompareTo(known) > 0 || known.Term > _hard.Term)
                 known = news;
             end = Math.Min(_leaderCommit.Index, _matched.Index);

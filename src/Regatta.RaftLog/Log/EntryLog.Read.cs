@@ -42,8 +42,8 @@ internal sealed partial class EntryLog
     }
 
     /// <summary>
-    /// Reads a range of entries, up to <see cref="MaxReadBytes"/>. The result can extend past a non-empty range, so that a lagging follower
-    /// catches up with one message and one sync.
+    /// Reads a range of entries, up to <see cref="MaxReadBytes"/>. Unless the range is empty, the result can also include later entries, so
+    /// that a lagging follower catches up with one message and one sync.
     /// </summary>
     /// <param name="isExact">If true, no entries past the requested range are returned.</param>
     public LogRead Read(long from, long to, bool isExact)
@@ -71,8 +71,8 @@ internal sealed partial class EntryLog
     }
 
     /// <summary>
-    /// Committed entries from <paramref name="from"/> on, at least one if there is any and at most about
-    /// <paramref name="maxBytes"/>. For the applier.
+    /// Reads committed entries for applying, starting at <paramref name="from"/>. Stops at about <paramref name="maxBytes"/>, but returns
+    /// at least one entry if any is available.
     /// </summary>
     public List<StoredEntry> ReadCommitted(long from, long maxBytes)
     {
@@ -173,7 +173,7 @@ internal sealed partial class EntryLog
 }
 
 /// <summary>The result of reading a range of a Raft log: the entries, or the point up to which the log was compacted.</summary>
-/// <param name="Entries">Null: the first requested entry was compacted.</param>
+/// <param name="Entries">The entries, or null if the first requested entry was compacted.</param>
 /// <param name="SnapshotIndex">Index of the last compacted entry.</param>
 /// <param name="SnapshotTerm">The term of the last compacted entry.</param>
 internal readonly record struct LogRead(List<StoredEntry>? Entries, long SnapshotIndex, long SnapshotTerm);

@@ -13,8 +13,8 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
     private readonly LogSizes _sizes = new();
 
     /// <summary>
-    /// The hard state as last queued for writing. <see cref="_term"/> and <see cref="_vote"/> are the copies that Raft sees; SetTermAsync
-    /// updates them only after the sync.
+    /// The latest hard state, which might not be synced yet. Raft reads <see cref="_term"/> and <see cref="_vote"/> instead, which
+    /// SetTermAsync updates only after the sync.
     /// </summary>
     private HardState _hard;
 
@@ -154,7 +154,9 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
         return count;
     }
 
-    /// <summary>Releases the proposals of applied entries.</summary>
+    /// <summary>
+    /// Drops the references from a range of applied entries to their proposals, so that the proposals can be garbage collected.
+    /// </summary>
     public void ForgetProposals(long from, long to)
     {
         lock (_gate)
@@ -182,7 +184,9 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
             entry.Waiters.Lost(reason);
     }
 
-    /// <summary>Removes and returns the proposals that are not applied, to tell their callers that the outcome is unknown.</summary>
+    /// <summary>
+    /// Removes and returns the proposals that have not been applied, so that their callers can be told that the outcome is unknown.
+    /// </summary>
     /// <param name="uncommitted">If true, takes only the proposals that are not committed yet.</param>
     public List<ProposedEntry> TakeProposals(bool uncommitted = false)
     {
@@ -209,8 +213,8 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
     }
 
     /// <summary>
-    /// Compacts the log: deletes entries that the state on disk contains, except the newest <paramref name="retainBytes"/>, so that
-    /// followers that lag need no snapshot. The task completes when the deletion is synced.
+    /// Deletes the entries that the table has flushed to disk. Keeps the newest <paramref name="retainBytes"/> of them, so that lagging
+    /// followers can catch up without a snapshot. Completes when the deletion is synced.
     /// </summary>
     /// <param name="flushed">
     /// The table's flushed index. It must be read back from disk, because compacted entries cannot be recovered.
@@ -257,7 +261,10 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
         }
     }
 
-    /// <summary>Limits the entries in memory. Entries with a waiting proposal stay; there are only a few.</summary>
+    /// <summary>
+    /// Evicts the oldest committed entries until the cache fits its size limit. Stops early at an entry whose proposer is still waiting for
+    /// the result. There are only a few such entries.
+    /// </summary>
     private void Evict()
     {
         while (_tail.Bytes > store.Options.TailCacheBytes && _tail.First <= _commit && _tail[_tail.First].Proposal is null)

@@ -51,7 +51,7 @@ internal sealed class FailStop : IDisposable
             }
             catch (ObjectDisposedException)
             {
-                // The host was closed meanwhile.
+                // This object was disposed before the queued cancellation ran.
             }
         }
     }

@@ -63,7 +63,10 @@ internal sealed class GroupTrace(long node, int members, Stream output) : IConse
     /// <summary>Records that this node has won the election for the given term.</summary>
     public void Won(long group, long term) => Write("won", group, term);
 
-    /// <summary>The node is about to acknowledge to the leader of that term that its log matches up to this index and is on disk.</summary>
+    /// <summary>
+    /// Records that this node is about to acknowledge entries to the leader of the given term. Its log is synced, and matches the leader's,
+    /// up to the given index.
+    /// </summary>
     public void Matched(long group, long term, long index) => Write("matched", group, term, index);
 
     /// <summary>Records that this node, as leader, has received a member's acknowledgement of the entries up to the given index.</summary>
@@ -72,7 +75,8 @@ internal sealed class GroupTrace(long node, int members, Stream output) : IConse
     public void Committed(long group, long index) => Write("committed", group, index);
 
     /// <param name="states">
-    /// The newly applied revisions with their history hashes: the latest first, then the others that are still in the changelog.
+    /// The newly applied revisions, each with the hash of the table's history up to it. The latest comes first. The others are included
+    /// only if they are still in the changelog.
     /// </param>
     public void Applied(long group, long index, ReadOnlySpan<(long Revision, ChainHash Chain)> states)
     {

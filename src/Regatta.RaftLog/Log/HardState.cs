@@ -7,13 +7,12 @@ namespace Regatta.RaftLog.Log;
 /// record, so it changes atomically.
 /// </summary>
 /// <remarks>
-/// Stored under index 0 as
-/// <c>[checksum u64 LE][format u8 = 2][term i64 LE][snapshot index i64 LE][snapshot term i64 LE][state u128 LE][vote i64 LE]</c>,
-/// followed by <see cref="Members"/>.
+/// Stored under index 0 as <c>[checksum u64 LE][format u8 = 2][term i64 LE][snapshot index i64 LE][snapshot term i64 LE][state u128
+/// LE][vote i64 LE]</c>, followed by <see cref="Members"/>.
 /// </remarks>
 /// <param name="Term">Raft's currentTerm.</param>
-/// <param name="Vote">Raft's votedFor in that term, a node id; 0: none.</param>
-/// <param name="SnapshotIndex">Last compacted entry: the log starts after it. 0: nothing was compacted.</param>
+/// <param name="Vote">The id of the node that this node voted for in the current term (Raft's votedFor), or 0 if it has not voted.</param>
+/// <param name="SnapshotIndex">The index of the last compacted entry, or 0 if nothing was compacted.</param>
 /// <param name="SnapshotTerm">The term of the last compacted entry, needed for Raft's consistency check of the entry after it.</param>
 internal readonly record struct HardState(long Term, long Vote, long SnapshotIndex, long SnapshotTerm)
 {

@@ -110,7 +110,9 @@ internal static class LogRecord
 
     public static ReadOnlyMemory<byte> Payload(byte[] record) => record.AsMemory(HeaderBytes);
 
-    /// <summary>XXH3 over the key and the hash of the bytes after the checksum. Also protects the hard state.</summary>
+    /// <summary>
+    /// Computes the XXH3 checksum of an entry or a hard state record. It covers the record's key and all bytes after the checksum field.
+    /// </summary>
     public static ulong Checksum(ReadOnlySpan<byte> record, long group, long index)
     {
         Span<byte> bound = stackalloc byte[LogKey.Bytes + sizeof(ulong)];

@@ -36,8 +36,8 @@ internal sealed class LogSizes
     }
 
     /// <summary>
-    /// Returns the highest index up to which the log can be compacted while retaining at least <paramref name="bytes"/> of the entries up
-    /// to <paramref name="limit"/>. 0 if there is no such index.
+    /// Finds how far the log can be compacted. Returns the highest index that is at least <paramref name="bytes"/> bytes before the index
+    /// <paramref name="limit"/>, or 0 if there is none.
     /// </summary>
     public long IndexLeaving(long bytes, long limit)
     {
@@ -50,7 +50,7 @@ internal sealed class LogSizes
         return at < 0 ? 0 : _marks[at].Index;
     }
 
-    /// <summary>The log now starts after <paramref name="index"/>.</summary>
+    /// <summary>Records that the entries up to and including <paramref name="index"/> were compacted.</summary>
     public void Compact(long index)
     {
         int at = MarkAtOrBelow(index);
@@ -58,7 +58,9 @@ internal sealed class LogSizes
         _marks.RemoveRange(0, at + 1);
     }
 
-    /// <summary>The log now ends at <paramref name="last"/>: <paramref name="bytes"/> of records after it were deleted.</summary>
+    /// <summary>
+    /// Records that the entries after <paramref name="last"/> were deleted. Their total size was <paramref name="bytes"/>.
+    /// </summary>
     public void Truncate(long last, long bytes)
     {
         int keep = MarkAtOrBelow(last) + 1;

@@ -18,8 +18,8 @@ internal sealed class ProposedEntry(IProposalWaiters waiters)
 }
 
 /// <summary>
-/// Notifies the callers whose writes share one proposed log entry when it is committed, applied or lost. Methods may be called from any
-/// thread, without locks of the log.
+/// Reports the outcome of a proposed entry to the callers whose writes it contains. The methods can be called from any thread. The log
+/// holds no locks when it calls them.
 /// </summary>
 internal interface IProposalWaiters : ICommandResults
 {
@@ -29,7 +29,7 @@ internal interface IProposalWaiters : ICommandResults
     /// <summary>Allows the next batch of writes to be built into an entry and proposed.</summary>
     void FreeSlot();
 
-    /// <summary>The entry is committed and will be applied: the next one may be proposed.</summary>
+    /// <summary>Called when the entry is committed but not yet applied. The next entry can now be proposed.</summary>
     void Committed();
 
     /// <summary>The entry is applied and its results are visible to readers.</summary>

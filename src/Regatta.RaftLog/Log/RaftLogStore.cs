@@ -51,7 +51,10 @@ internal sealed class RaftLogStore : IDisposable
     /// <summary>Number of group commits since the log was created.</summary>
     public long GroupCommits => _syncCounter.Count;
 
-    /// <summary>Limit on the bytes of entries that are not synced. Reserved before a record is created; released by the writer.</summary>
+    /// <summary>
+    /// Limits the total size of unsynced entries. Callers reserve bytes before they create a record, and the writer releases them after the
+    /// sync.
+    /// </summary>
     public ByteBudget Budget { get; }
 
     /// <param name="trace">An optional trace of Raft events. The caller keeps ownership of it.</param>

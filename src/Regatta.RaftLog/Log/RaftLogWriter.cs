@@ -7,11 +7,11 @@ using Regatta.Storage.Rocks;
 namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// The only thread that writes the log. It takes the queued operations of all groups, writes them as one batch with one sync (group
-/// commit), and completes their tasks. After the first failure all pending and later writes fail, and the node stops. The same thread steps
-/// the groups' consensus before each group commit and after it, see <see cref="ConsensusLoop"/>.
+/// The only thread that writes the log. It writes the queued operations of all groups as one batch with one sync (a group commit), and then
+/// completes their tasks. If a write fails, all pending and later writes fail too, and the node stops.
 /// </summary>
 /// <param name="beforeWrite">A hook with which tests delay or fail a group commit; null in production.</param>
+/// <remarks>This thread also runs the <see cref="ConsensusLoop"/>, before and after each group commit.</remarks>
 internal sealed class RaftLogWriter(
     LogDatabase database, string directory, SyncCounter syncCounter, ByteBudget budget, FailStop failStop, Action? beforeWrite,
     GroupTrace? trace) : IDisposable
@@ -142,7 +142,7 @@ internal sealed class RaftLogWriter(
         }
     }
 
-    /// <returns>False: the writer is stopping and everything is written.</returns>
+    /// <returns>False if the writer is stopping and has nothing left to write.</returns>
     private bool WaitForWork()
     {
         // Round the timeout up, because a wait of 0 ms returns at once and the thread would spin until the next tick.

@@ -1,10 +1,9 @@
 namespace Regatta.RaftLog.Log;
 
-/// <summary>
-/// The arguments for installing a snapshot in a Raft log: which database on disk now holds the table, and the entry after which the log
-/// continues.
-/// </summary>
-/// <param name="State">Id of the table's new database, see <see cref="Storage.DataDirectory.TableStates"/>; null: unchanged.</param>
+/// <summary>Describes a snapshot to install in a Raft log: the database that holds it, and its last entry.</summary>
+/// <param name="State">
+/// The id of the table's new database, or null to keep the current one. See <see cref="Storage.DataDirectory.TableStates"/>.
+/// </param>
 /// <param name="Index">Index of the last entry that the snapshot contains.</param>
 /// <param name="Term">The term of the snapshot's last entry.</param>
 internal readonly record struct StateSwitch(UInt128? State, long Index, long Term)

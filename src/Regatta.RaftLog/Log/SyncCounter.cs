@@ -5,11 +5,13 @@ using Microsoft.Win32.SafeHandles;
 namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// Detects the loss of synced records at the end of the Raft log, by counting group commits (synced write batches) in a file outside the
-/// database. RocksDB takes a damaged length in its write-ahead log for an interrupted write, and opens without the records after it, even
-/// acknowledged ones. Each group commit stores its number, so a number below this count means damage. The file is written after the sync
-/// and never synced itself. After a power loss its count may be too low, which is safe.
+/// Counts the Raft log's group commits in a separate file, to detect when synced records are lost from the end of the log.
 /// </summary>
+/// <remarks>
+/// RocksDB mistakes a damaged length field in its write-ahead log for an interrupted write, and silently drops all later records. To detect
+/// this, each group commit also stores its sequence number in the database. If that number is below the file's count, records were lost.
+/// The file is updated after each sync, but is never synced itself. A power loss can therefore only make its count too low, which is safe.
+/// </remarks>
 internal sealed class SyncCounter : IDisposable
 {
     private const string FileName = "SYNCED";

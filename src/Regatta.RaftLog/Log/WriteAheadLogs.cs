@@ -18,7 +18,8 @@ internal static class WriteAheadLogs
         .FullName;
 
     /// <summary>
-    /// The write-ahead log at which the last attempt to open the database failed, from RocksDB's own LOG file; null if there was none.
+    /// Searches RocksDB's LOG file for the write-ahead log that prevented the database from opening. Returns its path, or null if none is
+    /// named.
     /// </summary>
     public static string? GivenUp(string directory)
     {

@@ -11,18 +11,22 @@ namespace Regatta.Replication.Feed;
 /// Streams a table's changes to a follower site, starting at a given revision. Holds only a position and one batch, so a slow follower
 /// delays no one. If the follower's next revision was compacted, the feed tells it to fetch a snapshot.
 /// </summary>
-/// <remarks>Call after a read barrier (Raft's ReadIndex): otherwise a lagging node would report that the follower is ahead.</remarks>
+/// <remarks>
+/// Run a read barrier (Raft's ReadIndex) first. Otherwise a lagging node would wrongly report that the follower is ahead.
+/// </remarks>
 /// <param name="incarnation">The table's incarnation (its identity, which changes when it is deleted and created again).</param>
 /// <param name="batchBytes">
-/// Approximate bytes of changes in one <see cref="FeedItem.Commands"/>; a larger single revision is sent alone.
+/// The approximate size limit of one <see cref="FeedItem.Commands"/>, in bytes. A revision that exceeds it is sent alone.
 /// </param>
 public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int batchBytes, TimeProvider time)
 {
     /// <summary>How often an idle follower gets an <see cref="FeedItem.End"/>.</summary>
     public static readonly TimeSpan IdleInterval = TimeSpan.FromSeconds(1);
 
-    /// <summary>Reads until an item ends the feed, or without end if <paramref name="follow"/> is set.</summary>
-    /// <param name="follow">Wait for further revisions at the end of the changelog.</param>
+    /// <summary>
+    /// Streams the table's changes from the given position. Stops early if the follower is ahead, has diverged or needs a snapshot.
+    /// </summary>
+    /// <param name="follow">If true, waits for new revisions at the end of the changelog. If false, stops there.</param>
     /// <exception cref="TableClosedException">The table was deleted, or the node stops.</exception>
     /// <exception cref="OperationCanceledException">Cancelled.</exception>
     public async IAsyncEnumerable<FeedItem> ReadAsync(
@@ -67,7 +71,7 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
     /// Reads one item without waiting, and moves the position past it. Check the starting position with <see cref="Refusal"/> first.
     /// </summary>
     /// <param name="bytes">The approximate limit of the batch.</param>
-    /// <returns>Null: the table's store was closed during the read.</returns>
+    /// <returns>The item, or null if the table's store was closed during the read.</returns>
     public FeedItem? TryRead(ref FeedPosition position, int bytes)
     {
         IChangeReader source = group.Reader.OpenChanges(position.Next, ChangeParts.Effects);
@@ -102,8 +106,8 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
         long revision = group.Reader.Revision;
         if (position.Next - 1 > revision)
             return new FeedItem.LeaderBehind();
-        // Go Regatta cannot detect a diverged history. If it is still before the latest history break (the revision jump after a recovery),
-        // its data might differ from ours, so it needs a snapshot.
+        // A Go Regatta follower cannot detect a diverged history. If it has not reached the latest history break, its data might differ
+        // from ours, so it needs a snapshot.
         if (position.Incarnation is null && position.Next <= group.Reader.Break.Revision)
             return new FeedItem.UseSnapshot();
         // Compare the chain hashes now. If the follower is at the newest revision, the next record that would reveal a divergence might not
@@ -116,7 +120,7 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
     private static RevisedCommand CommandOf(StoredChange record) =>
         new(record.Revision, ChangeCodec.Read(record.Record).ToCommand() with { Origin = ChangeCodec.ReadOrigin(record.Record) });
 
-    /// <returns>False: the revision was not written within the interval.</returns>
+    /// <returns>False if the idle interval passed before the revision was written.</returns>
     private async Task<bool> WaitAsync(long revision, CancellationToken cancellationToken)
     {
         using CancellationTokenSource limit = new(IdleInterval, time);

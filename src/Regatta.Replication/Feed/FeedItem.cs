@@ -5,17 +5,20 @@ using Regatta.Core;
 namespace Regatta.Replication.Feed;
 
 /// <summary>
-/// One message of the change feed from the leader site to a follower site: commands or a status. Every kind ends the feed, except
-/// <see cref="Commands"/> and, if the feed waits for new revisions, <see cref="End"/>.
+/// One message of the change feed from the leader site to a follower site. The feed continues after <see cref="Commands"/>. If it waits for
+/// new revisions, it also continues after <see cref="End"/>. Any other message ends it.
 /// </summary>
 public abstract record FeedItem
 {
     private FeedItem() { }
 
-    /// <summary>Approximate bytes of changelog after this item at the leader site; 0: none or unknown.</summary>
+    /// <summary>
+    /// Roughly how many bytes of changelog the leader site still has to send after this item. 0 if there are none, or if the size is
+    /// unknown.
+    /// </summary>
     public long BytesBehind { get; init; }
 
-    /// <summary>The next revisions, one command each. They are consecutive, except before a history break.</summary>
+    /// <summary>The next changes, with one command per revision. The revisions are consecutive unless a history break skips some.</summary>
     public sealed record Commands(ImmutableArray<RevisedCommand> Items) : FeedItem;
 
     /// <summary>
@@ -31,8 +34,8 @@ public abstract record FeedItem
     public sealed record LeaderBehind : FeedItem;
 
     /// <summary>
-    /// The follower's table has a different history: it is another incarnation (the table was recreated), or its chain hash (hash of all
-    /// changes) differs at the follower's revision.
+    /// The follower's table has a different history from the leader site's. Either the table was recreated, or the two sites applied
+    /// different changes up to the follower's revision.
     /// </summary>
     /// <param name="Theirs">Incarnation of the leader site's table.</param>
     public sealed record Diverged(Incarnation Theirs) : FeedItem;

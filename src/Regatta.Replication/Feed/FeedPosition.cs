@@ -3,21 +3,25 @@ using Regatta.Core;
 namespace Regatta.Replication.Feed;
 
 /// <summary>
-/// Where a follower site asks a table's change feed to start, with the data that lets the leader site detect a diverged history.
+/// The position from which a follower site requests a table's changes. It also identifies the follower's history, so that the leader site
+/// can detect divergence.
 /// </summary>
 /// <param name="Next">The first requested revision, 1 or more.</param>
 /// <param name="Incarnation">
-/// Identity of the follower's table, which changes when a table is recreated. Null: the follower runs Go Regatta; nothing is compared.
+/// The identity of the follower's table, which changes when a table is recreated. Null if the follower runs Go Regatta, in which case
+/// histories are not compared.
 /// </param>
 /// <param name="Chain">
-/// The follower's chain hash (running hash of the table's history) at the revision before <paramref name="Next"/>; null: not compared.
-/// Ignored if <paramref name="Incarnation"/> is null or <paramref name="Next"/> is 1.
+/// The running hash of the follower's changes before <paramref name="Next"/>, or null to skip the hash check. Ignored if
+/// <paramref name="Incarnation"/> is null or <paramref name="Next"/> is 1.
 /// </param>
 public readonly record struct FeedPosition(long Next, Incarnation? Incarnation, ChainHash? Chain)
 {
-    /// <summary>The latest site epoch that the follower knows.</summary>
+    /// <summary>The latest epoch that the follower knows of. Each promotion of a site starts a new epoch.</summary>
     public SiteEpoch FollowedEpoch { get; init; }
 
-    /// <summary>The latest epoch that has begun in the follower's table; null: unknown.</summary>
+    /// <summary>
+    /// The latest epoch recorded in the follower's copy of the table, or null if unknown. Each promotion of a site starts a new epoch.
+    /// </summary>
     public SiteEpoch? TableEpoch { get; init; }
 }

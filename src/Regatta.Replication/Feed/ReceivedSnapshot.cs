@@ -8,8 +8,8 @@ using Regatta.Protocol.Mvcc;
 namespace Regatta.Replication.Feed;
 
 /// <summary>
-/// A snapshot or backup in Go Regatta's format (see <see cref="SnapshotWriter"/>), checked and kept in a temporary file until it is
-/// disposed. It needs the file because a snapshot names its revision only at its end. Not thread-safe.
+/// A validated snapshot or backup in Go Regatta's format (see <see cref="SnapshotWriter"/>). It is buffered in a temporary file, because
+/// the format puts the revision at the very end. Disposing it deletes the file. Not thread-safe.
 /// </summary>
 public sealed class ReceivedSnapshot : IDisposable
 {
@@ -26,9 +26,9 @@ public sealed class ReceivedSnapshot : IDisposable
     /// <summary>The table's revision. Null for a backup, or for a snapshot whose end marker is missing.</summary>
     public long? Revision { get; private set; }
 
-    /// <summary>Stores the chunks, and checks all records.</summary>
-    /// <param name="scratch">A directory that is emptied at every start.</param>
-    /// <param name="diskShortage">Returns why nothing more may be written; null: there is room.</param>
+    /// <summary>Writes the chunks to a temporary file, and validates all records.</summary>
+    /// <param name="scratch">The directory for the temporary file. The node empties it at every start.</param>
+    /// <param name="diskShortage">Returns an error message if disk space is too low to continue, or null otherwise.</param>
     /// <exception cref="InvalidDataException">The content is damaged, or of another format.</exception>
     /// <exception cref="IOException">The file cannot be written.</exception>
     public static async Task<ReceivedSnapshot> ReceiveAsync(
@@ -56,8 +56,8 @@ public sealed class ReceivedSnapshot : IDisposable
         }
     }
 
-    /// <summary>Reads the records from the start, in pages of about 1 MiB. A key may be repeated.</summary>
-    /// <param name="revision">The create and mod revision of every key: the format has none.</param>
+    /// <summary>Reads the records from the start, in pages of about 1 MiB. A key can occur more than once.</summary>
+    /// <param name="revision">The create and mod revision to give every key, because the format stores no revisions for keys.</param>
     public IEnumerable<IReadOnlyList<LoadedRecord>> Pages(long revision, CancellationToken cancellationToken)
     {
         List<LoadedRecord> page = [];
@@ -93,7 +93,7 @@ public sealed class ReceivedSnapshot : IDisposable
 
     public void Dispose() => _file.Dispose();
 
-    /// <returns>Null: there are no more records.</returns>
+    /// <returns>The next record, or null at the end of the stream.</returns>
     private static Command? Read(Stream records)
     {
         try

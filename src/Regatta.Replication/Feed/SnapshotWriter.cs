@@ -12,11 +12,12 @@ namespace Regatta.Replication.Feed;
 /// disposes the view.
 /// </summary>
 /// <remarks>
-/// Format: a framed snappy stream of records, each a length and a command. First a PUT for every key, in order, then a DUMMY with the
-/// revision, which marks the end. A backup has no DUMMY.
+/// The format is a framed snappy stream of length-prefixed commands, with a PUT for every key, in key order. A snapshot ends with a DUMMY
+/// command that carries the revision. A backup has no DUMMY.
 /// <para>
-/// Every PUT is written twice. Go Regatta 0.5.2 loads the records in batches of half its <c>raft.max-in-mem-log-size</c>, and drops the
-/// record that fills a batch: by default one key in every 3 MiB. The next record begins a batch, so one of the two copies is stored.
+/// Every PUT is written twice, to work around a bug in Go Regatta 0.5.2. That version loads records in batches of half its
+/// <c>raft.max-in-mem-log-size</c> (by default, batches of 3 MiB), and loses the record that fills each batch. The next record starts a new
+/// batch, so one of the two copies always survives.
 /// </para>
 /// </remarks>
 public sealed class SnapshotWriter : IDisposable
@@ -39,9 +40,9 @@ public sealed class SnapshotWriter : IDisposable
         _snappy = new SnappyStream(_compressed, CompressionMode.Compress, leaveOpen: true);
     }
 
-    /// <summary>Returns the next bytes: at least the given number, unless fewer are left.</summary>
-    /// <param name="bytes">Valid until the next call.</param>
-    /// <returns>False: everything was read.</returns>
+    /// <summary>Produces the next chunk of the snapshot. Every chunk but the last has at least <c>leastBytes</c> bytes.</summary>
+    /// <param name="bytes">The chunk, which is valid until the next call.</param>
+    /// <returns>False if the whole snapshot has already been read.</returns>
     public bool TryRead(int leastBytes, out ReadOnlyMemory<byte> bytes, CancellationToken cancellationToken)
     {
         _compressed.SetLength(0);

@@ -3,15 +3,18 @@ using Regatta.Core;
 namespace Regatta.Replication.Freshness;
 
 /// <summary>
-/// States that all writes to a table that the leader site committed before a given time are included in a given revision. Nodes calculate
-/// the staleness of reads from it.
+/// A guarantee that a revision of a table includes every write that the leader site committed before a given time. Nodes use it to
+/// calculate the staleness of reads.
 /// </summary>
 /// <param name="Chain">The chain hash (running hash of the table's history) at that revision.</param>
 /// <param name="Timestamp">The time before which all commits are included, as a timestamp of this node's clock.</param>
 public readonly record struct FreshnessWatermark(long Revision, ChainHash Chain, long Timestamp)
 {
-    /// <summary>The watermark of this node's own state, which contains everything committed before <paramref name="timestamp"/>.</summary>
-    /// <returns>Null: the state has just changed and the changelog was compacted or closed. Try again.</returns>
+    /// <summary>
+    /// Creates a watermark at the table's current revision on this node. The table must contain every write committed before
+    /// <paramref name="timestamp"/>.
+    /// </summary>
+    /// <returns>Null if the changelog was compacted or closed during the call. The caller should try again.</returns>
     public static FreshnessWatermark? Of(ITableReader reader, long timestamp)
     {
         ArgumentNullException.ThrowIfNull(reader);
@@ -19,7 +22,7 @@ public readonly record struct FreshnessWatermark(long Revision, ChainHash Chain,
         return ChainAt(reader, revision) is { } chain ? new FreshnessWatermark(revision, chain, timestamp) : null;
     }
 
-    /// <summary>Whether a table that has reached this revision is proven to have the same history.</summary>
+    /// <summary>Whether the table's history matches this watermark at the watermark's revision. False if that cannot be verified.</summary>
     internal bool IsIn(ITableReader reader) => ChainAt(reader, Revision) == Chain;
 
     // Returning null is safe: a watermark without a hash is ignored, which can only overestimate the table's staleness.

@@ -3,38 +3,39 @@ using Regatta.Tables;
 
 namespace Regatta.Replication.Freshness;
 
-/// <summary>
-/// Tracks how stale a table may be on this node, for bounded-staleness reads (guarantee G5): the latest time before which all commits of
-/// the leader site are known to be applied here. It uses the leader site's watermarks (a time and the revision that covers it); each counts
-/// once this node has that revision with the same history. Thread-safe. Reading usually costs one comparison.
-/// </summary>
+/// <summary>Tracks an upper bound on a table's staleness on this node, for bounded-staleness reads (guarantee G5). Thread-safe.</summary>
+/// <remarks>
+/// The leader site sends watermarks, which say "revision R includes every write committed before time T". Once this node has applied R with
+/// the same history, the table is known to be current as of T. Reading that time usually costs one comparison.
+/// </remarks>
 public sealed class TableFreshness(ITableGroup group)
 {
     /// <summary>The timestamp of a table whose staleness is not known yet.</summary>
     public const long Unknown = long.MinValue;
 
     /// <summary>
-    /// Maximum number of pending watermarks. Beyond it every second one is dropped, and the bound is coarser for a while.
+    /// The maximum number of pending watermarks. If more arrive, every other one is dropped, which makes the reported staleness less
+    /// precise for a while.
     /// </summary>
     private const int MaxWaiting = 16;
 
     private readonly Lock _gate = new();
 
-    /// <summary>Watermarks that are not reached or not compared yet, by ascending time.</summary>
+    /// <summary>The watermarks whose revisions this node has not yet reached or verified, oldest first.</summary>
     private readonly List<FreshnessWatermark> _waiting = [];
 
     private long _timestamp = Unknown;
     private long _nextRevision = long.MaxValue;
 
     /// <summary>
-    /// The revision of the watermark that <see cref="_timestamp"/> comes from. If the table ends before it, the state was replaced by an
-    /// older one.
+    /// The revision of the watermark that set <see cref="_timestamp"/>. If the table's revision drops below this, the table was rolled back
+    /// to an older state.
     /// </summary>
     private long _reached;
 
     /// <summary>
-    /// The revision of the table's latest history break. Watermarks below it do not count: a replaced leader site may have made them while
-    /// its successor accepted writes.
+    /// The revision of the table's latest history break. Watermarks with lower revisions are ignored, because the old leader site might
+    /// have issued them while the new one was already accepting writes.
     /// </summary>
     private long _break;
 
@@ -42,8 +43,8 @@ public sealed class TableFreshness(ITableGroup group)
     private FreshnessWatermark? _latest;
 
     /// <summary>
-    /// The timestamp up to which all commits are visible to later reads, or <see cref="Unknown"/>. It can decrease if the state is replaced
-    /// by an older one or passes a history break, so check it both before and after a read.
+    /// The time as of which the table is known to be current on this node, or <see cref="Unknown"/>. A rollback or a history break can move
+    /// it backwards, so check it both before and after a read.
     /// </summary>
     public long Timestamp
     {
@@ -75,7 +76,7 @@ public sealed class TableFreshness(ITableGroup group)
         }
     }
 
-    /// <summary>Adds a watermark of the leader site. They may arrive in any order.</summary>
+    /// <summary>Adds a watermark received from the leader site. Watermarks can arrive in any order.</summary>
     public void Observe(in FreshnessWatermark watermark)
     {
         lock (_gate)
@@ -93,7 +94,10 @@ public sealed class TableFreshness(ITableGroup group)
         }
     }
 
-    /// <summary>At the leader site: adds a watermark of this node's own state, which is reached by definition.</summary>
+    /// <summary>
+    /// Adds a watermark that this node, at the leader site, created from its own copy of the table. It needs no verification, because the
+    /// node already has that revision.
+    /// </summary>
     public void Confirm(in FreshnessWatermark own)
     {
         lock (_gate)

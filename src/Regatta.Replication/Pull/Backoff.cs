@@ -1,7 +1,7 @@
 namespace Regatta.Replication.Pull;
 
 /// <summary>
-/// Exponential backoff with a maximum, and up to half of each delay removed at random, so that followers do not retry at the same time. Not
+/// Capped exponential backoff with jitter. Each delay is randomly shortened by up to half, so that followers do not all retry at once. Not
 /// thread-safe.
 /// </summary>
 internal sealed class Backoff(PullOptions options, Random random)

@@ -12,25 +12,30 @@ public interface ILeaderSite
     /// <exception cref="LeaderSiteException">There is no answer.</exception>
     Task<LeaderSiteTables> TablesAsync(CancellationToken cancellationToken);
 
-    /// <summary>A table's changes from a position on. Regatta keeps the stream open; Go Regatta ends it.</summary>
+    /// <summary>
+    /// Streams a table's changes from the given position. After the newest change, a Regatta leader site keeps the stream open, whereas Go
+    /// Regatta closes it.
+    /// </summary>
     /// <exception cref="LeaderSiteException">The stream could not be opened, or has broken.</exception>
     /// <exception cref="InvalidDataException">The leader site sent something invalid.</exception>
     /// <exception cref="OperationCanceledException">Cancelled.</exception>
     IAsyncEnumerable<PulledItem> PullAsync(string table, FeedPosition position, CancellationToken cancellationToken);
 
     /// <summary>
-    /// Asks the leader site for a history break (a jump in the table's revision) past the revisions that this site is about to discard.
-    /// Completes when the break exists.
+    /// Asks the leader site to make a history break that skips the revisions that this site is about to discard. Completes when the break
+    /// has been made.
     /// </summary>
     /// <returns>
-    /// False if this source cannot make history breaks, because it runs Go Regatta or is only used for a forced promotion.
+    /// False if the other site cannot make history breaks: it runs Go Regatta, or it only serves as a data source for a forced promotion.
     /// </returns>
     /// <exception cref="LeaderSiteException">The leader site does not answer, or refuses the request.</exception>
     Task<bool> BreakAsync(string table, Guid history, long above, CancellationToken cancellationToken);
 }
 
-/// <summary>The leader site's table names and its history id (a random id from when the first leader site was created).</summary>
-/// <param name="History">The history id; null: the leader site runs Go Regatta, which has none.</param>
+/// <summary>The leader site's table names and history id.</summary>
+/// <param name="History">
+/// The random id that was generated when the first leader site was created. Null if the leader site runs Go Regatta, which has no such id.
+/// </param>
 /// <param name="Names">The names of its tables.</param>
 public sealed record LeaderSiteTables(Guid? History, IReadOnlyList<string> Names)
 {
@@ -41,8 +46,8 @@ public sealed record LeaderSiteTables(Guid? History, IReadOnlyList<string> Names
 /// <summary>A change feed message as a follower site receives it, with the current revision of the leader site's table.</summary>
 /// <param name="LeaderSiteRevision">The table's revision at the leader site when the message was sent.</param>
 /// <param name="Incarnation">
-/// Identity of the leader site's table, which changes when a table is recreated. Null: the leader site runs Go Regatta, or the request
-/// contained no incarnation.
+/// The identity of the leader site's table, which changes when a table is recreated. Null if the leader site runs Go Regatta, or if the
+/// request contained no incarnation.
 /// </param>
 public readonly record struct PulledItem(FeedItem Item, long LeaderSiteRevision, Incarnation? Incarnation)
 {

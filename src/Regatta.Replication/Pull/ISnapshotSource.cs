@@ -6,10 +6,13 @@ namespace Regatta.Replication.Pull;
 /// <summary>Fetches snapshots for tables whose next revision was compacted at the leader site. Thread-safe.</summary>
 public interface ISnapshotSource
 {
-    /// <summary>Stages a snapshot on a majority of the site's nodes. A later call continues an interrupted one.</summary>
+    /// <summary>
+    /// Downloads a snapshot to a majority of this site's nodes, without installing it. If the download is interrupted, the next call
+    /// resumes it.
+    /// </summary>
     /// <param name="table">The table's name at the leader site.</param>
     /// <param name="leastRevision">Minimum revision of the snapshot.</param>
-    /// <returns>The command to propose to the group.</returns>
+    /// <returns>The command that installs the snapshot. The caller proposes it to the table's Raft group.</returns>
     /// <exception cref="IOException">No snapshot is available now. The message says why.</exception>
     /// <exception cref="TimeoutException">The leader site did not answer.</exception>
     /// <exception cref="InvalidDataException">The snapshot is damaged, or of another incarnation.</exception>

@@ -4,7 +4,8 @@ namespace Regatta.Replication.Pull;
 public sealed record PullOptions
 {
     /// <summary>
-    /// Approximate bytes of one table's commands that may wait while a batch is being committed. They form the next batch.
+    /// Roughly how many bytes of commands to buffer per table while a batch is being committed. The buffered commands become the next
+    /// batch.
     /// </summary>
     public long WindowBytes { get; init; } = 1 << 20;
 
@@ -14,7 +15,9 @@ public sealed record PullOptions
     /// </summary>
     public long HeldBytes { get; init; } = 4 << 20;
 
-    /// <summary>The first delay after a failure. Each further one is doubled, with up to half of it removed at random.</summary>
+    /// <summary>
+    /// The retry delay after the first failure. It doubles with each further failure, and is randomly shortened by up to half.
+    /// </summary>
     public TimeSpan FirstWait { get; init; } = TimeSpan.FromMilliseconds(100);
 
     public TimeSpan LongestWait { get; init; } = TimeSpan.FromSeconds(5);

@@ -13,11 +13,12 @@ public enum PullState
     Snapshot,
 
     /// <summary>
-    /// The leader site does not have the follower's revision: it was restored from an older backup, or is another leader site.
+    /// This site is ahead of the leader site. Either the leader site was restored from an older backup, or it is not the site that this one
+    /// followed before.
     /// </summary>
     LeaderBehind,
 
-    /// <summary>The leader site's table has another history. The table serves reads, but is not replicated.</summary>
+    /// <summary>The table has diverged from the leader site's. It still serves reads, but replication has stopped.</summary>
     Fenced,
 
     /// <summary>The leader site does not answer.</summary>
@@ -29,10 +30,8 @@ public enum PullState
 
 /// <summary>Replication status of a table, from the node that pulls it. Immutable.</summary>
 /// <param name="Reason">Tells the operator why replication is interrupted and what it waits for. Empty while replication works.</param>
-/// <param name="LeaderSiteRevision">The last known revision of the table at the leader site; 0: unknown.</param>
-/// <param name="BehindBytes">
-/// Lag in bytes: approximate size of the changes that the leader site had and this site lacked at the last message.
-/// </param>
+/// <param name="LeaderSiteRevision">The table's last known revision at the leader site, or 0 if unknown.</param>
+/// <param name="BehindBytes">The approximate replication lag in bytes, as of the leader site's last message.</param>
 public sealed record PullStatus(PullState State, string Reason, long LeaderSiteRevision, long BehindBytes = 0);
 
 /// <summary>A condition that temporarily stops a table from applying replicated changes or snapshots.</summary>

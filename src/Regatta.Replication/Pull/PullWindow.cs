@@ -10,10 +10,10 @@ namespace Regatta.Replication.Pull;
 /// meanwhile form the next batch. Stops after the first failed batch. Used by one <c>TablePuller</c>.
 /// </summary>
 /// <remarks>
-/// Batches are not pipelined, because a batch identifies its base state only by revision. Another puller may have reached that revision
-/// with different changes, from a leader site that was restored from a backup and written to again.
+/// Pipelining batches would be unsafe, because a batch checks only the revision that it builds on, not the history. If the leader site was
+/// restored from a backup and written to again, another puller could have reached the same revision with different changes.
 /// </remarks>
-/// <param name="mostBytes">Approximate bytes of commands that may wait; a single larger batch waits alone.</param>
+/// <param name="mostBytes">Roughly how many bytes of commands to buffer. A larger batch is accepted only if the buffer is empty.</param>
 /// <param name="failed">The window cancels this when a batch fails.</param>
 /// <param name="stopping">Cancelled when the puller stops.</param>
 internal sealed class PullWindow(ITableGroup group, long mostBytes, CancellationTokenSource failed, CancellationToken stopping)
@@ -32,7 +32,8 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
     /// <summary>Why a batch was not applied; null while none has failed.</summary>
     public string? Failure => _failure;
 
-    // Only ring tables (of staged releases) are held back, and their changes are always release or break commands.
+    // True while the buffered changes end before the revision passed to HoldBelow. Checking release and break commands is enough: only the
+    // tables of release rings are held back, and they get no other commands.
     private bool IsHeld => _waiting is [.., { Commands: [.., var last] }]
         && ((last as ReleaseCommand)?.Revision ?? (last as BreakCommand)?.Revision) < _leastEnd;
 
@@ -54,8 +55,8 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
     public async Task AddAsync(ReplicatedBatch batch, CancellationToken cancellationToken)
     {
         long bytes = EntryWriter.Measure(batch);
-        // This wait needs no token, because stopping the puller ends the proposal, which ends the wait. A semaphore is avoided because it
-        // would continue on the thread pool, and simulation tests must stay on one thread.
+        // No cancellation token is needed here: stopping the puller cancels the running proposal, which ends this wait. Do not use a
+        // semaphore, because it resumes on the thread pool, and simulation tests must stay on one thread.
         while (NoRoom(bytes) is { } room)
             await room.ConfigureAwait(false);
         cancellationToken.ThrowIfCancellationRequested();
@@ -66,7 +67,9 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
             await _proposing.ConfigureAwait(false);
     }
 
-    /// <summary>Completes when every batch has its outcome or is held back, or one has failed.</summary>
+    /// <summary>
+    /// Completes when all buffered batches have been processed, or one has failed. Does not wait for batches that are held back.
+    /// </summary>
     public Task DrainAsync() => _proposing;
 
     /// <returns>Null if the batch fits. Otherwise a task that completes when the caller should check again.</returns>
@@ -119,7 +122,10 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
         }
     }
 
-    /// <summary>All waiting changes as one batch; null: there are none, they are held back, or a batch has failed.</summary>
+    /// <summary>
+    /// Removes all buffered changes and returns them as one batch. Returns null if there are none, if they are held back, or if an earlier
+    /// batch has failed.
+    /// </summary>
     private ReplicatedBatch? Take()
     {
         lock (_gate)

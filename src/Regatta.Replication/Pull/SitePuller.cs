@@ -18,12 +18,14 @@ public sealed record PullTarget(string Name, Incarnation Incarnation, ITableGrou
 }
 
 /// <summary>
-/// Replicates tables from the leader site on one node of a follower site: runs a <c>TablePuller</c> for each table whose Raft group this
-/// node leads, and starts and stops them as leaders and tables change. Two nodes may safely pull the same table at once. Thread-safe.
+/// Runs a <c>TablePuller</c> for each table whose Raft group this node leads at a follower site. Starts and stops the pullers as tables and
+/// Raft leaders change. It is safe for two nodes to pull the same table at once. Thread-safe.
 /// </summary>
 /// <param name="targets">Returns the tables that are currently to be replicated.</param>
 /// <param name="nodeId">Id of this node.</param>
-/// <param name="snapshots">Fetches snapshots from the leader site. Null: a table that needs one stops replicating and reports that.</param>
+/// <param name="snapshots">
+/// Fetches snapshots from the leader site. If null, a table that needs a snapshot stops replicating and reports why.
+/// </param>
 public sealed partial class SitePuller(
     Func<IEnumerable<PullTarget>> targets, long nodeId, bool comparesHistory, ILeaderSite site, PullOptions options, Random random,
     TimeProvider time, ILogger<SitePuller> logger,
@@ -31,10 +33,10 @@ public sealed partial class SitePuller(
 {
     private readonly ConcurrentDictionary<long, Running> _running = new();
 
-    /// <summary>Status of a table's puller on this node; null: another node pulls the table, or none.</summary>
+    /// <summary>Returns a table's replication status, or null if this node is not pulling the table.</summary>
     public PullStatus? Status(long groupId) => Find(groupId)?.Status;
 
-    /// <summary>A table's puller on this node; null: another node pulls the table, or none.</summary>
+    /// <summary>Returns a table's puller, or null if this node is not pulling the table.</summary>
     public TablePuller? Find(long groupId) =>
         _running.TryGetValue(groupId, out Running? running) && !running.IsEnding ? running.Puller : null;
 
@@ -92,7 +94,7 @@ public sealed partial class SitePuller(
             led.Add(target.Group.GroupId);
             if (!_running.TryGetValue(target.Group.GroupId, out Running? running))
                 _running[target.Group.GroupId] = Start(target);
-            // Compare the name too: a leader site restored from copies might have reused a lost table's group id for another table.
+            // Compare the name too. A leader site that was restored from older data might have given this group id to a different table.
             else if (running.Puller.Epoch != target.Epoch || running.Puller.Table != target.Name)
                 running.End();
         }

@@ -19,7 +19,8 @@ public sealed partial class TablePuller
         CompactCommand compact = new(revision);
         while (IsPending())
         {
-            // Check IsPending again after reading the revision, because applying the abort of a release also compacts the table.
+            // Check IsPending again after reading the revision. A release abort might have been applied since the last check, and that
+            // compacts the table too.
             if (revision <= group.Reader.Revision && IsPending())
                 await group.ProposeAsync(compact, ending).ConfigureAwait(false);
             if (IsPending())

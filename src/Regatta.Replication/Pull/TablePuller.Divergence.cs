@@ -3,7 +3,8 @@ using Regatta.Replication.Feed;
 
 namespace Regatta.Replication.Pull;
 
-// Detects why a table cannot follow the leader site, and implements adoption (an operator replaces a diverged table by the leader site's).
+// Detects why a table cannot follow the leader site. Also lets an operator replace a diverged table with the leader site's copy, which is
+// called adoption.
 public sealed partial class TablePuller
 {
     /// <summary>
@@ -11,14 +12,19 @@ public sealed partial class TablePuller
     /// </summary>
     private long _forkedAt;
 
-    /// <summary>The revision of this site's table that the operator has agreed to replace; 0: none.</summary>
+    /// <summary>
+    /// The table's revision when the operator agreed to replace it with the leader site's copy, or 0 if the operator has not agreed.
+    /// </summary>
     private long _adopts;
 
     /// <summary>
     /// Allows a snapshot from the leader site to replace this diverged table. The permission applies once, and only at the table's current
     /// revision. It lapses if replication resumes, the leader site is restored to an older state, or another puller takes over.
     /// </summary>
-    /// <returns>Null: accepted, and retried until it is done. Otherwise the reason why nothing can be adopted.</returns>
+    /// <returns>
+    /// The reason why the table cannot be replaced, or null if the request is accepted. The puller then retries until the table is
+    /// replaced.
+    /// </returns>
     public string? Adopt()
     {
         long revision = group.Reader.Revision;
@@ -60,7 +66,7 @@ public sealed partial class TablePuller
     private async Task<long> LeastRevisionAsync(long revision, bool givesUp, CancellationToken cancellationToken)
     {
         bool mayDiffer = givesUp || revision == Volatile.Read(ref _forkedAt) || (Epoch.IsForced && group.Reader.Epoch < Epoch);
-        // The catalogue needs no history break (revision jump), because clients never see its revisions.
+        // The catalogue needs no history break, because clients never see its revisions.
         bool isAbove = mayDiffer && revision > 0 && name != LeaderSiteTables.Catalogue
             && await site.BreakAsync(name, incarnation.History, revision, cancellationToken).ConfigureAwait(false);
         return group.Reader.IsErased ? group.Reader.Compacted : givesUp && !isAbove ? 1 : revision + 1;

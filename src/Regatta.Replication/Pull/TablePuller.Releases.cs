@@ -3,8 +3,8 @@ using Regatta.Replication.Feed;
 
 namespace Regatta.Replication.Pull;
 
-// Once a site knows that a release was aborted, it never exposes that release (guarantee G10). It finds out from the compacted revision in
-// every message from the leader site, because the retraction (the change that reverts a release) compacts the table.
+// Once a site knows that a release was aborted, it never exposes that release (guarantee G10). Reverting a release also compacts the table,
+// and every message from the leader site carries the compacted revision. That is how the site learns of the abort.
 public sealed partial class TablePuller
 {
     /// <summary>

@@ -7,17 +7,18 @@ using Regatta.Tables;
 namespace Regatta.Replication.Pull;
 
 /// <summary>
-/// Replicates one table from the leader site: requests the changes after the applied revision and proposes them to the table's group.
-/// Several nodes may do this at the same time, and any may stop at any time: a batch is applied only if it starts right after the table's
-/// revision.
+/// Replicates one table from the leader site: requests the changes after the applied revision, and proposes them to the table's Raft group.
+/// A batch is applied only if it starts right after the table's revision, so it is safe for several nodes to pull at once, or to stop at
+/// any time.
 /// </summary>
 /// <param name="group">The table's Raft group, which this node leads or led until just now.</param>
 /// <param name="name">The table's name at the leader site.</param>
 /// <param name="incarnation">The table's incarnation (its identity, which changes when it is deleted and created again).</param>
 /// <param name="comparesHistory">
-/// Whether to check that both sites have the same history of the table. False if the leader site runs Go Regatta, which cannot.
+/// Whether to check that both sites have the same history of the table. False for a Go Regatta leader site, which does not support the
+/// check.
 /// </param>
-/// <param name="snapshots">Null: snapshots are not available; a table that needs one stops and reports that.</param>
+/// <param name="snapshots">Fetches snapshots. If null, a table that needs a snapshot stops replicating and reports why.</param>
 public sealed partial class TablePuller(
     ITableGroup group, string name, Incarnation incarnation, bool comparesHistory, ILeaderSite site, PullOptions options, Random random,
     TimeProvider time, ILogger logger,
@@ -27,20 +28,20 @@ public sealed partial class TablePuller(
     private TaskCompletionSource _retry = new();
 
     /// <summary>
-    /// The epoch (the period of one leader site) that this site follows. A table that has not entered this epoch might have writes that the
-    /// leader site lacks. The puller discards such writes.
+    /// The epoch of the leader site that this site follows. Each promotion starts a new epoch. A table that is still in an earlier epoch
+    /// might have writes that the leader site lacks, and the puller discards them.
     /// </summary>
     public SiteEpoch Epoch { get; init; }
 
     internal string Table => name;
 
     /// <summary>
-    /// Called before changes or a snapshot are applied, with the timestamp of the upstream's first response. Returns a reason to wait, or
-    /// null to proceed.
+    /// A callback that can pause replication before changes or a snapshot are applied. It receives the timestamp of the upstream site's
+    /// first response, and returns a reason to wait, or null to proceed.
     /// </summary>
     public Func<long, PullHold?>? Hold { get; init; }
 
-    /// <summary>Called after each stream, when <see cref="Status"/> says why it has ended. It must not block.</summary>
+    /// <summary>Called whenever a change stream ends. By then, <see cref="Status"/> holds the reason. Must not block.</summary>
     public Action? StreamEnded { get; init; }
 
     /// <summary>The number of times this puller has started to fetch a snapshot.</summary>
@@ -120,8 +121,7 @@ public sealed partial class TablePuller(
     /// <returns>The delay before the next stream, or null to back off as after a failure.</returns>
     private async Task<TimeSpan?> PullAsync(Backoff backoff, CancellationToken cancellationToken)
     {
-        // After the barrier everything that an earlier puller has proposed is applied. Without it the same changes would be pulled again,
-        // and skipped.
+        // Wait until the proposals of any earlier puller are applied. Otherwise we would fetch the same changes again, only to skip them.
         BarrierOutcome barrier = await group.ReadBarrierAsync(cancellationToken).ConfigureAwait(false);
         if (!barrier.Succeeded)
         {
@@ -197,8 +197,8 @@ public sealed partial class TablePuller(
     }
 
     /// <summary>
-    /// Waits for the given time, or returns at once on the cancelling thread when cancelled. Task.Delay would continue on the thread pool,
-    /// and simulation tests must stay on one thread.
+    /// Waits for the given time, or until cancelled. Unlike Task.Delay, it resumes on the thread that cancels it, which keeps simulation
+    /// tests on one thread.
     /// </summary>
     internal async Task PauseAsync(TimeSpan wait, CancellationToken cancellationToken)
     {
@@ -223,17 +223,21 @@ public sealed partial class TablePuller(
 
     private FeedPosition Position(long revision)
     {
-        // The incarnation is always sent: Go Regatta ignores it, while Regatta answers with its own, which tells the two apart.
+        // The hash is optional, but the incarnation is always sent. That reveals what the leader site runs: Regatta replies with its own
+        // incarnation, and Go Regatta does not.
         ChainHash? chain = comparesHistory && revision > 0 && group.Reader.ReadChain(revision) is { Found: true } read ? read.Chain : null;
-        // Read the epoch after the revision. Given an outdated epoch, a relay that merely lags could conclude that this table has writes to
-        // discard.
+        // Read the table's epoch after its revision. If we sent a new revision with an old epoch, a lagging relay could wrongly conclude
+        // that this table has diverged.
         return new FeedPosition(revision + 1, incarnation, chain) { FollowedEpoch = Epoch, TableEpoch = group.Reader.Epoch };
     }
 
-    /// <summary>Installs a snapshot of the leader site.</summary>
+    /// <summary>Downloads a snapshot from the leader site and installs it.</summary>
     /// <param name="heard">The leader site's last message.</param>
     /// <param name="least">Minimum revision of the snapshot.</param>
-    /// <param name="adopts">The revision that the operator has agreed to replace; null: the table's history continues.</param>
+    /// <param name="adopts">
+    /// For a diverged table, the revision at which the operator agreed to replace it. Null if the snapshot only brings the table up to
+    /// date.
+    /// </param>
     private async Task InstallAsync(
         ISnapshotSource snapshots, PulledItem heard, long least, long? adopts, CancellationToken cancellationToken)
     {
@@ -256,8 +260,8 @@ public sealed partial class TablePuller(
     }
 
     /// <summary>
-    /// Downloads a snapshot, then checks again whether the table must wait before applying it. A transfer resumes after a lost connection,
-    /// so it can finish at a sender whose history differs from that of the first sender.
+    /// Downloads a snapshot, then waits while replication is on hold. The hold must be checked again, because an interrupted download can
+    /// resume from another node with a different history.
     /// </summary>
     private async Task<InstallCommand> StageAsync(ISnapshotSource snapshots, long least, CancellationToken cancellationToken)
     {

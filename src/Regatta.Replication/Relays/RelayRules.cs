@@ -3,11 +3,11 @@ using Regatta.Replication.Feed;
 
 namespace Regatta.Replication.Relays;
 
-/// <summary>Why a follower site does not send a table to another site. The caller asks again, or asks another upstream.</summary>
+/// <summary>Why a relay refuses to send a table to another site. That site then retries, or tries another upstream.</summary>
 public enum RelayRefusal
 {
     /// <summary>
-    /// The two sites disagree on the current epoch (the period of one leader site). Gossip will bring them into agreement.
+    /// The two sites disagree about the latest promotion, so they are in different epochs. Gossip will bring them into agreement.
     /// </summary>
     OtherEpoch,
 
@@ -26,8 +26,8 @@ public enum RelayRefusal
     Behind,
 }
 
-/// <summary>A relay's copy of a table.</summary>
-/// <param name="Epoch">The latest epoch (the period of one leader site) that the copy has entered.</param>
+/// <summary>The state of a relay's copy of a table.</summary>
+/// <param name="Epoch">The latest epoch recorded in the copy. Each promotion of a site starts a new epoch.</param>
 public readonly record struct RelayedTable(SiteEpoch Epoch, bool HasArrived, bool IsFenced);
 
 /// <summary>Decides what a follower site may send to other sites: rules 1 to 3 of docs/design/decisions/0054. Pure.</summary>
@@ -53,7 +53,8 @@ public static class RelayRules
     /// <param name="epoch">The epoch of the relay's table, read before the feed produced the answer.</param>
     public static bool IsBehind(FeedItem answer, FeedPosition caller, SiteEpoch epoch) => answer switch
     {
-        // A caller that has a higher revision than the relay but an older epoch has really diverged. Otherwise the relay just lags.
+        // The caller's revision is higher than the relay's. If the caller is also in an older epoch, it has diverged. Otherwise the relay
+        // is just lagging.
         FeedItem.LeaderBehind => !(caller.TableEpoch < epoch),
         FeedItem.Diverged { Theirs: var own } => caller.Incarnation is { } asked && asked.History == own.History
             && asked.Number > own.Number,

@@ -1,11 +1,10 @@
 namespace Regatta.Replication.Relays;
 
 /// <summary>
-/// Decides when a node changes its upstream: rules 5 and 6 of docs/design/decisions/0054. It has no clock and does no I/O. Not thread-safe.
+/// Decides when a node should switch to another upstream, the relay or leader site that it pulls from. Implements rules 5 and 6 of
+/// docs/design/decisions/0054. Reads no clock and does no I/O. Not thread-safe.
 /// </summary>
-/// <param name="margin">
-/// An upstream counts as lagging in a table if its staleness exceeds that of the best upstream by more than this.
-/// </param>
+/// <param name="margin">How much staler than the best upstream's copy a table can be before its upstream counts as lagging.</param>
 public sealed class UpstreamChoice(TimeSpan margin)
 {
     // Wait before leaving a lagging upstream, because a new table or epoch reaches the relays at slightly different times.
@@ -38,7 +37,7 @@ public sealed class UpstreamChoice(TimeSpan margin)
     /// Index of the upstream in use. Negative if there is none, in which case a candidate is chosen without delay.
     /// </param>
     /// <param name="asked">When the offers were requested, on any monotonic clock.</param>
-    /// <returns>Index of the candidate to move to; null: stay.</returns>
+    /// <returns>The index of the candidate to switch to, or null to keep the current upstream.</returns>
     public int? Choose(UpstreamOffer own, IReadOnlyList<UpstreamCandidate> candidates, int current, TimeSpan asked, TimeSpan now)
     {
         ArgumentNullException.ThrowIfNull(own);
@@ -71,8 +70,8 @@ public sealed class UpstreamChoice(TimeSpan margin)
             return null;
         Dictionary<long, TimeSpan> best =
             own.Staleness.Keys.ToDictionary(table => table, table => candidates.Min(one => one.Offer.Of(table)));
-        // Ignore tables that are stale at every upstream, unless one is well ahead of this node. A table that the leader site has deleted
-        // is offered only by failed relays, and must not tie the node to them.
+        // Ignore a table that is stale at every upstream, unless some upstream's copy is much fresher than ours. Otherwise a table that the
+        // leader site has deleted would keep this node on a failed relay, because only failed relays still offer it.
         TimeSpan fresh = best.Values.DefaultIfEmpty().Min() + margin;
         best = best.Where(table => table.Value <= fresh || table.Value + margin < own.Of(table.Key)).ToDictionary();
         int freshest = usable.MinBy(index => (Lags(index, margin).Length, candidates[index].Rank));
@@ -89,7 +88,10 @@ public sealed class UpstreamChoice(TimeSpan margin)
         long[] Lags(int index, TimeSpan by) => [.. best.Keys.Where(table => candidates[index].Offer.Of(table) > best[table] + by)];
     }
 
-    /// <summary>Whether the offer has tables, and is either fresher than this node in one of them, or within the margin in all.</summary>
+    /// <summary>
+    /// Whether an upstream is worth considering. Its offer must not be empty. It must also either have a fresher copy of some table than
+    /// this node, or lag this node by at most the margin in every table.
+    /// </summary>
     private bool IsUsable(UpstreamOffer offer, UpstreamOffer own) => offer.Staleness.Count > 0
         && (own.Staleness.Any(table => offer.Of(table.Key) < table.Value)
             || own.Staleness.All(table => offer.Of(table.Key) <= table.Value + margin));

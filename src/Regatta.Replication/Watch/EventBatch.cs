@@ -1,11 +1,11 @@
 namespace Regatta.Replication.Watch;
 
 /// <summary>
-/// The events of some complete revisions for all watches of a <see cref="WatchGroup"/>. It grows until the first watch takes it, so a
-/// busy node sends fewer and larger messages, and an idle one adds no delay. Thread-safe.
+/// A batch of events, in whole revisions, shared by all watches of a <see cref="WatchGroup"/>. Events are appended until a watch takes the
+/// batch. A busy node therefore sends fewer, larger messages, and an idle node adds no delay. Thread-safe.
 /// </summary>
 /// <param name="first">The events of the batch's first revision.</param>
-/// <param name="offset">Bytes of the group's earlier batches.</param>
+/// <param name="offset">The total size of the group's earlier batches, in bytes.</param>
 /// <param name="isShared">Whether the batch goes to more than one watch.</param>
 internal sealed class EventBatch(List<WatchEvent> first, long offset, bool isShared)
 {
@@ -17,7 +17,7 @@ internal sealed class EventBatch(List<WatchEvent> first, long offset, bool isSha
 
     public long Offset => offset;
 
-    /// <returns>False: a watch has taken the batch.</returns>
+    /// <returns>False if a watch has already taken the batch, in which case nothing is appended.</returns>
     public bool TryAppend(List<WatchEvent> events)
     {
         lock (_gate)

@@ -3,9 +3,13 @@ using Regatta.Core;
 namespace Regatta.Replication.Watch;
 
 /// <summary>
-/// Maps key ranges to values, and finds the ranges that contain a key. A treap ordered by start, in which each node knows the greatest end
-/// of its subtree (Cormen et al., Introduction to Algorithms, "Interval trees"). A change, and each match, takes O(log n). Not thread-safe.
+/// Maps key ranges to values, and finds the ranges that contain a key. An update takes O(log n), and a search takes O(log n) per match. Not
+/// thread-safe.
 /// </summary>
+/// <remarks>
+/// The tree is a treap ordered by range start. Each node stores the greatest range end in its subtree. See Cormen et al., Introduction to
+/// Algorithms, "Interval trees".
+/// </remarks>
 internal sealed class IntervalTree<T>
     where T : class
 {
@@ -17,7 +21,7 @@ internal sealed class IntervalTree<T>
     /// <summary>All values, ordered by their key ranges.</summary>
     public IEnumerable<T> Values => ValuesOf(_root);
 
-    /// <returns>The value of exactly this range; null: there is none.</returns>
+    /// <returns>The value stored for exactly this range, or null if there is none.</returns>
     public T? Find(in KeyRange range)
     {
         Node? node = _root;
@@ -77,7 +81,7 @@ internal sealed class IntervalTree<T>
         : one.Kind != other.Kind ? (int)one.Kind - (int)other.Kind
         : one.End.Span.SequenceCompareTo(other.End.Span);
 
-    /// <summary>A range with its subtree. No node of the subtree has a higher priority.</summary>
+    /// <summary>A treap node, which holds one range and its value. Its priority is at least as high as that of its descendants.</summary>
     private sealed class Node(KeyRange range, T value, int priority)
     {
         public KeyRange Range => range;

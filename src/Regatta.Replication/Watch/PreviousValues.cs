@@ -6,11 +6,14 @@ using Regatta.Core.Queries;
 namespace Regatta.Replication.Watch;
 
 /// <summary>
-/// Looks up the previous values of keys for watch events (etcd's <c>prev_kv</c>) in the changelog, unless they were compacted; see
-/// <see cref="PastValues"/>. Reads the current state, so the caller must check afterwards that it still has the watched history. Not
-/// thread-safe.
+/// Looks up the previous values for watch events (etcd's <c>prev_kv</c>) in the changelog, using <see cref="PastValues"/>. Compacted values
+/// are not available. Not thread-safe.
 /// </summary>
 /// <param name="open">Opens a changelog reader that starts at the given revision.</param>
+/// <remarks>
+/// A snapshot can replace the table at any time. After a lookup, the caller must check that the table still has the history that it is
+/// watching.
+/// </remarks>
 internal sealed class PreviousValues(Func<long, ChangeParts, IChangeReader> open)
 {
     private readonly PastValues _past = new(open);

@@ -5,12 +5,11 @@ using Regatta.Core.Changes;
 namespace Regatta.Replication.Watch;
 
 /// <summary>
-/// Converts changelog records to watch events, in the order of the changes. The keys removed by a range delete follow in separate parts,
-/// and later events of the transaction wait for them. So a revision of any size is processed in pieces. Not thread-safe.
+/// Converts changelog records to watch events, in order. It works one record at a time, so it can handle revisions of any size. The keys
+/// that a range delete removed are stored in additional records, and their events come before the rest of the transaction's. Not
+/// thread-safe.
 /// </summary>
-/// <param name="before">
-/// The chain hash (running hash of the table's history) just before the first revision that is read; null: unknown.
-/// </param>
+/// <param name="before">The chain hash (running hash of the table's history) before the first revision to read, or null if unknown.</param>
 internal sealed class RevisionEvents(ChainHash? before)
 {
     private ImmutableArray<Change> _changes = [];
@@ -18,16 +17,16 @@ internal sealed class RevisionEvents(ChainHash? before)
     private long _removed;
     private WatchedRevision? _current;
 
-    /// <summary>The revision of the last events.</summary>
+    /// <summary>The revision of the most recently read record, or 0 if none has been read.</summary>
     public long Revision => _current?.Number ?? 0;
 
     /// <summary>True if all events of <see cref="Revision"/> were returned.</summary>
     public bool IsComplete => _at == _changes.Length;
 
-    /// <summary>The chain hash at the last revision with all its events returned; null: unknown.</summary>
+    /// <summary>The hash of the table's history up to the last fully converted revision, or null if unknown.</summary>
     public ChainHash? Chain => IsComplete && _current is not null ? _current.Chain : Before;
 
-    /// <summary>The chain hash at the revision before <see cref="Revision"/>; null: it is not known.</summary>
+    /// <summary>The hash of the table's history before <see cref="Revision"/>, or null if unknown.</summary>
     public ChainHash? Before => _current is null ? before : _current.Before;
 
     /// <summary>Checks that the first record read continues the expected chain hash. Always true for later records.</summary>

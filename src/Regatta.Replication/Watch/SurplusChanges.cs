@@ -10,7 +10,7 @@ public static class SurplusChanges
 {
     private const int PageBytes = 256 << 10;
 
-    /// <summary>The changes from one revision to another, as far as the changelog has them.</summary>
+    /// <summary>Reads the changes in an inclusive range of revisions. Skips revisions that were compacted.</summary>
     public static IEnumerable<WatchEvent> Read(ITableReader table, long first, long last)
     {
         ArgumentNullException.ThrowIfNull(table);

@@ -7,8 +7,8 @@ using Regatta.Tables;
 namespace Regatta.Replication.Watch;
 
 /// <summary>
-/// The watches of one table on this node (guarantee G8). Watches that have reached the newest revision share one reader, which decodes each
-/// new revision once and passes its events to the watches of their keys. It runs while there are such watches. Thread-safe.
+/// Manages the watches of one table on this node (guarantee G8). Watches that have caught up share one changelog reader, which decodes each
+/// new revision once and delivers its events to the matching watches. The reader runs only while it has watches. Thread-safe.
 /// </summary>
 public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncDisposable
 {
@@ -36,7 +36,7 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
     /// <summary>The revision that the shared reader hands out next.</summary>
     private long _next;
 
-    /// <summary>A watch of keys from a revision on; see <see cref="Watch"/>.</summary>
+    /// <summary>Creates a <see cref="Watch"/> on the given keys, starting at the given revision.</summary>
     public Watch Watch(WatchedKeys keys, WatchStart start, Action<Watch> isReady)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(start.Revision, 1, nameof(start));
@@ -71,7 +71,9 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
 
     internal IChangeReader Open(long from) => group.Reader.OpenChanges(from, ChangeParts.RemovedKeys);
 
-    /// <summary>Whether the table's history contains a revision; null: it was compacted.</summary>
+    /// <summary>
+    /// Whether the table has the given revision with the same history. Null if the revision was compacted, so that this cannot be checked.
+    /// </summary>
     internal bool? Has(WatchedRevision revision)
     {
         ITableReader reader = group.Reader;
@@ -180,10 +182,8 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         }
     }
 
-    /// <summary>
-    /// Waits for the next revision. False: the state was replaced by one that ends before the last revision handed out, and may never reach
-    /// the next one.
-    /// </summary>
+    /// <summary>Waits for the next revision.</summary>
+    /// <returns>False if the table was rolled back to before the last delivered revision, so that the next one might never come.</returns>
     private async ValueTask<bool> ComesAsync()
     {
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(_stopping.Token);
@@ -240,15 +240,15 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         }
     }
 
-    /// <returns>False: no watches are left.</returns>
+    /// <returns>False if no watches are left on the shared reader.</returns>
     private bool TakeAll(ImmutableArray<StoredChange> records)
     {
         lock (_gate)
         {
             foreach (StoredChange record in records)
             {
-                // A jump in revisions ends watches only if it is a history break (after a recovery). A staged release also skips revisions,
-                // but discards no writes.
+                // End watches only if a history break caused the jump in revisions. A staged release also skips revisions, but discards no
+                // writes.
                 if (record.Revision > _next && record.Revision <= Break)
                     EndBefore(record.Revision);
                 if (_unproven.Count > 0 && _reading.IsComplete)
@@ -256,7 +256,8 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
                 _reading.Take(record, _events);
                 if (_events.Count > LargestShared)
                 {
-                    // Stop the reader before releasing the lock. A watch that joined in mid-revision would miss the first events.
+                    // This revision is too large to share, so each watch must read it on its own. Stop the shared reader before releasing
+                    // the lock, or a watch could join in mid-revision and miss the first events.
                     _detached.AddRange(All());
                     Detach();
                     return _isRunning = false;
@@ -291,7 +292,8 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
 
     private void HandOut()
     {
-        // Detach the watches whose chain hash this revision did not confirm. They find the cause when they read it on their own.
+        // Detach any watch that needs this revision but whose history could not be verified. It will read the changelog on its own and find
+        // out why.
         if (_unproven.Count > 0)
             _detached.AddRange(_unproven.Where(watch => watch.Awaited <= _reading.Revision));
         Detach();
@@ -313,7 +315,7 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         Detach();
     }
 
-    /// <summary>The watches in <see cref="_detached"/> read the changelog themselves from now on.</summary>
+    /// <summary>Removes the watches in <see cref="_detached"/> from the shared reader. Each then reads the changelog on its own.</summary>
     private void Detach()
     {
         foreach (Watch watch in _detached)

@@ -5,11 +5,11 @@ using Regatta.Storage;
 namespace Regatta.Replication.Watch;
 
 /// <summary>
-/// One watch of a table's keys. It reads the changelog itself, one page per <see cref="Next"/>, until it has reached the newest revision.
-/// Then <see cref="TableWatches"/> feeds it through a queue of shared batches. If that is full, the watch reads the changelog again. So a
-/// slow client costs a position and a small queue, delays no one, and misses nothing that the changelog still has.
+/// A watch on a key range of a table. It first catches up by reading the changelog, one page per call of <see cref="Next"/>. After that,
+/// <see cref="TableWatches"/> pushes new events into its queue. If the queue overflows, the watch goes back to reading the changelog. A
+/// slow client therefore uses little memory, delays no one, and misses no event that is still in the changelog.
 /// </summary>
-/// <remarks><see cref="Next"/> is called by one caller at a time, all else from any thread.</remarks>
+/// <remarks><see cref="Next"/> must not be called concurrently. All other members are thread-safe.</remarks>
 public sealed class Watch
 {
     private const int MostBatches = 1024;
@@ -24,7 +24,7 @@ public sealed class Watch
     // Events are split into messages of this size, because one revision can exceed what a client accepts in a message.
     private const int MessageBytes = 1 << 20;
 
-    // Maximum pages without a matching event before other watches of the stream get their turn.
+    // After reading this many pages without a matching event, a watch yields to the other watches on its stream.
     private const int PagesInOneGo = 8;
 
     private readonly TableWatches _table;
@@ -62,7 +62,7 @@ public sealed class Watch
     /// <summary>For a revision that is split over several items: how many of its events were returned, including the latest item.</summary>
     private (long Revision, long Events) _withLast;
 
-    /// <summary>The last item did not complete its revision.</summary>
+    /// <summary>Whether the last item returned ended in the middle of a revision.</summary>
     private bool _isRevisionOpen;
 
     /// <param name="isReady">
@@ -75,7 +75,7 @@ public sealed class Watch
         _previous = keys.WithPrevious ? table.OpenPrevious() : null;
         _start = start.Revision;
         _next = start.Revision;
-        // There is nothing to compare before the first revision.
+        // Ignore the client's history hash if the watch starts at revision 1, because there is no earlier history to verify.
         _before = start.Revision > 1 ? start.Chain : null;
         _isProven = _before is null;
         _skip = start.Skip;
@@ -85,7 +85,7 @@ public sealed class Watch
 
     public KeyRange Keys { get; }
 
-    /// <summary>True if the next item comes from the queue; otherwise it is read from disk.</summary>
+    /// <summary>Whether the watch gets its next item from its in-memory queue, rather than from the changelog on disk.</summary>
     public bool IsFed
     {
         get
@@ -126,10 +126,12 @@ public sealed class Watch
         Schedule();
     }
 
-    /// <summary>The next item to send; null: none now. Blocks only for the disk.</summary>
+    /// <summary>
+    /// Returns the next item to send, or null if none is ready. It can block on a disk read, but never waits for new events.
+    /// </summary>
     /// <param name="until">
-    /// Events after this revision are held back. If no other events are left, the result is a progress notification for this revision, and
-    /// the watch pauses until <see cref="Start"/> is called.
+    /// The last revision to deliver. If only later events remain, the watch returns a progress notification for this revision, and pauses
+    /// until <see cref="Start"/> is called.
     /// </param>
     public WatchItem? Next(long until = long.MaxValue)
     {
@@ -155,10 +157,8 @@ public sealed class Watch
         return item;
     }
 
-    /// <summary>
-    /// Closes this watch, freeing everything it has read, and returns a new watch that starts at the unsent events. These must be the
-    /// latest result of <see cref="Next"/>.
-    /// </summary>
+    /// <summary>Closes this watch to free its memory, and returns a new watch that will read the unsent events again.</summary>
+    /// <param name="unsent">The events that the latest call of <see cref="Next"/> returned.</param>
     public Watch Again(WatchItem.Events unsent)
     {
         Close();
@@ -300,7 +300,7 @@ public sealed class Watch
             for (int pages = 0; pages < PagesInOneGo; pages++)
             {
                 ChangelogRead page = ReadPage();
-                // Check for a history break (revision jump) after the read, because the read itself might have crossed one.
+                // Check for a history break after the read, because the read itself might have crossed one.
                 if (_table.Break is var jump && _next < jump && page is not ChangelogRead.Compacted)
                     return Ended(new WatchEnd.Compacted(jump));
                 switch (page)
@@ -356,7 +356,8 @@ public sealed class Watch
     }
 
     /// <summary>
-    /// The next record does not continue the watched history: the client's hash is of another history, or the state was replaced.
+    /// Returns the reason for ending a watch whose history does not match the changelog. If it matched earlier, the table's state was
+    /// replaced. Otherwise the client resumed from a different history.
     /// </summary>
     private WatchEnd Strayed() => _isProven ? new WatchEnd.Replaced() : new WatchEnd.OtherHistory();
 
@@ -444,8 +445,9 @@ public sealed class Watch
     }
 
     /// <summary>
-    /// Detaches this watch from the shared reader and drops its queue. The watch then reads the changelog on its own, from its first unsent
-    /// event or else from the shared reader's revision. Called by <see cref="TableWatches"/> while holding its lock.
+    /// Detaches this watch from the shared reader and clears its queue. The watch then reads the changelog on its own. It resumes at the
+    /// first queued event, or at the shared reader's revision if the queue was empty. Called by <see cref="TableWatches"/> while holding
+    /// its lock.
     /// </summary>
     internal void FallBehind(RevisionEvents reading)
     {

@@ -4,11 +4,11 @@ namespace Regatta.Replication.Watch;
 
 /// <summary>A put or delete of one key, as a watch reports it.</summary>
 /// <param name="In">The revision in which the change was made.</param>
-/// <param name="Position">Index of the change within the revision, from 0; a range delete is one change.</param>
+/// <param name="Position">The zero-based index of the change within the revision. A range delete counts as one change.</param>
 /// <param name="Value">Empty for a key that was deleted.</param>
-/// <param name="CreateRevision">The key's create revision after the change; 0: the key was deleted.</param>
-/// <param name="Version">The key's version after the change; 0: the key was deleted.</param>
-/// <param name="Replaced">Mod revision of the previous record; 0: there was none.</param>
+/// <param name="CreateRevision">The key's create revision after the change, or 0 for a delete.</param>
+/// <param name="Version">The key's version after the change, or 0 for a delete.</param>
+/// <param name="Replaced">The key's mod revision before the change, or 0 if the key did not exist.</param>
 public readonly record struct WatchEvent(
     WatchedRevision In, int Position, ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte> Value, long CreateRevision, long Version,
     long Replaced)
@@ -23,15 +23,15 @@ public readonly record struct WatchEvent(
 
     public bool IsDelete => Version == 0;
 
-    /// <summary>The key after the change; for a deleted key, only its name and the revision.</summary>
+    /// <summary>The key's record after the change. For a delete, only the key and the mod revision are set.</summary>
     public KeyRecord Record => new(Key, new RecordHeader(CreateRevision, Revision, Version) { Lease = Lease }, Value);
 
     /// <summary>
-    /// The previous record if it was requested; null: there was none. If it was compacted, only its mod revision is known, and its version
-    /// is 0.
+    /// The key's record before the change, or null if it was not requested or the key did not exist. If the record was compacted, only its
+    /// key and mod revision are set, and its version is 0.
     /// </summary>
     public KeyRecord? Previous { get; init; }
 
-    /// <summary>Approximate memory, without the previous value.</summary>
+    /// <summary>The approximate memory use of this event in bytes, excluding the previous value.</summary>
     internal int Bytes => Key.Length + Value.Length + Overhead;
 }

@@ -1,8 +1,8 @@
 namespace Regatta.Replication.Watch;
 
 /// <summary>
-/// The caught-up watches of one key range, which share their batches of events. Each watch queues a suffix of the group's batches, so all
-/// queues together hold at most <see cref="BytesPerWatch"/> per watch. Guarded by the lock of <see cref="TableWatches"/>.
+/// The caught-up watches on one key range. Their queues refer to the same batches of events, so each batch is stored only once. The group's
+/// queued batches take at most <see cref="BytesPerWatch"/> times the number of watches. Guarded by the lock of <see cref="TableWatches"/>.
 /// </summary>
 internal sealed class WatchGroup
 {

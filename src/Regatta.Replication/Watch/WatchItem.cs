@@ -12,16 +12,14 @@ public abstract record WatchItem
     /// A batch of events for the watched keys, in order. With this batch, all events up to <paramref name="Revision"/> have been sent,
     /// unless <paramref name="IsComplete"/> is false.
     /// </summary>
-    /// <param name="IsComplete">False: further events of <paramref name="Revision"/> follow.</param>
-    /// <param name="Chain">
-    /// The chain hash (running hash of the table's history) at the last completely sent revision; null: unknown.
-    /// </param>
+    /// <param name="IsComplete">False if more events of <paramref name="Revision"/> follow in a later batch.</param>
+    /// <param name="Chain">The running hash of the table's history up to the last fully sent revision, or null if unknown.</param>
     public sealed record Events(ImmutableArray<WatchEvent> Items, long Revision, bool IsComplete, ChainHash? Chain) : WatchItem
     {
         /// <summary>The cache of encoded bytes, shared by all watches that get these events. Null if only one watch gets them.</summary>
         public EventEncodings? Encodings { get; private init; }
 
-        /// <summary>Approximate memory, without previous values.</summary>
+        /// <summary>The approximate memory use of the events in bytes, excluding previous values.</summary>
         internal long Bytes
         {
             get
@@ -41,9 +39,7 @@ public abstract record WatchItem
     }
 
     /// <summary>A progress notification: all events up to <paramref name="Revision"/> have been sent.</summary>
-    /// <param name="Chain">
-    /// The chain hash (running hash of the table's history) at the last completely sent revision; null: unknown.
-    /// </param>
+    /// <param name="Chain">The running hash of the table's history up to the last fully sent revision, or null if unknown.</param>
     public sealed record Progress(long Revision, ChainHash? Chain) : WatchItem;
 
     /// <summary>The last message of a watch, with the reason why it ended.</summary>
@@ -67,7 +63,7 @@ public abstract record WatchEnd
     /// <summary>The client resumed from a history that this table does not have: the hash that it sent differs from the table's.</summary>
     public sealed record OtherHistory : WatchEnd;
 
-    /// <summary>The watch was started on a different ring (rollout stage) of a staged table than the one that this node serves.</summary>
+    /// <summary>The watch was started in one ring of a staged table, but this node serves a different ring.</summary>
     public sealed record OtherRing : WatchEnd;
 
     /// <summary>The table could not be read.</summary>

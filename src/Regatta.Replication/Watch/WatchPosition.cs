@@ -4,10 +4,8 @@ namespace Regatta.Replication.Watch;
 
 /// <summary>How far a watch has read the changelog, with the hash that identifies the history up to there.</summary>
 /// <param name="Next">The next revision to read.</param>
-/// <param name="Before">
-/// The chain hash (running hash of the table's history) at the revision before <paramref name="Next"/>; null: unknown.
-/// </param>
-/// <param name="IsProven">False: the hash comes from the client and has not yet been compared with the table's.</param>
+/// <param name="Before">The running hash of the table's history before <paramref name="Next"/>, or null if unknown.</param>
+/// <param name="IsProven">False if the hash came from the client and has not yet been checked against the table.</param>
 internal readonly record struct WatchPosition(long Next, ChainHash? Before, bool IsProven);
 
 /// <summary>The result of a watch's attempt to join the changelog reader that all caught-up watches of a table share.</summary>
@@ -16,9 +14,9 @@ internal enum Joining
     /// <summary>The watch has joined.</summary>
     Joined,
 
-    /// <summary>The shared reader is ahead: the watch must read on by itself.</summary>
+    /// <summary>The shared reader is ahead of the watch, so the watch must keep reading the changelog on its own.</summary>
     NotYet,
 
-    /// <summary>The watch has another history than the table.</summary>
+    /// <summary>The history that the watch has seen differs from the table's.</summary>
     OtherHistory,
 }

@@ -6,6 +6,6 @@ namespace Regatta.Replication.Watch;
 /// The revision of a watch event, with the chain hashes (running hashes of the table's history) before and after it. They let a resumed
 /// watch verify that it continues the same history.
 /// </summary>
-/// <param name="Before">The chain hash at the revision before; null: it is not known.</param>
+/// <param name="Before">The chain hash at the previous revision, or null if unknown.</param>
 /// <param name="Chain">The chain hash at this revision.</param>
 public sealed record WatchedRevision(long Number, ChainHash? Before, ChainHash Chain);

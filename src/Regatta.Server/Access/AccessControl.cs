@@ -11,7 +11,7 @@ namespace Regatta.Server.Access;
 /// This node's cache of the access rules and tokens, reloaded after every change of the catalogue (the system table that stores them). A
 /// follower site that is cut off keeps using the last known rules. Thread-safe.
 /// </summary>
-/// <param name="idTokens">Null: sign-in by OpenID Connect is off.</param>
+/// <param name="idTokens">Verifies OpenID Connect ID tokens. Null if that kind of sign-in is off.</param>
 internal sealed partial class AccessControl(
     TableCatalogue catalogue, ServedTables served, TimeProvider time, ILogger<AccessControl> logger, IdTokens? idTokens = null)
 {
@@ -27,7 +27,7 @@ internal sealed partial class AccessControl(
     /// <summary>Raised when the rules or the tokens change, or an ID token expires.</summary>
     public Signal Changed { get; } = new();
 
-    /// <summary>Returns whom a token identifies, or <see cref="Caller.Refused"/>.</summary>
+    /// <summary>Returns the owner of a token, or a <see cref="Caller.Refused"/> caller if the token is not accepted.</summary>
     public Caller OwnerOf(string token)
     {
         if (IdTokens.IsJwt(token))
@@ -47,8 +47,8 @@ internal sealed partial class AccessControl(
         new(idTokens?.Describe() ?? new()) { Name = caller.Name, Groups = { caller.Groups }, Problem = caller.Problem ?? "" };
 
     /// <summary>
-    /// Returns why the site is not allowed to become the leader site, or null if it is allowed. Also returns null at a new follower site
-    /// that has no rules yet, which trusts the nodes in its configuration.
+    /// Returns why the given site is not allowed to become the leader site, or null if it is allowed. A new follower site that has not
+    /// received the rules yet trusts its configured nodes, so it always returns null.
     /// </summary>
     public ServerError? PromotionObjection(Caller site) => Policy is var policy && policy != AccessPolicy.Pending
         ? policy.Objection(site, RequiredAccess.OfSite(AccessRights.Promote))
@@ -83,7 +83,8 @@ internal sealed partial class AccessControl(
         {
             if (idTokens?.Sweep() == true)
             {
-                // Streams check access again when the policy is a new object, so replace it with a copy. Watches wait for the signal.
+                // Make open streams check access again. They do so when the policy object changes, so replace it with a copy. Then raise
+                // the signal to wake the watches.
                 lock (_gate)
                     Volatile.Write(ref _policy, _policy with { });
                 Changed.Raise();
@@ -94,8 +95,8 @@ internal sealed partial class AccessControl(
         SweepInterval, time, logger, cancellationToken);
 
     /// <summary>
-    /// Returns the cached policy, reloading it first if it has no rules and the catalogue has changed. A restore writes rules and then
-    /// tables, and the node must not serve those tables unprotected until <see cref="RunAsync"/> notices the rules.
+    /// Returns the cached policy. If it has no rules and the catalogue has changed, reloads it first instead of waiting for
+    /// <see cref="RunAsync"/>. Otherwise, after a restore of rules and tables, the node could briefly serve the tables unprotected.
     /// </summary>
     private AccessPolicy Current()
     {

@@ -14,8 +14,9 @@ internal sealed partial record AccessPolicy
     public bool AllowsAll => IsOpen && Placements.IsEmpty;
 
     /// <summary>
-    /// Returns the placement that limits a site to certain tables: the most specific one that matches the name or a group in the site's
-    /// certificate. Null if the site can have all tables, as a site with the right <c>promote</c> can.
+    /// Returns the placement that limits a site to certain tables, or null if the site can have all tables. Placements are matched against
+    /// the name and groups in the site's certificate, and the most specific one wins. A site with the <c>promote</c> right is not limited,
+    /// unless an operator has removed it.
     /// </summary>
     public Placement? LimitOf(Caller site)
     {
@@ -82,8 +83,8 @@ internal sealed partial record AccessPolicy
     private string SiteLacks(Caller site, AccessRights right)
     {
         string lack = $"the node {site} lacks the right '{AccessRule.Text(right)}'";
-        // Do not suggest a grant command here. A compromised site can trigger this message, and with the right it could replace the real
-        // history with a forged one.
+        // Never suggest granting the promote right. A compromised site could trigger this message, and an operator who followed the advice
+        // would enable it to replace the real history with a forged one.
         if (right == AccessRights.Promote)
             return $"{lack}, which is only for sites that are trusted to read and replace all tables and access rules";
         string who = site.Groups.IsEmpty || RightsOf(site.Name) != AccessRights.None ? site.Name : AccessRule.GroupPrefix + site.Groups[0];

@@ -17,10 +17,13 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
         new(ErrorKind.Unavailable,
             "this node of a new follower site has not received the access rules from the leader site yet; try again, or use another site");
 
-    /// <summary>The site epoch (the period of one leader site) at the revision from which this policy was read.</summary>
+    /// <summary>The catalogue's epoch when this policy was read. Each promotion of a site starts a new epoch.</summary>
     public SiteEpoch Epoch { get; init; }
 
-    /// <summary>The rules and tokens with <see cref="AccessRecord.IsRevocationPending"/>, as texts for operators.</summary>
+    /// <summary>
+    /// Descriptions of the rules and tokens whose revocation awaits an administrator's decision. See
+    /// <see cref="AccessRecord.IsRevocationPending"/>.
+    /// </summary>
     public ImmutableArray<string> PendingRevocations { get; init; } = [];
 
     public SiteInvitations Invitations { get; init; } = SiteInvitations.None;

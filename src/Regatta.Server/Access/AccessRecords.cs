@@ -13,12 +13,13 @@ using AccessCopy = Regatta.Protocol.V1Ext.AccessCopy;
 
 namespace Regatta.Server.Access;
 
-/// <summary>What the stored records of rules and tokens have in common. <c>ToString</c> names the record for operators.</summary>
-/// <param name="Format">Version of the record; 1.</param>
+/// <summary>The base type of stored access rules and tokens. <c>ToString</c> describes the record for operators.</summary>
+/// <param name="Format">The version of the record format, currently 1.</param>
 internal abstract record AccessRecord([property: JsonPropertyOrder(-1)] int Format, [property: JsonPropertyOrder(-1)] string Who)
 {
     /// <summary>
-    /// The revision at which an administrator wrote the record, or 0 if that is its mod revision. See <see cref="Revocations"/>.
+    /// The revision of the original grant, saved when <see cref="Revocations"/> rewrites the record. If 0, the record's mod revision is the
+    /// revision of the grant.
     /// </summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
     public long Granted { get; init; }
@@ -29,7 +30,7 @@ internal abstract record AccessRecord([property: JsonPropertyOrder(-1)] int Form
 }
 
 /// <summary>An access rule as it is stored in the catalogue (the site's system table), in JSON.</summary>
-/// <param name="Format">Version of this record; 1.</param>
+/// <param name="Format">The version of the record format, currently 1.</param>
 internal sealed record RuleRecord(int Format, string Who, string Tables, byte[] Prefix, AccessRights Rights) : AccessRecord(Format, Who)
 {
     [JsonIgnore]
@@ -42,20 +43,20 @@ internal sealed record RuleRecord(int Format, string Who, string Tables, byte[] 
 /// <summary>
 /// The stored record of a bearer token: its owner and creation time. The token itself is not stored, only its hash, in the key.
 /// </summary>
-/// <param name="Format">Version of this record; 1.</param>
+/// <param name="Format">The version of the record format, currently 1.</param>
 internal sealed record TokenRecord(int Format, string Who, DateTimeOffset Created) : AccessRecord(Format, Who)
 {
     public override string ToString() => string.Create(CultureInfo.InvariantCulture, $"the token of {Who} from {Created:u}");
 }
 
 /// <summary>A <see cref="Placement"/> as it is stored, at <c>access/site/WHO</c>.</summary>
-/// <param name="Format">Version of this record; 1.</param>
+/// <param name="Format">The version of the record format, currently 1.</param>
 internal sealed record PlacementRecord(int Format, string Who, ImmutableArray<string> Only) : AccessRecord(Format, Who);
 
 /// <summary>
-/// Encodes and reads the access rules and tokens in the catalogue (the system table that is replicated to all sites). The keys are
-/// <c>access/rule/HASH</c> and <c>access/token/HASH</c>: hashes, because names and prefixes may have any length.
-/// Join tokens are at <c>access/invitation/HASH</c>.
+/// Encodes and reads the access records in the catalogue, the system table that is replicated to all sites. Rules are stored at
+/// <c>access/rule/HASH</c>, tokens at <c>access/token/HASH</c>, and join tokens at <c>access/invitation/HASH</c>. The keys use hashes
+/// because names and prefixes can have any length.
 /// </summary>
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, RespectRequiredConstructorParameters = true)]
 [JsonSerializable(typeof(RuleRecord))]

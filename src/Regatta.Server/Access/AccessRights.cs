@@ -16,7 +16,10 @@ internal enum AccessRights
     /// <summary>Create and delete tables, and change rules; includes all other rights of clients.</summary>
     Admin = 4,
 
-    /// <summary>For a site: copy its tables and the catalogue. Every call at the replication port needs it.</summary>
+    /// <summary>
+    /// Lets a site replicate the catalogue and the tables that it is allowed to have. Every call on the replication port requires this
+    /// right.
+    /// </summary>
     Follow = 8,
 
     /// <summary>
@@ -25,16 +28,16 @@ internal enum AccessRights
     /// </summary>
     Forward = 16,
 
-    /// <summary>For a site: become the leader site, and tell others which site leads.</summary>
+    /// <summary>Lets a site become the leader site, and tell other sites which site is the leader.</summary>
     Promote = 32,
 
     /// <summary>Start, approve, promote, pause, resume, abort and roll back the releases of a staged table.</summary>
     Release = 64,
 
-    /// <summary>Write keys of a staged table to all rings (groups of sites) at once, bypassing the gradual release.</summary>
+    /// <summary>Write keys of a staged table to all rings at once, bypassing the gradual release.</summary>
     Hotfix = 128,
 
-    /// <summary>Report that an application cannot use a release, which may abort it.</summary>
+    /// <summary>Report that an application cannot use a release. Such a report can abort the release.</summary>
     Reject = 256,
 
     /// <summary>The rights that apply only to staged tables.</summary>

@@ -3,26 +3,33 @@ using System.Text.Json.Serialization;
 namespace Regatta.Server.Access;
 
 /// <summary>One line of the audit log: who made which call, with what result. It never contains keys, values or secrets.</summary>
-/// <param name="Who">The caller; empty: unknown.</param>
+/// <param name="Who">The caller's name, or empty if unknown.</param>
 /// <param name="From">The caller's address.</param>
 /// <param name="Call">Service and method, such as <c>Tables.Delete</c>.</param>
 /// <param name="Table">The table's name, <c>*</c> for all tables, or empty if the call concerns no table.</param>
 /// <param name="Result">
-/// <c>OK</c>, a general kind of error such as <c>PermissionDenied</c>, or <c>Admitted</c>: a site was allowed to begin the call.
+/// <c>OK</c>, a general error kind such as <c>PermissionDenied</c>, or <c>Admitted</c> if the line only records that a site was allowed to
+/// start the call.
 /// </param>
 /// <param name="Reason">Why the call failed.</param>
 /// <param name="Access">For calls that change access: the rule that is changed, or the owner of the tokens.</param>
-/// <param name="Omitted">How many refused or admitted calls since the previous such line were not logged.</param>
+/// <param name="Omitted">How many refused or admitted calls were left out of the log since the previous line of the same kind.</param>
 internal sealed record AuditEntry(
     DateTimeOffset Time, string Node, string Who, string From, string Call, string Table, string Result, string? Reason, string? Access,
     int? Omitted = null)
 {
     private const int MostLetters = 300;
 
-    /// <summary>The name in the calling node's certificate; null: the call is a client's, or the port has no TLS.</summary>
+    /// <summary>
+    /// For a call from another site, the name in the calling node's certificate. Null for a client's call, or if the replication port has
+    /// no TLS.
+    /// </summary>
     public string? Site { get; init; }
 
-    /// <summary>For a step of a release: the release, the ring, and whether guards were overridden. For a purge: its revision.</summary>
+    /// <summary>
+    /// Additional details of the call. A release action records the release, the ring, and whether safety checks were overridden. A purge
+    /// records its revision.
+    /// </summary>
     public string? Detail { get; init; }
 
     /// <summary>Keeps only the first line of the message. Further lines may quote keys and values.</summary>

@@ -15,7 +15,8 @@ namespace Regatta.Server.Access;
 /// <param name="audit">The audit log, or null if auditing is off.</param>
 internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerOptions options, TimeProvider time)
 {
-    // Hashes have equal length, so the time of the comparison reveals nothing about the token.
+    // Compare hashes instead of tokens. Hashes all have the same length, so the time that a comparison takes reveals nothing about the
+    // token.
     private readonly byte[]? _tablesToken = options.TablesToken.Length > 0 ? Hash(options.TablesToken) : null;
 
     /// <inheritdoc cref="AccessControl.Changed"/>
@@ -24,7 +25,7 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     /// <summary>Whether callers must identify themselves. True while a new follower site does not know its rules.</summary>
     public bool HasRules => !control.Policy.IsOpen;
 
-    /// <summary>There are neither rules nor an audit log, so a call needs no check.</summary>
+    /// <summary>Whether calls need no checks, because access is unrestricted and auditing is off.</summary>
     private bool IsIdle => audit is null && control.Policy.AllowsAll;
 
     /// <summary>The caller's identity, from its token or its certificate. Also works while there are no rules.</summary>
@@ -175,7 +176,9 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
         return table => limits.All(limit => limit.Covers(table));
     }
 
-    /// <summary>Checks the token of the option <c>tables.token</c>, which applies while there are no rules.</summary>
+    /// <summary>
+    /// Checks the caller's bearer token against the <c>tables.token</c> option. The option applies only while there are no access rules.
+    /// </summary>
     public void CheckTablesToken(Call call)
     {
         if (_tablesToken is null || !control.Policy.IsOpen)

@@ -5,8 +5,8 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Access;
 
 /// <summary>
-/// Applies the access rules to leases, at the leader site. As in etcd a lease has no owner: a caller may renew it, revoke it and attach
-/// keys to it if it may write all keys that the lease has. Thread-safe.
+/// Applies the access rules to leases, at the leader site. As in etcd, a lease has no owner. Any caller with write access to all of a
+/// lease's keys can renew it, revoke it and attach keys to it. Thread-safe.
 /// </summary>
 internal sealed class LeaseAccess(Authorizer access)
 {
@@ -23,7 +23,8 @@ internal sealed class LeaseAccess(Authorizer access)
     }
 
     /// <summary>
-    /// Returns the leading leases that the caller can renew, stopping at the first with a key that the caller cannot write.
+    /// Returns the longest prefix of the list that the caller is allowed to renew. Renewing a lease requires write access to all of its
+    /// keys.
     /// </summary>
     /// <exception cref="ServerException">The caller is not allowed to renew the first lease.</exception>
     public async ValueTask<IReadOnlyList<long>> RenewableAsync(
@@ -36,7 +37,7 @@ internal sealed class LeaseAccess(Authorizer access)
             .All(key => access.Allows(call, new RequiredAccess(AccessRights.Write, table.Name, KeyRange.Single(key)))))];
     }
 
-    /// <summary>Requires a right on all keys of some leases.</summary>
+    /// <summary>Checks that the caller has the given right on every key attached to the given leases.</summary>
     /// <exception cref="ServerException">The rules do not allow it.</exception>
     public async ValueTask AuthorizeAsync(
         Call call, ServedTable table, AccessRights right, IReadOnlyList<long> leases, CallDeadline deadline)

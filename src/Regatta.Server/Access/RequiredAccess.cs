@@ -5,7 +5,7 @@ namespace Regatta.Server.Access;
 
 /// <summary>A permission that a call needs: one right on a key range of a table. It is checked against the access rules.</summary>
 /// <param name="Right">A single right, not a combination of flags.</param>
-/// <param name="Table">The table's name; <see cref="AccessRule.AllTables"/>: all of them.</param>
+/// <param name="Table">The table's name, or <see cref="AccessRule.AllTables"/>.</param>
 internal readonly record struct RequiredAccess(AccessRights Right, string Table, KeyRange Keys)
 {
     public static readonly KeyRange AllKeys = KeyRange.From(new byte[1]);

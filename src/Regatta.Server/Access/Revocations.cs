@@ -5,18 +5,18 @@ using Regatta.Replication.Watch;
 
 namespace Regatta.Server.Access;
 
-/// <summary>
-/// Preserves revocations of tokens and rights across a forced promotion. A site that must discard catalogue changes lists the record
-/// versions that it had replaced or deleted, and the new leader site revokes the ones that it still has. A record that was granted again
-/// has a different version, and is kept. No side effects.
-/// </summary>
+/// <summary>Keeps a forced promotion from undoing the revocation of a token or right. No side effects.</summary>
+/// <remarks>
+/// A site that must discard catalogue changes reports which versions of access records it had replaced or deleted. The new leader site
+/// revokes any of these versions that it still has. Access that was granted again has a different version, so it is kept.
+/// </remarks>
 internal static class Revocations
 {
     // Maximum number of revocations, so that they fit into one request. The newest are sent, because the leader site is most likely to have
     // missed them.
     private const int Most = 10_000;
 
-    /// <summary>The revocations in a catalogue's changelog, whether or not the leader site has them.</summary>
+    /// <summary>Lists the revocations in a catalogue's changelog, including any that the leader site has already applied.</summary>
     /// <exception cref="InvalidDataException">This version cannot read a record.</exception>
     public static IEnumerable<Revocation> Of(ITableReader catalogue) => SurplusChanges.Read(catalogue, first: 1, catalogue.Revision)
         .Where(static change => change.Replaced != 0 && AccessRecords.IsRecord(change.Key.Span))
@@ -77,8 +77,8 @@ internal static class Revocations
         rights.HasFlag(AccessRights.Admin) ? rights | AccessRights.Read | AccessRights.Write | AccessRights.OfReleases : rights;
 
     /// <summary>
-    /// Whether the revocations would leave no administrator. One who loses the last token counts as removed, because it is unknown whether
-    /// they have a certificate.
+    /// Whether the revocations would leave no administrator. An administrator whose last token is revoked counts as removed, because we
+    /// cannot know whether they also have a certificate.
     /// </summary>
     private static bool LocksOut(Revoked[] open, AccessPolicy policy) => !policy.Rules.Any(rule => rule.IsFullAdmin
         && !open.Any(one => one.Record is RuleRecord revoked && revoked.Rule == rule && !one.Remaining.HasFlag(AccessRights.Admin))

@@ -17,12 +17,12 @@ internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord 
 
     public IEnumerable<InvitationRecord> Of(string site) => _bySite[site].Select(static one => one.Record);
 
-    /// <summary>The changes that revoke a site's join tokens and the certificates that they have yielded.</summary>
+    /// <summary>Returns the catalogue deletes that revoke a site's join tokens and the certificates issued for them.</summary>
     public IEnumerable<TxnOp> Revoke(string site) => _bySite[site].Select(static one => TableCatalogue.Delete(one.Key));
 
     /// <summary>
-    /// Returns why a site's certificate is rejected, or null if it is accepted. Once a site name has been invited, only keys that redeemed
-    /// its join tokens can use the name. A former site of that name is rejected, whichever CA certified it.
+    /// Returns why a site's certificate is rejected, or null if it is accepted. Once a join token exists for a site name, only nodes that
+    /// redeemed such a token can use the name. An earlier site with that name is rejected, no matter which CA signed its certificate.
     /// </summary>
     /// <param name="site">See <see cref="Call.Site"/>.</param>
     public ServerError? Objection(Caller? site) => site is null || Admits(site)

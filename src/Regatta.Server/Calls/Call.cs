@@ -20,7 +20,7 @@ internal abstract class Call
     /// <summary>Cancelled when the caller is gone.</summary>
     public abstract CancellationToken Cancellation { get; }
 
-    /// <summary>The token that the caller has sent; null: none.</summary>
+    /// <summary>The bearer token that the caller sent, or null if it sent none.</summary>
     public abstract string? BearerToken { get; }
 
     /// <summary>
@@ -43,7 +43,7 @@ internal abstract class Call
     /// </summary>
     public abstract IReadOnlyList<Caller> Sites { get; }
 
-    /// <summary>The state of the table at the site that has forwarded the call; null: not sent.</summary>
+    /// <summary>For a forwarded call, the forwarding site's position in the table's history. Null if the caller did not send one.</summary>
     public abstract FollowedState? FollowedState { get; }
 
     /// <summary>Whether the caller allows a read to be forwarded to the leader site if this site's data is too stale.</summary>
@@ -66,7 +66,7 @@ internal abstract class Call
     /// <summary>Counts the reads of staged tables on the caller's connection.</summary>
     public abstract ReadRate StagedReads { get; }
 
-    /// <summary>The call is a read that waits for a change, so its watch ends with the first event.</summary>
+    /// <summary>Whether the call is a read that waits for a change. Such a read uses a watch, which ends at the first event.</summary>
     public bool IsLongPoll { get; set; }
 
     /// <summary>
@@ -86,10 +86,13 @@ internal abstract class Call
     /// </summary>
     public bool HasEtcdRules { get; set; }
 
-    /// <summary>The call was authorized as a whole, so the reads and writes that are its steps need no rights of their own.</summary>
+    /// <summary>Whether the call was authorized as a whole, so that its individual reads and writes skip the access check.</summary>
     public bool CoversSteps => StepsRunAs is not null;
 
-    /// <summary>The identity with which the steps of such a call are forwarded, even if its token has expired since.</summary>
+    /// <summary>
+    /// The caller's identity, saved when a multi-step call is authorized as a whole. The call's reads and writes are forwarded under this
+    /// identity, even if the caller's token expires in the meantime.
+    /// </summary>
     public Caller? StepsRunAs { get; set; }
 
     /// <summary>
@@ -123,13 +126,13 @@ internal interface IReplyMemory
     /// <summary>Replies up to this many bytes need no reservation.</summary>
     const int Small = 16 << 10;
 
-    /// <summary>Reserves memory for the next reply; false: there is not enough.</summary>
+    /// <summary>Tries to reserve memory for the next reply. Returns false if not enough is available.</summary>
     bool TryTakeReply(long bytes);
 
     /// <summary>Waits until memory for the next reply is reserved. The caller must not keep the reply in memory while it waits.</summary>
     ValueTask TakeReplyAsync(long bytes, CancellationToken cancellationToken);
 
-    /// <summary>Waits for memory to read a reply whose size is not known yet.</summary>
+    /// <summary>Waits until memory is reserved for building a reply whose size is not known yet.</summary>
     ValueTask TakeToReadAsync(CancellationToken cancellationToken);
 
     /// <summary>Releases reserved memory except for <paramref name="needed"/> bytes.</summary>

@@ -6,14 +6,14 @@ namespace Regatta.Server.Calls;
 
 /// <summary>The identity of the client that makes a call: its name and groups. Immutable.</summary>
 /// <param name="Name">
-/// The common name of the client's certificate, the owner of its bearer token, or the name in its ID token; empty: unknown.
+/// The common name in the client's certificate, the owner of its bearer token, or the name in its ID token. Empty if unknown.
 /// </param>
 /// <param name="Groups">The organizations in the client's certificate, or the groups in its ID token.</param>
 internal sealed record Caller(string Name, ImmutableArray<string> Groups)
 {
     /// <summary>
-    /// Begins the names and groups from an OpenID Connect issuer. Certificates and Regatta's own tokens cannot have it, so neither side can
-    /// pose as the other.
+    /// The prefix of all user and group names from an OpenID Connect issuer. Names from certificates and Regatta's own tokens cannot start
+    /// with it, so the two kinds of identity cannot impersonate each other.
     /// </summary>
     public const string IssuerPrefix = "oidc:";
 
@@ -37,7 +37,10 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
     /// <summary>Creates an unidentified caller whose credentials were rejected for the given reason.</summary>
     public static Caller Refused(string problem) => Unknown with { Problem = problem };
 
-    /// <summary>An authenticated caller. The names come from a CA or an identity provider, so control characters are refused.</summary>
+    /// <summary>
+    /// Creates an authenticated caller. Refuses the caller if its name or groups contain control characters, which a CA or an identity
+    /// provider might have allowed.
+    /// </summary>
     public static Caller Of(string name, ImmutableArray<string> groups) =>
         name.Any(char.IsControl) || groups.Any(static group => group.Any(char.IsControl))
             ? Refused("your name or one of your group names contains control characters: use another certificate or token")

@@ -11,14 +11,17 @@ internal static class Commands
     public static TableCommand Put(TxnOp.Put put) =>
         put is { Lease: 0, KeepsValue: false, KeepsLease: false } ? new PutCommand(put.Key, put.Value, put.WantPrevious) : Alone(put);
 
-    /// <summary>One operation that runs only if a condition holds.</summary>
+    /// <summary>Builds a transaction that runs one operation if a condition holds.</summary>
     public static TxnCommand If(Compare condition, TxnOp operation) =>
         new([condition], [operation], []) { IsEtcd = operation is TxnOp.Put { Lease: not 0 } };
 
     /// <summary>Wraps one operation in a transaction with etcd semantics, which creates a revision only if it changes something.</summary>
     public static TxnCommand Alone(TxnOp operation) => new([], [operation], []) { IsEtcd = true };
 
-    /// <summary>The record that a command of <see cref="Put"/> has replaced, if it was requested and existed.</summary>
+    /// <summary>
+    /// Extracts the key's previous record from the result of a command built by <see cref="Put"/>. Null if it was not requested, or if the
+    /// key did not exist.
+    /// </summary>
     public static KeyRecord? Replaced(CommandResult put) =>
         put is PutResult plain ? plain.Previous : ((TxnOpResult.Put)((TxnResult)put).Responses[0]).Previous;
 

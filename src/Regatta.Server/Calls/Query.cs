@@ -9,11 +9,11 @@ internal abstract record Query
 {
     private Query() { }
 
-    /// <summary>The revision to read; 0: the newest.</summary>
+    /// <summary>The revision to read at, or 0 for the newest.</summary>
     public abstract long Revision { get; }
 
     /// <summary>A range read in key order, answered one page at a time.</summary>
-    /// <param name="At">The revision to read at; the node waits until it has applied it. 0: the newest.</param>
+    /// <param name="At">The revision to read at, or 0 for the newest. The read waits until this node has applied the revision.</param>
     public sealed record Paged(RangeQuery Range, long At) : Query
     {
         public override long Revision => At;
@@ -35,12 +35,12 @@ internal abstract record Query
 }
 
 /// <summary>The freshness that a read requires: consistency level, minimum revision and maximum staleness.</summary>
-/// <param name="MinRevision">The read must see at least this revision; 0: no minimum.</param>
-/// <param name="MaxStalenessMs">The read must see every write acknowledged more than this many milliseconds ago; 0: no limit.</param>
+/// <param name="MinRevision">The read must see at least this revision. 0 means no minimum.</param>
+/// <param name="MaxStalenessMs">The read must see every write acknowledged more than this many milliseconds ago. 0 means no limit.</param>
 internal readonly record struct Recency(ReadConsistency Consistency, long MinRevision = 0, ulong MaxStalenessMs = 0)
 {
     /// <summary>
-    /// The Raft group id of a table that a restore has replaced, but that still serves this read. 0 if the current table serves it.
+    /// Normally 0. If a restore has replaced the table but the old table still serves this read, this is the old table's Raft group id.
     /// </summary>
     public long ReplacedGroup { get; init; }
 
@@ -50,7 +50,7 @@ internal readonly record struct Recency(ReadConsistency Consistency, long MinRev
     /// </summary>
     public long NamedRevision { get; init; }
 
-    /// <summary>The revision that the caller's session has seen; 0: none.</summary>
+    /// <summary>The revision that the caller's session has seen, or 0 if it has seen none.</summary>
     public long SeenRevision { get; init; }
 
     /// <summary>Whether a global read should fail if this site's copy of the table has diverged from the leader site's.</summary>

@@ -5,8 +5,8 @@ using Regatta.Core;
 namespace Regatta.Server.Calls;
 
 /// <summary>
-/// Short texts that identify the state of keys, and are the same at every site. A revision alone would not do: a table that was rebuilt, or
-/// restored from another table's backup, can have a different value at the same revision.
+/// Computes tags that, like HTTP ETags, identify the state of keys. A tag is the same at every site. A revision alone is not enough,
+/// because a table that was rebuilt or restored from another table's backup can have a different value at the same revision.
 /// </summary>
 internal static class RecordTag
 {

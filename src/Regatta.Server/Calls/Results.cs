@@ -6,7 +6,7 @@ namespace Regatta.Server.Calls;
 /// The header of a reply: the table and revision that the reply reflects, the node that answered, and the Raft term and leader.
 /// </summary>
 /// <param name="GroupId">The id of the table's Raft group. A table that is deleted and created again gets a new one.</param>
-/// <param name="LeaderNodeId">The group's leader; 0: none is known.</param>
+/// <param name="LeaderNodeId">The id of the group's Raft leader, or 0 if unknown.</param>
 internal readonly record struct ReplyHeader(long GroupId, long NodeId, long Revision, long Term, long LeaderNodeId);
 
 /// <summary>The result of a write that is durable and has been applied on this node.</summary>
@@ -19,12 +19,12 @@ internal readonly record struct ReadResult(ReplyHeader Header, RangePage? Page, 
 }
 
 /// <summary>The staleness of a read's result, and the site that served the read.</summary>
-/// <param name="Staleness">Upper bound of the data's age at the time of the read; null: unknown.</param>
+/// <param name="Staleness">An upper bound on the data's age at the time of the read, or null if unknown.</param>
 /// <param name="Site">The name of the site that served the read. Null if it was this site, empty if the name is unknown.</param>
 internal readonly record struct ReadOrigin(TimeSpan? Staleness, string? Site = null);
 
 /// <summary>The answer to a request that inspects a lease: its TTL, remaining time and keys.</summary>
-/// <param name="Ttl">The lease's full TTL in seconds; 0: there is no such lease.</param>
+/// <param name="Ttl">The lease's full TTL in seconds, or 0 if the lease does not exist.</param>
 /// <param name="Left">Seconds until the lease expires.</param>
 /// <param name="Keys">The keys attached to the lease, if they were requested.</param>
 internal sealed record LeaseResult(ReplyHeader Header, long Ttl, long Left, IReadOnlyList<ReadOnlyMemory<byte>> Keys);

@@ -52,7 +52,8 @@ internal static class Validation
         {
             PutCommand put => Explain(violation, place: null, KeyRange.Single(put.Key), put.Value.Length, limits),
             DeleteRangeCommand delete => Explain(violation, place: null, delete.Range, 0, limits),
-            // A put with a lease runs as a transaction. The client sent a plain put, so the error names no position.
+            // A put with a lease is wrapped in a transaction. The client sent a plain put, so do not mention a position such as success[0]
+            // in the error.
             TxnCommand { IsEtcd: true, Compares: [], Success: [var only], Failure: [] } => Explain(violation, place: null, only, limits),
             _ => Locate((TxnCommand)command, violation, limits) ?? ErrorOf(violation),
         };
@@ -80,7 +81,7 @@ internal static class Validation
             : new ServerError(kind, detail is null ? violation.Reason : $"{violation.Reason}: {detail}");
     }
 
-    /// <summary>Checks each part of a refused transaction alone, to name the one that is wrong.</summary>
+    /// <summary>Finds the compare or operation that made a transaction invalid, by validating each one separately.</summary>
     private static ServerError? Locate(TxnCommand txn, in Violation violation, Limits limits)
     {
         for (int i = 0; i < txn.Compares.Length; i++)

@@ -1,10 +1,10 @@
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// The revision that this node's copy of a table (or of the catalogue) must reach before clients can read it. It is a revision that the
-/// leader site had when copying began; earlier states are missing data. Thread-safe.
+/// The revision at which this node's initial sync of a table, or of the catalogue, is complete. It is the leader site's revision from when
+/// the sync began. Until the local copy reaches it, data is missing and clients cannot read the table. Thread-safe.
 /// </summary>
-/// <param name="revision">The first value of <see cref="Revision"/>.</param>
+/// <param name="revision">The initial value of <see cref="Revision"/>.</param>
 internal sealed class Arrival(long revision)
 {
     /// <summary>The value used until this node learns the leader site's revision.</summary>

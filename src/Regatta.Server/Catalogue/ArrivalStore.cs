@@ -6,11 +6,13 @@ using Regatta.Storage.Files;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// Persists the <see cref="Arrival"/> (the revision that ends the initial sync) of each Raft group that this node fetches from another
-/// site. The record is written before the group's files, so a group without one was created by this site and needs no sync. Changes are
-/// durable before they are visible. Thread-safe.
+/// Persists the target revision of the initial sync (<see cref="Arrival"/>) for each Raft group that this node fetches from another site.
+/// Changes are durable before they are visible. Thread-safe.
 /// </summary>
-/// <remarks>A record is kept after the initial sync, because a crash can roll the table back to an earlier revision.</remarks>
+/// <remarks>
+/// The record is written before the group's files. So if a group has no record, this site created it, and it needs no sync. The record is
+/// kept after the sync, because a crash can roll the table back to an earlier revision.
+/// </remarks>
 internal sealed class ArrivalStore
 {
     private readonly Lock _gate = new();
@@ -27,7 +29,9 @@ internal sealed class ArrivalStore
         _groups = stored.Groups.ToDictionary(static group => group.Key, static group => new Arrival(group.Value));
     }
 
-    /// <summary>True until this node, for the first time, has finished the initial sync of the catalogue and of all tables.</summary>
+    /// <summary>
+    /// True until this node has finished its initial sync of the catalogue and all tables. Tables created later do not reset it.
+    /// </summary>
     public bool IsNew => _isNew;
 
     public Arrival Of(long groupId)

@@ -9,11 +9,16 @@ namespace Regatta.Server.Catalogue;
 /// The key layout of the catalogue (the system table that lists the site's tables), and the numbering of tables and their Raft groups.
 /// </summary>
 /// <remarks>
-/// <c>table/NAME</c>: the table of that name, while it exists. <c>tombstone/GROUP</c>: the group's table was deleted, so its data must be
-/// deleted wherever it is found. Tombstones are never removed, because a node may have been offline for any time. <c>restore/NAME</c>: a
-/// table that is being restored from a backup, and will get that name. <c>site/SITE/NODE</c>: a node of any site, with its address.
-/// <c>deleted/NAME</c>: the last revision of a deleted table. <c>recovery</c>: exists once a leader site was lost.
-/// <c>witnesses</c>: the sites that grant the leader site's lease.
+/// <para><c>table/NAME</c> describes an existing table.</para>
+/// <para>
+/// <c>tombstone/GROUP</c> tells every node to delete the data of a deleted table. Tombstones never expire, because a node can be offline
+/// for any length of time.
+/// </para>
+/// <para><c>restore/NAME</c> describes a table that is being restored from a backup, and will get that name.</para>
+/// <para><c>site/SITE/NODE</c> holds the address of a node of any site.</para>
+/// <para><c>deleted/NAME</c> holds the last revision of a deleted table.</para>
+/// <para><c>recovery</c> exists if a leader site has ever been lost.</para>
+/// <para><c>witnesses</c> lists the sites that grant the leader site's lease.</para>
 /// </remarks>
 internal static class CatalogueKeys
 {
@@ -26,7 +31,7 @@ internal static class CatalogueKeys
     // Lower numbers are reserved for system groups. Go Regatta counts its tables from 10001, too.
     private const long FirstTableGroup = 10_000;
 
-    // Bits of a table's number that hold the catalogue revision. The site epoch is above them.
+    // The low bits of a table's incarnation number hold the catalogue revision that created the table. The high bits hold the site epoch.
     private const int RevisionBits = 32;
 
     public static ReadOnlyMemory<byte> Tables { get; } = "table/"u8.ToArray();
@@ -75,7 +80,7 @@ internal static class CatalogueKeys
 
     public static long GroupOf(long number) => FirstTableGroup + number;
 
-    /// <summary>The number of the incarnation of a group's table.</summary>
+    /// <summary>Converts a Raft group id to its table's incarnation number.</summary>
     public static long NumberIn(long groupId) => groupId - FirstTableGroup;
 
     /// <summary>The catalogue revision that created a table.</summary>

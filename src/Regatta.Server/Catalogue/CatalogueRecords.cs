@@ -6,11 +6,11 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>The stored record of a table in the catalogue (the site's list of tables), at the key <c>table/NAME</c>.</summary>
-/// <param name="Format">Version of this record; 1.</param>
+/// <param name="Format">The version of the record format, currently 1.</param>
 /// <param name="Created">When the table was created, by the clock of the node that took the request; for display only.</param>
 /// <param name="Incarnation">
-/// Distinguishes the table from others that had the same name. Stored only for a table restored from a backup; 0: it is derived from
-/// <c>Epoch</c> and the key's create revision.
+/// Distinguishes the table from others that had the same name. It is stored only for a table restored from a backup. If 0, the incarnation
+/// is derived from <c>Epoch</c> and the key's create revision.
 /// </param>
 /// <param name="Epoch">The epoch (the numbered period of one leader site) in which the table was created.</param>
 /// <param name="First">See <see cref="CatalogueTable.First"/>.</param>
@@ -32,20 +32,24 @@ internal sealed record TableImport(string Source, long Finished);
 /// <summary>
 /// The catalogue record at <c>deleted/NAME</c>. It lets the next table of that name start at a revision above the deleted table's.
 /// </summary>
-/// <param name="Format">Version of this record; 1.</param>
+/// <param name="Format">The version of the record format, currently 1.</param>
 /// <param name="Revision">The last revision that the deleting node knew.</param>
 internal sealed record DeletedRecord(int Format, long Revision);
 
-/// <summary>Records in the catalogue that a leader site was lost. It may have had tables and revisions that this site never saw.</summary>
-/// <param name="Format">Version of this record; 1.</param>
-/// <param name="ClockOffset">The sum of the operators' <c>--bump-revision</c>; see <see cref="Core.HistoryBreak.Above"/>.</param>
+/// <summary>
+/// Records in the catalogue that a leader site was lost. The lost site might have had tables and revisions that this site never saw.
+/// </summary>
+/// <param name="Format">The version of the record format, currently 1.</param>
+/// <param name="ClockOffset">
+/// The sum of all <c>--bump-revision</c> values that operators have given. See <see cref="Core.HistoryBreak.Above"/>.
+/// </param>
 /// <param name="Bump">The <c>--bump-revision</c> of the latest recovery only.</param>
 internal sealed record RecoveryRecord(int Format, long ClockOffset, long Bump);
 
 /// <summary>
 /// The stored record of a restore in progress, at the key <c>restore/NAME</c> of the catalogue (the site's list of tables).
 /// </summary>
-/// <param name="Format">Version of this record; 1.</param>
+/// <param name="Format">The version of the record format, currently 1.</param>
 /// <param name="NodeId">The node that runs the restore. If that node restarts, it aborts the restore.</param>
 /// <param name="Epoch">The epoch (the numbered period of one leader site) in which the restore began.</param>
 /// <param name="First">See <see cref="CatalogueTable.First"/>.</param>
@@ -58,12 +62,12 @@ internal sealed record RestoreRecord(
 /// <summary>
 /// The address at which other sites reach a node, as stored in the catalogue (the system table that all sites replicate).
 /// </summary>
-/// <param name="Format">Version of this record; 1.</param>
+/// <param name="Format">The version of the record format, currently 1.</param>
 /// <param name="Site">The id of the node's site.</param>
 /// <param name="SiteName">The name of the node's site, for display.</param>
 /// <param name="Address">The URL that other sites connect to.</param>
-/// <param name="Who">The common name in the node's certificate; null: unknown.</param>
-/// <param name="Groups">The organizations in the node's certificate; null: unknown.</param>
+/// <param name="Who">The common name in the node's certificate, or null if unknown.</param>
+/// <param name="Groups">The organizations in the node's certificate, or null if unknown.</param>
 internal sealed record SiteNodeRecord(
     int Format, Guid Site, long NodeId, string SiteName, string Address,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] string? Who = null,
@@ -80,9 +84,9 @@ internal sealed record SiteNodeRecord(
 /// <summary>
 /// The record of a deleted table in the catalogue (the site's list of tables). It tells every node to delete the table's data.
 /// </summary>
-/// <param name="Format">Version of this record; 1.</param>
+/// <param name="Format">The version of the record format, currently 1.</param>
 /// <param name="Deleted">When the table was deleted, by the clock of the node that took the request; for display only.</param>
-/// <param name="ReplacedBy">The group of the restored table that took the name in the same revision; 0: none.</param>
+/// <param name="ReplacedBy">If a restore replaced this table, the Raft group id of the restored table. Otherwise 0.</param>
 /// <param name="First">See <see cref="CatalogueTable.First"/>.</param>
 internal sealed record TombstoneRecord(
     int Format, string Name, long GroupId, DateTimeOffset Deleted,

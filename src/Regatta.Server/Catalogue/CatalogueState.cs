@@ -4,10 +4,10 @@ using Regatta.Core;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>A table as the catalogue (the site's list of tables) lists it, whether or not this node has opened it.</summary>
+/// <summary>A table's entry in the catalogue, the site's list of tables. This node has not necessarily opened the table.</summary>
 /// <param name="Number">
-/// The table's incarnation number, which distinguishes it from other tables that had the same name; see <see
-/// cref="CatalogueKeys.NumberOf"/>.
+/// The table's incarnation number, which distinguishes it from other tables that had the same name; see
+/// <see cref="CatalogueKeys.NumberOf"/>.
 /// </param>
 /// <param name="Written">
 /// The catalogue revision that wrote the table's record; for a restored table, the revision that completed the restore.
@@ -34,7 +34,7 @@ internal sealed record CatalogueTable(string Name, long Number, long Written, Da
 
     public long GroupId => CatalogueKeys.GroupOf(Number);
 
-    /// <summary>The name that clients use; while the table is being restored, the one that it will get.</summary>
+    /// <summary>The table's name as clients see it, without the temporary prefix that it has during a restore.</summary>
     public string FinalName => Name.StartsWith(Restored, StringComparison.Ordinal) ? Name[Restored.Length..] : Name;
 
     /// <summary>

@@ -6,10 +6,13 @@ namespace Regatta.Server.Catalogue;
 internal static class GivenUpRevisions
 {
     /// <summary>
-    /// Whether a history break (a jump in revisions after a recovery) skipped the revision, or the changelog is too short to rule that out.
-    /// Checks all breaks, because one recovery can cause several. Reads the changelog only for revisions before the last two breaks.
+    /// Whether a history break might have skipped the revision. Also true if the changelog does not reach back far enough to tell.
     /// </summary>
     /// <exception cref="TableClosedException">The changelog is needed, and the table is closed.</exception>
+    /// <remarks>
+    /// All breaks are checked, because one recovery can cause several. The changelog is read only if the revision is older than the last
+    /// two breaks.
+    /// </remarks>
     public static bool MayHaveGivenUp(this ITableReader table, long revision) => table.HasGivenUp(revision) != false;
 
     /// <summary>

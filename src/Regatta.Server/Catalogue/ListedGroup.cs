@@ -10,8 +10,9 @@ namespace Regatta.Server.Catalogue;
 /// this node's copy of the catalogue lags. Thread-safe.
 /// </summary>
 /// <remarks>
-/// A <see cref="RetireCommand"/> is committed to the table before the catalogue drops it, so any call that starts after the drop sees that
-/// command by the time it completes. Only calls that see it need a read barrier on the catalogue. See decision 0061.
+/// Before a table is removed from the catalogue, a <see cref="RetireCommand"/> is committed to the table's own log. Any call that starts
+/// after the removal therefore finds the table marked as retiring when it completes. Only calls that find this mark need to check the
+/// catalogue with a read barrier. See decision 0061.
 /// </remarks>
 internal sealed class ListedGroup(ITableGroup group, TableCatalogue catalogue) : ITableGroup
 {

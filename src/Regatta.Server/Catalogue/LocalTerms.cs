@@ -12,8 +12,9 @@ namespace Regatta.Server.Catalogue;
 internal sealed class LocalTerms(Guid site, ServedTables tables)
 {
     /// <summary>
-    /// Returns a table's cluster id and Raft term. The id differs wherever terms are counted independently: between sites, between
-    /// incarnations of a table, and across a history break, because a site recovered from copied data directories reuses terms.
+    /// Returns a table's cluster id and Raft term. Terms are comparable only within one cluster id, so each site has its own id, and a
+    /// recreated table gets a new one. The id also changes at a history break, because a site recovered from copied data directories reuses
+    /// terms.
     /// </summary>
     /// <returns>Zeros if this node does not have the table.</returns>
     public (ulong ClusterId, long Term) Of(ByteString name)

@@ -5,10 +5,12 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>Queries on the protobuf messages of releases. A value of null stands for a key that does not exist.</summary>
+/// <summary>
+/// Helpers for the protobuf messages of staged releases. In these helpers, a null value means that the key does not exist.
+/// </summary>
 internal static class ReleaseMessages
 {
-    // The longest that a rollback is observed in one ring before it moves on. Long enough for applications to respond.
+    // The maximum bake time per ring for a rollback. It is long enough for applications to respond.
     private const long LongestRollbackBakeMs = 30_000;
 
     public static ByteString? OldValue(this ValueChange change) => change.HasBefore ? change.Before : null;
@@ -75,7 +77,7 @@ internal static class ReleaseMessages
 
     public static bool IsInLastRing(this Decision decision) => decision.Ring == decision.Rings[^1].Name;
 
-    /// <summary>How long the release must stay healthy in its current ring (group of sites) before it moves on.</summary>
+    /// <summary>How long the release must stay healthy in its current ring before it moves on.</summary>
     public static TimeSpan BakeTime(this Decision decision)
     {
         if (decision.Phase == ReleasePhase.AwaitingApproval || (decision.IsRollingBack() && decision.IsInLastRing()))

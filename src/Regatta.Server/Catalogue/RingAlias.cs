@@ -33,7 +33,7 @@ internal sealed class RingAlias(
     /// <summary>Whether staged releases are being turned off for the table, which also removes its draft and ring tables.</summary>
     public bool IsEnding(ServedTable table) => staged.DecisionOf(table)?.Phase == ReleasePhase.Removing;
 
-    /// <summary>The header with the newest revision that the table's readers see.</summary>
+    /// <summary>Returns a reply header with the newest revision that readers of the table can see on this node.</summary>
     public ReplyHeader Newest(ServedTable table) =>
         Resolve(table) is { } choice ? table.Header(choice.Shown(choice.Source.Group.Reader.Revision)) : table.Header();
 

@@ -7,8 +7,8 @@ using Regatta.Tables;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// A table that is open on this node: its name, its Raft group and its incarnation (the id that tells it from earlier tables of that name).
-/// A table that is deleted and created again gets a new object. Thread-safe.
+/// A table that is open on this node, with its name and Raft group. A table that is deleted and created again gets a new object and a new
+/// incarnation id. Thread-safe.
 /// </summary>
 internal sealed class ServedTable(string name, Incarnation incarnation, ITableGroup group, long nodeId)
 {
@@ -70,7 +70,10 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     public Task WaitForArrivalAsync(TimeProvider time, CancellationToken cancellationToken) =>
         HasArrived ? Task.CompletedTask : NextChange.TryUntilAsync(next => WatchedBy(next).HasArrived, time, cancellationToken);
 
-    /// <summary>Makes <c>next</c> wake up when this table might have finished its initial sync, or when it changes after that.</summary>
+    /// <summary>
+    /// Subscribes <c>next</c> to this table. It wakes up when the initial sync might have finished or, if the table is already synced, at
+    /// the next change.
+    /// </summary>
     public ServedTable WatchedBy(NextChange next)
     {
         next.Of(Arrival.Changed);

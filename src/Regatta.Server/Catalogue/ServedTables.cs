@@ -32,7 +32,7 @@ internal sealed class ServedTables
     /// </summary>
     public bool IsProvisional { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
-    /// <summary>Raised when a snapshot is published: after every change of the catalogue.</summary>
+    /// <summary>Raised when a new set of tables is published, which happens after every change of the catalogue.</summary>
     public Signal Published { get; } = new();
 
     /// <summary>Raised when this site's placement (the set of tables that it is allowed to have) changes.</summary>

@@ -20,7 +20,8 @@ internal sealed class StagedView(ITableReader table, Incarnation incarnation) : 
 
     public ITableView Keys { get; } = table.OpenView();
 
-    // Initialization order matters: open the view, then read Epoch, then Break. A forced promotion in between then shows up in Break.
+    // Keep the initializers in this order: Keys, Epoch, Break. Break is read last so that it reveals any forced promotion that happens
+    // during construction.
     public SiteEpoch Epoch { get; } = table.Epoch;
 
     public long Break { get; } = table.Break.Revision;

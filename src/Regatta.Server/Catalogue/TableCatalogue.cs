@@ -7,10 +7,12 @@ using Regatta.Tables;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// Reads and changes the catalogue: the site's list of tables, stored in a system table that is replicated like any other. Creating and
-/// deleting are one transaction each, so of several concurrent callers exactly one succeeds. The revision of the creating transaction
-/// determines the table's Raft group and its incarnation (the id that tells it from earlier tables of that name).
+/// Reads and changes the catalogue: the site's list of tables, stored in a system table that is replicated like any other.
 /// </summary>
+/// <remarks>
+/// A table is created or deleted in a single transaction, so if several callers race, exactly one succeeds. The revision that creates a
+/// table determines its Raft group id and its incarnation number, which distinguishes it from earlier tables of that name.
+/// </remarks>
 internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvider time)
 {
     private static readonly TimeSpan LookAgain = TimeSpan.FromSeconds(1);
@@ -27,12 +29,15 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
 
     /// <summary>
     /// Whether the leader site runs Go Regatta (jamf/regatta), which numbers groups differently and has no epochs, staleness reports or
-    /// divergence checks. Becomes false with the first promotion. It can briefly be true at a new follower of the promoted site, but that
-    /// follower serves no clients until it has synced the catalogue.
+    /// divergence checks. Becomes false with the first promotion.
     /// </summary>
+    /// <remarks>
+    /// A follower site that is added after that promotion can wrongly report true until it has synced the catalogue. This is harmless,
+    /// because it serves no clients until then.
+    /// </remarks>
     public bool FollowsGoRegatta => _mayFollowGo && Epoch.Number == 0;
 
-    /// <summary>The current site epoch (the numbered period of one leader site), as far as this node knows.</summary>
+    /// <summary>The latest site epoch that this node knows of. Each promotion of a site starts a new epoch.</summary>
     public SiteEpoch Epoch => Group.Reader.Epoch;
 
     public CataloguePlace Place => new(Epoch, Group.Reader.Revision);
@@ -56,10 +61,10 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     }
 
     /// <summary>
-    /// Creates a table. <see cref="TxnResult.Succeeded"/> is false if the name is taken; else the new table's number
-    /// follows from the result's revision.
+    /// Creates a table. <see cref="TxnResult.Succeeded"/> is false if the name is taken. Otherwise the result's revision determines the new
+    /// table's incarnation number.
     /// </summary>
-    /// <param name="epoch">Number of the present site epoch.</param>
+    /// <param name="epoch">The number of the current site epoch.</param>
     public async ValueTask<ProposalOutcome> CreateAsync(string name, long epoch, CancellationToken cancellationToken)
     {
         (byte[] key, byte[] deleted) = (CatalogueKeys.Table(name), CatalogueKeys.Deleted(name));
@@ -112,31 +117,30 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     public bool HasDeleted(string name) => Written(CatalogueKeys.Deleted(name)) > 0;
 
     /// <summary>
-    /// Whether the revision that a client has seen is from after the last deletion of the table that this node knows of. If so, the table
-    /// was recreated, or a recovery undid the deletion.
+    /// Whether a client has seen a revision of the table that is newer than the table's last known deletion. If so, the table was
+    /// recreated, or a recovery undid the deletion.
     /// </summary>
     public bool IsAfterDeletion(string name, long seen) => HasDeleted(name) && HistoryBreak.IsBetween(FormerRevision(name) ?? 0, seen);
 
     /// <summary>
-    /// Returns the revision above <c>known</c> that a table should jump to in a history break, based on the current time.
+    /// Chooses the revision that a history break jumps to. It is derived from the current time, and is greater than <c>known</c>.
     /// </summary>
     public long BreakAbove(long known) => HistoryBreak.Above(known, time.GetUtcNow(), ClockOffset);
 
-    /// <summary>
-    /// The sum of all <c>--bump-revision</c> values so far. It is added to the target of every revision jump (history break).
-    /// </summary>
+    /// <summary>The sum of all <c>--bump-revision</c> values so far. Every history break jumps this many revisions further.</summary>
     public long ClockOffset => Recovery?.ClockOffset ?? 0;
 
     /// <summary>The <c>--bump-revision</c> that the operator gave for the latest forced promotion.</summary>
     public long Bump => Recovery?.Bump ?? 0;
 
-    /// <summary>The revision of the last <see cref="NoteRecovery"/>; 0: there was none.</summary>
+    /// <summary>
+    /// The catalogue revision that recorded the latest recovery (see <see cref="NoteRecovery"/>), or 0 if there was none.
+    /// </summary>
     public long RecoveryRevision =>
         Group.Reader.Get(CatalogueKeys.Recovery.Span, withValue: false) is { Found: true } read ? read.Header.ModRevision : 0;
 
     /// <summary>
-    /// Returns the put that records that the leader site has lost writes. Tables created after that start with a revision jump (history
-    /// break).
+    /// Builds a put that records a loss of writes at the leader site. Tables created afterwards start with a history break.
     /// </summary>
     /// <param name="bump">An amount to add to the revisions of all later history breaks.</param>
     public PutCommand NoteRecovery(long bump) => new(
@@ -145,8 +149,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         WantPrevious: false);
 
     /// <summary>
-    /// Begins a site epoch (the period of a new leader site). A forced promotion also records, atomically, that a leader site was lost.
-    /// <see cref="ReplicatedResult.IsApplied"/> is false if a later epoch has begun.
+    /// Records a promotion by starting a new site epoch. For a forced promotion, the same write also records that a leader site was lost.
+    /// <see cref="ReplicatedResult.IsApplied"/> is false if a later epoch has already begun.
     /// </summary>
     /// <param name="bump">For a forced promotion, an amount to add to the revisions of its history breaks and of all later ones.</param>
     /// <param name="more">For a forced promotion, additional writes to apply atomically with it.</param>
@@ -176,8 +180,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         Group.ProposeAsync(Removal(table, revision, [Tombstone(table)]), cancellationToken);
 
     /// <summary>
-    /// Removes a table without writing a tombstone, and deletes the tombstones of the tables that it replaced. Every site then quarantines
-    /// its copies instead of deleting them, because a replaced table might be the last full copy of the data.
+    /// Removes a table without writing a tombstone, so that every site quarantines its copy instead of deleting it. Also removes the
+    /// tombstones of the tables that it replaced, because one of them might be the last full copy of the data.
     /// </summary>
     /// <param name="revision">The table's highest known revision.</param>
     public ValueTask<ProposalOutcome> ForgetAsync(CatalogueTable table, long revision, CancellationToken cancellationToken) =>
@@ -200,7 +204,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// Completes a restore by publishing the table under its final name. <see cref="TxnResult.Succeeded"/> is false if the restore was
     /// aborted, or if the name no longer belongs to <paramref name="replaced"/>.
     /// </summary>
-    /// <param name="replaced">The table that has the name now, which is deleted; null: none.</param>
+    /// <param name="replaced">The existing table of that name, which will be deleted, or null if there is none.</param>
     public ValueTask<ProposalOutcome> EndRestoreAsync(
         CatalogueRestore restore, CatalogueTable? replaced, CancellationToken cancellationToken)
     {
@@ -245,21 +249,23 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     public static bool IsDeletion(TableCommand command) =>
         command is TxnCommand transaction && transaction.Success.Any(static operation => operation is TxnOp.DeleteRange);
 
-    /// <summary>The table with that name; null if there is none. Reads this node's state: call a read barrier before.</summary>
+    /// <summary>
+    /// Returns the table with the given name, or null if there is none. This is a local read, so run a read barrier first.
+    /// </summary>
     public CatalogueTable? Find(string name)
     {
         PointRead read = Group.Reader.Get(CatalogueKeys.Table(name), withValue: true);
         return read.Found ? CatalogueTable.Of(name, read.Header, read.Value.Span) : null;
     }
 
-    /// <summary>The record of a deleted group; null: there is none. Reads this node's state.</summary>
+    /// <summary>Returns the tombstone of a deleted table's Raft group, or null if this node's catalogue has none.</summary>
     public TombstoneRecord? FindTombstone(long groupId)
     {
         PointRead read = Group.Reader.Get(CatalogueKeys.Tombstone(groupId), withValue: true);
         return read.Found ? CatalogueRecords.DecodeTombstone(read.Value.Span) : null;
     }
 
-    /// <summary>All tables. Reads this node's state: call a read barrier before.</summary>
+    /// <summary>Reads the list of all tables. This is a local read, so run a read barrier first.</summary>
     public CatalogueState Read() => Read(CatalogueState.Read);
 
     /// <summary>Reads any part of the catalogue from one view. Starts again if a snapshot replaces the state meanwhile.</summary>
@@ -302,7 +308,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         return Epoch == seen.Epoch;
     }
 
-    /// <summary>As <see cref="WaitForChangeAsync"/>, but a group that has stopped does not end the wait.</summary>
+    /// <summary>Like <see cref="WaitForChangeAsync"/>, but keeps waiting if the catalogue's Raft group stops.</summary>
     /// <returns>False if the wait was cancelled.</returns>
     public async Task<bool> TryWaitForChangeAsync(CataloguePlace seen, CancellationToken cancellationToken)
     {
@@ -336,7 +342,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// <summary>A site's name, or its id if the catalogue does not list it.</summary>
     public string NameOf(Guid site) => AllSiteNodes().FirstOrDefault(node => node.Site == site)?.Name ?? site.ToString("N");
 
-    /// <summary>The nodes that serve other sites, in a view of the catalogue.</summary>
+    /// <summary>Reads the registered nodes that have a replication address from the given view of the catalogue.</summary>
     public static ImmutableArray<SiteNodeRecord> SiteNodes(ITableView view) => AllSiteNodes(view).RemoveAll(LacksAddress);
 
     private static bool LacksAddress(SiteNodeRecord node) => node.Address.Length == 0;
@@ -392,7 +398,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         return new TxnCommand([Same(key, table.Written)], changes, []);
     }
 
-    /// <summary>The revision at which a key was last written; 0: it does not exist.</summary>
+    /// <summary>Returns a key's mod revision, or 0 if the key does not exist.</summary>
     private long Written(byte[] key) => Group.Reader.Get(key, withValue: false).Header.ModRevision;
 
     private static Compare Absent(byte[] key) => Same(key, 0);

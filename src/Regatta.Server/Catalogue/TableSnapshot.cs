@@ -17,7 +17,7 @@ internal sealed class TableSnapshot
 
     private readonly Lazy<Dictionary<long, ServedTable>> _byIncarnation;
 
-    /// <param name="faults">Name and reason of the tables that are in the catalogue and cannot be served.</param>
+    /// <param name="faults">The error for each table that is in the catalogue but cannot be served, by table name.</param>
     public TableSnapshot(IEnumerable<ServedTable> tables, IReadOnlyDictionary<string, ServerError> faults)
     {
         Faults = faults;

@@ -7,8 +7,8 @@ using Regatta.Server.Calls;
 namespace Regatta.Server.Kv;
 
 /// <summary>
-/// Estimates which keys and tables get the most calls on this node. It samples every 32nd call and keeps only the frequent keys (Misra and
-/// Gries, 1982): a key with more than one in <see cref="Kept"/> of the sampled calls is never missed. Thread-safe.
+/// Estimates which keys and tables get the most calls on this node. It samples every 32nd call and counts the keys with the Misra-Gries
+/// algorithm (1982). This finds every key whose share of the samples exceeds 1 / <see cref="Kept"/>. Thread-safe.
 /// </summary>
 internal sealed class HotKeys(TimeProvider time)
 {
@@ -83,7 +83,7 @@ internal sealed class HotKeys(TimeProvider time)
         _ => Key(((Query.Transaction)query).Command),
     };
 
-    /// <summary>The first key of a command; null: it has none.</summary>
+    /// <summary>Returns the first key of a command, or null if it has no keys.</summary>
     private static ReadOnlyMemory<byte>? Key(TableCommand command) => command switch
     {
         PutCommand put => put.Key,
@@ -95,7 +95,7 @@ internal sealed class HotKeys(TimeProvider time)
 
     private void Add(ByteString table, ReadOnlyMemory<byte> key, bool isWrite)
     {
-        // Calls are counted before they are validated: names that no table can have, and very long keys, would only take memory.
+        // Calls are counted before they are validated, so skip overlong table names and keys, which would only waste memory.
         if (table.Length > TableName.MaxLength || key.Length > MostKeyBytes)
             return;
         lock (_gate)

@@ -16,8 +16,8 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
         : ValueTask.CompletedTask;
 
     /// <summary>
-    /// Checks that a write to a draft that is marked for deletion can be acknowledged. <c>release remove</c> might not have seen the write,
-    /// and might be about to delete the draft.
+    /// Checks whether it is safe to acknowledge a write to a draft that is marked for deletion. The risk is that <c>regatta release
+    /// remove</c> has not seen the write and is about to delete it along with the draft.
     /// </summary>
     /// <exception cref="ServerException">The write must not be acknowledged.</exception>
     public async Task ConfirmDraftAsync(ServedTable draft, CallDeadline deadline)
@@ -34,16 +34,19 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
         }
         catch (TableClosedException)
         {
-            // Swallowed, because it would wrongly tell the client that nothing was written.
+            // Report an unknown outcome below. This exception would wrongly tell the client that nothing was written.
         }
 
         throw new ServerException(ErrorKind.Unknown, $"table '{draft.Name}' is being deleted: {Failures.FateUnknown}");
     }
 
     /// <summary>
-    /// Checks that a write to a table that is marked for removal can be acknowledged. An import might have found the table empty and be
-    /// about to replace it. This node knows of any such import, because <see cref="ListedGroup"/> has run a read barrier on the catalogue.
+    /// Checks whether it is safe to acknowledge a write to a table that is marked for removal. The risk is that an import found the table
+    /// empty before the write and is about to replace it.
     /// </summary>
+    /// <remarks>
+    /// The local catalogue shows any such import, because <see cref="ListedGroup"/> has already run a read barrier on it.
+    /// </remarks>
     /// <exception cref="ServerException">The write must not be acknowledged.</exception>
     public void ConfirmNoImport(ServedTable table)
     {
@@ -55,7 +58,7 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
         }
         catch (TableClosedException)
         {
-            // Swallowed, because it would wrongly tell the client that nothing was written.
+            // Report an unknown outcome below. This exception would wrongly tell the client that nothing was written.
         }
 
         throw new ServerException(ErrorKind.Unknown, $"table '{table.Name}' is being replaced: {Failures.FateUnknown}");

@@ -3,7 +3,7 @@ namespace Regatta.Server.Options;
 /// <summary>The options for scheduled backups: where, how often, and how many to keep. Immutable.</summary>
 public sealed record BackupOptions
 {
-    /// <summary>A directory or <c>s3://BUCKET/PREFIX</c>. Empty: no backups.</summary>
+    /// <summary>Where to store backups: a directory or <c>s3://BUCKET/PREFIX</c>. If empty, scheduled backups are disabled.</summary>
     public string Storage { get; init; } = "";
 
     /// <summary>The file with the key that encrypts and authenticates backups. If empty, backups are not encrypted.</summary>
@@ -11,6 +11,6 @@ public sealed record BackupOptions
 
     public TimeSpan Interval { get; init; } = TimeSpan.FromHours(1);
 
-    /// <summary>Number of backups to keep. 0: all.</summary>
+    /// <summary>The number of backups to keep, or 0 to keep all of them.</summary>
     public long Keep { get; init; } = 168;
 }

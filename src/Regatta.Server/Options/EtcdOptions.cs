@@ -6,7 +6,7 @@ namespace Regatta.Server.Options;
 /// <summary>The options of the etcd-compatible API: its ports, read consistency and transaction limit. Immutable.</summary>
 public sealed record EtcdOptions
 {
-    /// <summary>The ports of the etcd API; empty: it is disabled.</summary>
+    /// <summary>The ports of the etcd API. If empty, the API is disabled.</summary>
     public ImmutableArray<EtcdPort> Ports { get; init; } = [];
 
     /// <summary>
@@ -14,7 +14,9 @@ public sealed record EtcdOptions
     /// </summary>
     public bool ReadsSite { get; init; }
 
-    /// <summary>A follower site whose table is stale reports "no leader" to clients that require one.</summary>
+    /// <summary>
+    /// Whether a follower site with a stale table returns a "no leader" error to clients that set etcd's require-leader flag.
+    /// </summary>
     public bool NeedsLeaderSite { get; init; }
 
     /// <summary>Maximum number of compares in a transaction, and of operations in each branch.</summary>

@@ -3,8 +3,8 @@ using System.Globalization;
 
 namespace Regatta.Server.Options;
 
-/// <summary>A port that serves one table to etcd's clients, on the interface of <c>api.address</c>.</summary>
-/// <param name="Number">The port number; 0: the operating system chooses a free port.</param>
+/// <summary>A port that serves one table to etcd clients. It listens on the same network interface as <c>api.address</c>.</summary>
+/// <param name="Number">The port number, or 0 to let the operating system choose a free port.</param>
 /// <param name="Table">The table's name.</param>
 public sealed record EtcdPort(int Number, string Table)
 {

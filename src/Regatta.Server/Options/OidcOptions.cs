@@ -3,7 +3,7 @@ namespace Regatta.Server.Options;
 /// <summary>The options for sign-in by OpenID Connect. Immutable.</summary>
 public sealed record OidcOptions
 {
-    /// <summary>The identity provider's issuer URL, exactly as in the claim <c>iss</c>. Empty: sign-in is off.</summary>
+    /// <summary>The identity provider's issuer URL, exactly as it appears in the <c>iss</c> claim. If empty, sign-in is disabled.</summary>
     public string Issuer { get; init; } = "";
 
     /// <summary>Regatta's client ID at the issuer. Tokens must have it in the claim <c>aud</c>.</summary>

@@ -19,7 +19,7 @@ public record ServerOptions
     /// <summary>Whether the node belongs to a leader site or a follower site; set by the command that starts it.</summary>
     public NodeRole Role { get; init; } = NodeRole.Leader;
 
-    /// <summary>URL of an OpenTelemetry collector that takes OTLP over HTTP; null: none.</summary>
+    /// <summary>The URL of an OpenTelemetry collector that accepts OTLP over HTTP, or null if none is configured.</summary>
     public Uri? TelemetryEndpoint { get; init; }
 
     public ListenAddress ApiAddress { get; init; } = new(IPAddress.Loopback, 8443);
@@ -54,7 +54,7 @@ public record ServerOptions
 
     public long ReplicationMaxSnapshots { get; init; } = 8;
 
-    /// <summary>The nodes of the leader site, for a follower site; http://HOST:PORT each.</summary>
+    /// <summary>The addresses (http://HOST:PORT) of the leader site's nodes. Used by follower sites.</summary>
     public ImmutableArray<Uri> ReplicationLeaderAddress { get; init; } = [];
 
     /// <summary>Maps the replication address of another node to the address that this node dials to reach it.</summary>

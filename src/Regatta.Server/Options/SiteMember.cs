@@ -3,7 +3,7 @@ using System.Net;
 namespace Regatta.Server.Options;
 
 /// <summary>A node of the site: its id and the address at which the other nodes reach it.</summary>
-/// <param name="Address">HOST:PORT, a numeric IPv6 address in brackets.</param>
+/// <param name="Address">The address as HOST:PORT. An IPv6 address must be in brackets.</param>
 public sealed record SiteMember(long NodeId, string Address)
 {
     /// <summary>Returns why other nodes could not connect to the address, or null if it looks usable.</summary>

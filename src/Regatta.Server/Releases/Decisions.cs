@@ -12,8 +12,8 @@ using Regatta.Tables;
 namespace Regatta.Server.Releases;
 
 /// <summary>
-/// Commits the steps of a release (start, pass, abort and so on) to a staged table's decision, the record of what each ring should contain.
-/// Runs on any node of the leader site. Thread-safe.
+/// Commits the steps of a release, such as start, pass and abort. Each step updates the staged table's release state (its decision), which
+/// records what each ring should contain. Runs on any node of the leader site. Thread-safe.
 /// </summary>
 internal sealed partial class Decisions(
     StagedTables staged, ServedTables served, SiteLeadership leadership, TableReconciler reconciler,
@@ -26,7 +26,7 @@ internal sealed partial class Decisions(
     /// Commits one step of a release to the staged table. The ring tables are updated separately; see <see cref="RingUpdates"/>.
     /// </summary>
     /// <param name="step">Applies the step to the release state, or throws. Called again if a concurrent step is committed first.</param>
-    /// <param name="stages">Whether this step turns on staged releases, so that the table need not be staged yet.</param>
+    /// <param name="stages">True if this step turns on staged releases. Otherwise the table must already be staged.</param>
     /// <exception cref="ServerException">The step was refused, or its outcome is unknown.</exception>
     public async Task<Decision> CommitAsync(
         ServedTable table, Actor actor, Func<NextDecision, Task> step, CallDeadline deadline, bool stages = false)
@@ -49,8 +49,8 @@ internal sealed partial class Decisions(
     }
 
     /// <summary>
-    /// Waits until this node has the table's latest release state. After a restore or promotion, also merges the ring tables' state into
-    /// it, because theirs can be newer.
+    /// Waits until this node has the staged table's latest release state. After a restore or promotion, the ring tables can have newer
+    /// state than the staged table, so their state is merged in.
     /// </summary>
     public async Task RecoverAsync(ServedTable table, CallDeadline deadline)
     {

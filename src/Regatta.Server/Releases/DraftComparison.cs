@@ -14,7 +14,7 @@ namespace Regatta.Server.Releases;
 /// <summary>The unreleased changes of a draft.</summary>
 /// <param name="Revision">The draft's revision.</param>
 /// <param name="Violations">A message for each violation of the plan's guards (checks on a release's content).</param>
-/// <param name="Hotfixed">Keys that differ, too, but are left out because of their hotfixes.</param>
+/// <param name="Hotfixed">The changed keys that are left out of the release because they have a hotfix.</param>
 internal sealed record DraftChanges(
     long Revision, IReadOnlyList<ValueChange> Changes, IReadOnlyList<string> Violations, IReadOnlyList<ByteString> Hotfixed);
 
@@ -71,7 +71,8 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
     }
 
     /// <summary>
-    /// Reports hotfixes that are missing from the draft after a recovery or a full disk. Releasing the draft would undo them by accident.
+    /// Reports hotfixes that the draft lacks, because a recovery lost them or the disk was full. Releasing such a draft would undo them by
+    /// accident.
     /// </summary>
     private static IEnumerable<string> LostHotfixes(Decision decision, List<ValueChange> changes, ITableView draft, HistoryBreak jump) =>
         decision.Hotfixes.Where(fix => (fix.MissedDraft || jump.MaySkip(fix.DraftRevision))

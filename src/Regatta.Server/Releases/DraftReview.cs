@@ -26,7 +26,10 @@ internal sealed class DraftReview(
 
     private IEnumerable<ReadRange> ReadRanges => FeedbackSums.Sum(FirstRing).ReadRanges;
 
-    /// <summary>The baseline that is stored with the release when it starts: silent sites, and which keys had readers.</summary>
+    /// <summary>
+    /// Returns the baseline to store when the release starts: which sites have already stopped reporting, and which keys clients are
+    /// reading.
+    /// </summary>
     public KeptEvidence Evidence()
     {
         ByteString[] suspects = [.. Failed.Keys.Except(KeySpan.Outside(Failed.ReadThen, Failed.Keys))];

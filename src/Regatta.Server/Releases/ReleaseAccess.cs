@@ -38,7 +38,10 @@ internal sealed class ReleaseAccess(Authorizer access)
 
     public bool SeesValues(Call call, string table) => access.Allows(call, RequiredAccess.ReadAll(table));
 
-    /// <summary>A copy without credentials, and without anything that may quote a value that the caller cannot read.</summary>
+    /// <summary>
+    /// Returns a copy of the status without credentials. Also hides any text that could quote a value that the caller is not allowed to
+    /// read.
+    /// </summary>
     public ReleaseStatus Redact(Call call, ReleaseStatus status)
     {
         ReleaseStatus shown = status.Clone();

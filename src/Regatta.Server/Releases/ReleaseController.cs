@@ -53,8 +53,8 @@ internal sealed partial class ReleaseController(
     }
 
     /// <summary>
-    /// Updates overdue ring tables if this node leads one of them but not the staged table. This is a fallback in case the staged table's
-    /// leader has a damaged copy of the ring table.
+    /// Acts as a fallback for the staged table's leader, which cannot update a ring table if its own copy of that table is damaged. If this
+    /// node leads a ring table but not the staged table, it applies any overdue ring updates.
     /// </summary>
     private async Task AssistAsync(ServedTable table, CancellationToken stopping)
     {

@@ -134,7 +134,8 @@ internal sealed class ReleaseOperations(
 
     public Task<ReleaseStatus> AbortAsync(Call call, ReleaseStepRequest request) => StepAsync(call, request, next =>
     {
-        // Aborting a rollback requires its id, so that a script that aborts its own release cannot abort the rollback that replaced it.
+        // Require an explicit id to abort a rollback. Otherwise a script that means to abort its own release could accidentally abort the
+        // rollback that has replaced it.
         if (request.Release == 0 && next.Decision.IsRollingBack())
         {
             throw ServerError.Precondition("the release in progress is a rollback, and aborting it would bring back the changes being "
@@ -172,7 +173,8 @@ internal sealed class ReleaseOperations(
                 "the plan's second-person rule needs authenticated callers; set up access rules first").ToException();
         await admission.AdmitPlanAsync(table.Name, plan, deadline);
         await checks.ThrowIfUnusableAsync(table.Name, plan, staged.DecisionOf(table)?.Stable ?? 0, deadline.Token);
-        // Clients might still be writing to the table. If they reach the revision chosen for staging first, retry further ahead.
+        // The table becomes staged at a revision that is chosen in advance. Concurrent writes can reach that revision first, so each retry
+        // leaves more room for them.
         long room = 0;
         Decision decision = await FindSamePlanAsync(table, plan, deadline)
             ?? await decisions.CommitAsync(table, ActorOf(call), PlanAsync, deadline, stages: true);
@@ -192,10 +194,13 @@ internal sealed class ReleaseOperations(
     }
 
     /// <summary>
-    /// Returns the current release state if it already has this plan, so that a repeated <c>release init</c> commits nothing. A commit
-    /// would show readers a revision that ring tables still being copied lack, ending their sessions and watches. Returns null after a
-    /// restore, when a commit is needed to recreate a missing draft.
+    /// Returns the current release state if it already has this plan, so that repeating <c>release init</c> commits nothing. Returns null
+    /// after a restore, because a commit is then needed to recreate a missing draft.
     /// </summary>
+    /// <remarks>
+    /// A needless commit is harmful while the ring tables are still being copied. Readers would see a revision that the ring tables lack,
+    /// which would end their sessions and watches.
+    /// </remarks>
     private async Task<Decision?> FindSamePlanAsync(ServedTable table, ReleasePlan plan, CallDeadline deadline)
     {
         await decisions.RecoverAsync(table, deadline);
@@ -205,12 +210,13 @@ internal sealed class ReleaseOperations(
     }
 
     /// <summary>
-    /// Writes a hotfix to the draft. If the disk is full or there is no draft, the hotfix goes ahead and is marked as missed, so that a
-    /// guard refuses a release that would undo it.
+    /// Writes a hotfix to the draft. If the disk is full or there is no draft, returns <c>IsMissed</c> instead of failing. The hotfix still
+    /// takes effect, and a guard later refuses any release that would undo it.
     /// </summary>
     private async Task<(long Revision, bool IsMissed)> WriteDraftAsync(Decision decision, TxnCommand write, CallDeadline deadline)
     {
-        // With no draft, use this step's revision: a draft that is still being copied, or is restored later, has only older keys.
+        // If there is no draft, record the hotfix as missed at this step's revision. A draft can still appear later, from a copy or a
+        // restore, but all its keys will be older than that revision.
         if (drafts.FindDraft(decision.Table) is not { } draft)
             return (decision.Mark, true);
         ProposalOutcome outcome =

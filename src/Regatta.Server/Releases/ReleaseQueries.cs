@@ -58,7 +58,8 @@ internal sealed class ReleaseQueries(
     public async Task<ReleaseDiff> DiffAsync(Call call, ReleaseDiffRequest request)
     {
         access.AuthorizeDiff(call, request.Table);
-        // A person reviews this before Start or Rollback, so it must show what the leader site would release.
+        // Compute previews at the leader site. A user reviews the diff before starting a release or a rollback, so it must not be based on
+        // stale data.
         if (!request.HasRelease)
             return await router.RunAsync(call, request.Table, request, (_, routed) => DiffHereAsync(request, routed));
         using CallDeadline deadline = deadlines.Start(call);

@@ -74,7 +74,8 @@ internal sealed partial class RingTables(
             return () => UnstageAsync(table, decision, deadline);
         if (staged.NamedAfter(table).FirstOrDefault(ring => !IsPlanned(ring)) is { } obsolete)
             return () => DeleteAsync(obsolete, deadline);
-        // Do not create a draft right after a restore: it should come from the backup too. If it does not, `release init` creates it.
+        // Do not create a draft for a table that was just restored, because the draft is expected to be restored as well. Otherwise, the
+        // next `release init` creates it.
         if (decision?.Planned > table.First && catalogue.Find(StagedName.DraftOf(table.Name)) is null)
             return () => CopyAsync(table, StagedName.Draft, slot: 0, deadline.Token);
         return decision?.Rings.FirstOrDefault(ring => catalogue.Find(StagedName.RingOf(table.Name, ring.Name)) is null) is { } missing
@@ -117,8 +118,8 @@ internal sealed partial class RingTables(
     {
         if (decision.Table == table.Name && served.Snapshot.Find(StagedName.DraftOf(table.Name)) is { } draft)
             await DeleteAsync(draft, deadline, decision.HasRemovableDraft ? decision.RemovableDraft : null);
-        // An unstaged table uses all revision numbers again, so first jump past those that the rings have used. Add one Stride, because a
-        // ring table might still apply one more command.
+        // Once unstaged, the table also uses the revision numbers that were reserved for its rings. To avoid reusing any, first jump past
+        // the highest ring revision. Add one Stride, because a ring table might still apply one more command.
         long used = staged.NamedAfter(table).Select(static ring => ring.Group.Reader.Revision).Append(decision.Mark).Max();
         await breaks.EnsureAboveAsync(table, (ulong)(used + Staging.Stride), mayBreak: true, deadline);
         using StagedView view = StagedTables.Open(table);

@@ -10,8 +10,8 @@ using Regatta.Server.Sites;
 namespace Regatta.Server.Releases;
 
 /// <summary>
-/// Updates a staged table's ring tables to match its decision, the record of what each ring should contain. Runs on any node of the leader
-/// site. Thread-safe.
+/// Updates a staged table's ring tables to hold what its release state (the decision) prescribes for each ring. Runs on any node of the
+/// leader site. Thread-safe.
 /// </summary>
 internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership, TimeProvider time)
 {
@@ -48,7 +48,8 @@ internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership
             }
         }));
 
-        // Confirm that no restore has replaced the table. A restored table's rings look newer, but might lack this step.
+        // Confirm that a restore has not replaced the table in the meantime. A restored table's rings would pass the check above even if
+        // they lack this release step.
         if (await table.Group.ReadBarrierAsync(deadline.Token) is { Succeeded: false } failed)
         {
             throw new ServerException(

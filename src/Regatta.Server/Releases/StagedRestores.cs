@@ -29,7 +29,7 @@ internal sealed class StagedRestores(
         ServedTable? table = served.Snapshot.Find(present.Name);
         bool hasCompanions = catalogue.Read().Tables
             .Any(other => StagedName.IsCompanion(other.Name) && StagedName.TableOf(other.Name) == present.Name);
-        // Skip the read barrier for an ordinary table: it might be being restored because it is damaged and has no quorum.
+        // Skip the read barrier for an ordinary table. The table might be damaged and have no quorum, and restoring it must still work.
         if (!hasCompanions && table?.Group.Reader.Staging.IsStaged != true)
             return null;
         if (table is not { HasArrived: true })

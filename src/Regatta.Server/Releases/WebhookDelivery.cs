@@ -59,8 +59,8 @@ internal sealed class WebhookDelivery(
     }
 
     /// <summary>
-    /// Whether a delivery that started from the state <c>from</c> can still be recorded. False if the delivery cursor has moved since, or
-    /// the table was staged again and has a new log.
+    /// Whether the result of a delivery can still be committed, given the release state <c>from</c> in which it started. False if the
+    /// delivery cursor has moved since then, or if the table was staged again and has a new release log.
     /// </summary>
     private bool Continues(Decision decision, Decision from) =>
         from.Webhook.Equals(decision.Webhook) && from.Mark >= table.Group.Reader.Staging.Since;

@@ -10,8 +10,8 @@ using Regatta.Storage.Files;
 namespace Regatta.Server.Sites;
 
 /// <summary>
-/// Persists the latest accepted announcement of which site leads (the epoch). This keeps a replaced leader site from leading again after a
-/// restart, and lets the node still pass the signed announcement on. Thread-safe.
+/// Persists the latest accepted announcement of which site is the leader site. After a restart, a replaced leader site therefore still
+/// knows that it must not lead, and the node can still forward the signed announcement. Thread-safe.
 /// </summary>
 internal sealed partial class AnnouncementStore(NodeDirectory directory, ILogger<AnnouncementStore> logger)
 {

@@ -14,13 +14,13 @@ using Regatta.Server.Sites.Members;
 namespace Regatta.Server.Sites;
 
 /// <summary>
-/// Gossips with the nodes of other sites about which site leads, by exchanging the latest epoch (the numbered period of one leader site).
-/// So a former leader site that returns learns that it was replaced, and follower sites find the new one. The leader site keeps the
-/// addresses of all nodes in the catalogue (the replicated system table). <c>GossipRounds</c> chooses the partners. Thread-safe.
+/// Exchanges the latest epoch, which names the leader site, with the nodes of other sites. This is how a former leader site learns that it
+/// was replaced, and how follower sites find the new one. Thread-safe.
 /// </summary>
 /// <remarks>
-/// A node whose site has the right to lead signs the epoch in its own catalogue. Other nodes pass on the last announcement that they
-/// accepted.
+/// The leader site stores all nodes' addresses in the catalogue, and <c>GossipRounds</c> chooses which nodes to contact. If a node's site
+/// has the right to lead, the node signs and announces the epoch that its catalogue holds. Other nodes forward the last announcement that
+/// they accepted.
 /// </remarks>
 internal sealed partial class EpochGossip(
     SiteLeadership leadership, TableCatalogue catalogue, IRemoteSites sites, NodeAddresses own, ServerOptions options, TimeProvider time,
@@ -33,7 +33,8 @@ internal sealed partial class EpochGossip(
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan AnnouncementTimeout = TimeSpan.FromSeconds(5);
 
-    // How long the result of verifying an announcement is remembered. A rejected announcement is reported for twice this time.
+    // How long to cache the result of verifying an epoch announcement. The warning about a rejected announcement is shown for twice as
+    // long.
     private static readonly TimeSpan Memory = TimeSpan.FromMinutes(1);
 
     private volatile Believed? _believed =
@@ -43,15 +44,15 @@ internal sealed partial class EpochGossip(
     private volatile Unrecorded? _unrecorded;
     private volatile StrongBox<long>? _lastStranger;
 
-    /// <summary>Other sites can connect to this node.</summary>
+    /// <summary>Whether this node has an address that other sites can connect to.</summary>
     public bool HasAddress => own.ForSites is not null;
 
     /// <summary>Whether the leader site has answered this node's registration, but the record is not in the local catalogue yet.</summary>
     public bool AwaitsRecord => _unrecorded is not null;
 
     /// <summary>
-    /// Whether this leader site might have restarted with empty disks: it knows no other site, yet a site with a different history id has
-    /// recently called, expecting its own leader site at this address.
+    /// Whether this leader site might have restarted with empty disks. This is suspected if it knows of no other site, but a site with a
+    /// different history id has recently contacted it as if it were that site's leader site.
     /// </summary>
     public bool MayHaveLostDisks =>
         _lastStranger is { } last && time.GetElapsedTime(last.Value) < 2 * Memory && leadership.Leads && Listed().IsEmpty;
@@ -113,7 +114,8 @@ internal sealed partial class EpochGossip(
         if (catalogue.FollowsGoRegatta)
             return null;
         Meeting answer = await sites.GossipAsync(node, Message(), cancellationToken);
-        // Learning of witnesses can stop this site's writes, so accept that news only from a site that has the right to lead.
+        // If the peer reports witnesses that this site does not know about, believe it only if the peer's site has the right to lead.
+        // Adopting witnesses can block this site's writes.
         if (answer is { NeedsWitnesses: true, Witnesses: { } theirs } && lease.Witnesses is null
             && Known().Any(known => known.Address == Text(node) && rights.MayLead(known)))
             lease.Hear(theirs);
@@ -126,7 +128,9 @@ internal sealed partial class EpochGossip(
     public Task ExchangeAsync(IEnumerable<Uri> nodes, CancellationToken cancellationToken) =>
         Task.WhenAll(nodes.Select(node => trips.AskAsync(node, Timeout, token => MeetAsync(node, token), cancellationToken)));
 
-    /// <summary>Tells these nodes the catalogue's epoch. Waits five seconds, and longer on slow links.</summary>
+    /// <summary>
+    /// Announces the catalogue's current epoch to the given nodes. Waits up to five seconds for their answers, or longer on slow links.
+    /// </summary>
     /// <returns>The addresses of the nodes that have not confirmed the announced epoch or a later one.</returns>
     public async Task<IEnumerable<string>> AnnounceAsync(Uri[] nodes, CancellationToken cancellationToken)
     {
@@ -196,16 +200,17 @@ internal sealed partial class EpochGossip(
     /// <exception cref="InvalidDataException">The node's site id is malformed.</exception>
     public async Task RegisterAsync(SiteNode node, Caller? identity, CancellationToken cancellationToken)
     {
-        // Sites connect to these addresses. So a site without the right promote must not overwrite the address of a site that has it.
         Guid site = CommandMessages.Id(node.Site);
         // Register this node first, so that any catalogue that lists a follower site also has the leader site's address.
         await RegisterSelfAsync(cancellationToken);
+        // Other sites connect to the registered addresses. So a site that has no right to be promoted must not overwrite the address of a
+        // site that has that right.
         if (rights.Objection(identity) is null || (site != leadership.Site
             && !Listed().Any(known => known.Site == site && known.NodeId == (long)node.NodeId && rights.MayLead(known))))
             await StoreAsync(node, identity, cancellationToken);
     }
 
-    /// <summary>Replication URLs of a site's nodes; empty: not known.</summary>
+    /// <summary>Returns the replication URLs of a site's nodes, or an empty array if none are known.</summary>
     public ImmutableArray<Uri> AddressesOf(Guid site)
     {
         SiteNodeRecord[] nodes = [.. catalogue.SiteNodes().Where(node => node.Site == site)];
@@ -213,7 +218,7 @@ internal sealed partial class EpochGossip(
         return [.. (nodes.Any(rights.MayLead) ? nodes.Where(rights.MayLead) : nodes).Select(static node => new Uri(node.Address))];
     }
 
-    /// <summary>Replication URLs of the leader site, then of the other sites that may lead.</summary>
+    /// <summary>Returns the replication URLs of the leader site, followed by those of other sites that have the right to lead.</summary>
     public IEnumerable<Uri> TrustedAddresses() => sites.LeaderAddresses.Union(
         Known().Where(node => node.Site != leadership.Site && rights.MayLead(node)).Select(static node => new Uri(node.Address)));
 
@@ -278,8 +283,8 @@ internal sealed partial class EpochGossip(
     }
 
     /// <summary>
-    /// Returns a reason to reject a new epoch whose promotion bypassed the witnesses, or null. A promotion that won their vote, or
-    /// explicitly gave them up, announces a newer witness set.
+    /// Returns a reason to reject a new epoch if its promotion bypassed the witnesses, or null otherwise. Such an epoch comes with an
+    /// outdated witness set. A valid promotion announces a newer set, whether it won the witnesses' vote or explicitly dropped them.
     /// </summary>
     private string? ObjectionOfWitnesses(SiteEpoch epoch, Meeting theirs) =>
         epoch > leadership.Latest && lease.IsInForce && (theirs.Witnesses ?? new()).IsOlderThan(lease.Record.Set)
@@ -329,7 +334,7 @@ internal sealed partial class EpochGossip(
     /// </summary>
     private sealed record Believed(SiteEpoch Epoch, Meeting Said, long? At);
 
-    /// <summary>An announcement that this node has ignored, with the timestamp of its check.</summary>
+    /// <summary>An epoch announcement that this node rejected, with the reason and the time of the rejection.</summary>
     private sealed record Doubted(SiteEpoch Epoch, string Reason, long At);
 
     /// <summary>

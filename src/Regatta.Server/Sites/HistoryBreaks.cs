@@ -20,7 +20,7 @@ internal sealed partial class HistoryBreaks(
     private static readonly ServerError TooHigh = ServerError.Invalid(
         $"bump_revision must be at most {LargestBump}, and revisions must stay below {HistoryBreak.HighestRequested}");
 
-    // Suggests a higher bump, because the same value would be ignored as a retry of the last command.
+    // The message suggests the last --bump-revision value plus one, because a command with the same value is ignored as a retry.
     private ServerError NotTrusted => ServerError.Precondition(
         "the follower site has revisions that the leader site lacks. The leader site must skip those revision numbers, but does not do so "
         + "at the request of an untrusted site. If you trust the follower site, run "
@@ -35,7 +35,10 @@ internal sealed partial class HistoryBreaks(
             ? revision
             : throw TooHigh.ToException();
 
-    /// <summary>Without a bump, a recovery relies on the clock to jump above all lost revisions. So it needs a plausible clock.</summary>
+    /// <summary>
+    /// Throws if the clock is implausible and no <c>--bump-revision</c> was given. Without that option, a recovery relies on the clock to
+    /// choose a revision above all lost ones.
+    /// </summary>
     /// <exception cref="ServerException">This node's clock is certainly wrong.</exception>
     public void ThrowIfClockIsWrong(ulong bump)
     {
@@ -47,9 +50,7 @@ internal sealed partial class HistoryBreaks(
         }
     }
 
-    /// <summary>
-    /// Ensures that the table has a history break (a jump in its revision) past a revision that another site is discarding.
-    /// </summary>
+    /// <summary>Ensures that the table has a history break past the given revision, which another site is discarding.</summary>
     /// <param name="mayBreak">
     /// Whether a new break is allowed. False for an untrusted site, because a new break ends all locks and watches of the table.
     /// </param>
@@ -71,10 +72,10 @@ internal sealed partial class HistoryBreaks(
     }
 
     /// <summary>
-    /// Makes a history break (a revision jump) in every table, because this site was started from old data directories and might have lost
-    /// writes. Waits indefinitely for each table's quorum.
+    /// Makes a history break in every table. Used when this site has started from outdated data directories and might have lost writes.
+    /// Waits indefinitely for each table's quorum.
     /// </summary>
-    /// <returns>False: some table has no break yet, and the next start has to repeat this.</returns>
+    /// <returns>False if a table still lacks its break, in which case the next startup must try again.</returns>
     public async Task<bool> BreakAllAsync(CancellationToken cancellationToken)
     {
         // Record the recovery in the catalogue, because whole tables may have been lost, too.

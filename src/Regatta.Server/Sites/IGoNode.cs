@@ -8,7 +8,7 @@ namespace Regatta.Server.Sites;
 /// </summary>
 internal interface IGoNode
 {
-    /// <summary>The id of the Raft shard that has the table now, as far as this node knows it.</summary>
+    /// <summary>Asks the node for the id of the Raft shard that currently stores the table.</summary>
     Task<long> ShardAsync(string table, CancellationToken cancellationToken);
 
     /// <summary>A table's changes from a position up to the node's revision at the time of the call.</summary>

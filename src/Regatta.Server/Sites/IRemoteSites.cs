@@ -11,7 +11,7 @@ namespace Regatta.Server.Sites;
 /// </summary>
 internal interface IRemoteSites : ILeaderSite
 {
-    /// <summary>Replication URLs of the leader site's nodes; empty: not known.</summary>
+    /// <summary>The replication URLs of the leader site's nodes. Empty if unknown.</summary>
     ImmutableArray<Uri> LeaderAddresses { get; }
 
     /// <summary>
@@ -23,14 +23,14 @@ internal interface IRemoteSites : ILeaderSite
     Uri UpstreamNode { get; }
 
     /// <summary>
-    /// A client for the current node of a leader site that runs Go Regatta. After a failure, it is a client for the next node.
+    /// A client for one node of a leader site that runs Go Regatta. After a call fails, this property moves on to the site's next node.
     /// </summary>
     IGoNode GoNode { get; }
 
     /// <summary>Sends later requests for the leader site to these nodes.</summary>
     void RedirectLeaderSite(ImmutableArray<Uri> addresses);
 
-    /// <summary>Moves to another upstream. The stream from the former one ends.</summary>
+    /// <summary>Switches to another upstream, and ends the replication stream from the previous one.</summary>
     /// <param name="first">The index of the address to use first, modulo the number of addresses.</param>
     void RedirectUpstream(ImmutableArray<Uri> addresses, int first);
 
@@ -40,10 +40,13 @@ internal interface IRemoteSites : ILeaderSite
     /// <summary>Asks a relay's node to trace its chain of upstreams, in order to detect replication cycles.</summary>
     Task<TraceResponse> TraceAsync(Uri node, TraceRequest request, CancellationToken cancellationToken);
 
-    /// <summary>Requests the watermarks of all tables from the upstream, or a new one of one table from the leader site.</summary>
+    /// <summary>
+    /// Requests freshness watermarks. A request for all tables goes to the upstream. A request for one table goes to the leader site, which
+    /// creates a new watermark.
+    /// </summary>
     Task<ProbeResponse> ProbeAsync(ProbeRequest request, TimeSpan timeout, CancellationToken cancellationToken);
 
-    /// <summary>Sends reports of sites to the upstream.</summary>
+    /// <summary>Sends a batch of site health reports to the upstream.</summary>
     Task<ReportReceipt> SendReportsAsync(ReportBatch batch, CancellationToken cancellationToken);
 
     /// <summary>Asks the upstream for the reports of all sites.</summary>
@@ -58,7 +61,7 @@ internal interface IRemoteSites : ILeaderSite
     /// </summary>
     Task AppointAsync(AppointRequest request, CallDeadline deadline);
 
-    /// <summary>Tells the leader site what this site has revoked.</summary>
+    /// <summary>Sends the leader site the access revocations that were made at this site.</summary>
     Task<RevokeResponse> RevokeAsync(RevokeRequest request, CancellationToken cancellationToken);
 
     /// <summary>Exchanges site epochs with a node of any site.</summary>
@@ -70,7 +73,10 @@ internal interface IRemoteSites : ILeaderSite
     /// <summary>Asks a node of any site which tables it has, and at which revisions.</summary>
     Task<InventoryResponse> InventoryAsync(Uri node, InventoryRequest request, CancellationToken cancellationToken);
 
-    /// <summary>Returns a client for pulling from a node of any site before a forced promotion. The caller must not dispose it.</summary>
+    /// <summary>
+    /// Returns a client that pulls from the given node, so that this site can catch up before a forced promotion. The caller must not
+    /// dispose the client.
+    /// </summary>
     IRemoteSites SourceAt(Uri node);
 
     /// <summary>Sends the upstream one request of a snapshot file transfer.</summary>

@@ -9,8 +9,8 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Sites;
 
 /// <summary>
-/// Decides which sites may lead. Signs this node's announcements of an epoch, and checks those of other nodes. Without TLS sites have no
-/// identities, and every site may lead. Thread-safe.
+/// Decides which sites are allowed to become the leader site. Also signs this node's announcements of a new epoch, and verifies those of
+/// other nodes. Without TLS, sites have no identities, so every site is allowed to lead. Thread-safe.
 /// </summary>
 /// <param name="certificates">The certificates that this node uses for connections between sites.</param>
 /// <param name="objection">
@@ -18,11 +18,11 @@ namespace Regatta.Server.Sites;
 /// </param>
 internal sealed class PromotionRights(CertificateStore certificates, Func<Caller, ServerError?> objection)
 {
-    /// <summary>The identity of this node towards other sites; null: it has no TLS.</summary>
+    /// <summary>The identity that this node presents to other sites, or null if it does not use TLS.</summary>
     public Caller? Own => certificates.Current.Certificate is { } certificate ? Caller.OfSite(certificate) : null;
 
     /// <summary>Returns the reason why a site is not allowed to lead, or null if it is allowed.</summary>
-    /// <param name="site">Null: the connection has no TLS.</param>
+    /// <param name="site">The site's identity, or null if the connection does not use TLS.</param>
     public ServerError? Objection(Caller? site) => site is null ? null : objection(site);
 
     public bool MayLead(SiteNodeRecord node) =>

@@ -28,7 +28,7 @@ internal sealed class RoundTrips(TimeProvider time)
     /// <param name="call">
     /// Makes the call and processes its answer. If there is no answer, it returns null or throws as <see cref="IRemoteSites"/> does.
     /// </param>
-    /// <returns>Null: there is no answer yet.</returns>
+    /// <returns>The answer, or null if none arrived in time.</returns>
     public async Task<T?> AskAsync<T>(Uri node, TimeSpan patience, Func<CancellationToken, Task<T?>> call, CancellationToken stopping)
         where T : class
     {

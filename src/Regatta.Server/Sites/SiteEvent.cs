@@ -25,7 +25,8 @@ internal abstract record SiteEvent
     public sealed record Hear(SiteEpoch Epoch, ImmutableArray<Uri> Addresses) : SiteEvent;
 
     /// <summary>
-    /// The startup check for a newer leader site has a result. <c>Doubt</c> says why writes must still wait. Null ends the check for good.
+    /// The startup check for a newer leader site has produced a result. <c>Doubt</c> is the reason why writes must still wait, or null if
+    /// the check has ended for good.
     /// </summary>
     public sealed record Judge(string? Doubt) : SiteEvent;
 
@@ -46,7 +47,7 @@ internal abstract record SiteEvent
     /// <summary>The node has checked whether it reaches the leader site without its relay.</summary>
     public sealed record Reach(bool IsDirect) : SiteEvent;
 
-    /// <summary>The node has looked for a cycle of upstreams; null: there is none.</summary>
+    /// <summary>The node has checked for a replication cycle. <c>Cycle</c> describes the cycle, or is null if none was found.</summary>
     public sealed record FindCycle(string? Cycle) : SiteEvent;
 }
 

@@ -33,8 +33,8 @@ internal sealed partial class SiteLeadership
     }
 
     /// <summary>
-    /// The current state. If the catalogue has applied a new epoch, this getter first updates the state, so no write is ever admitted under
-    /// an outdated role. On an idle node, the table reconciler's reads trigger that update.
+    /// The current state. The getter first applies any new epoch from the catalogue, so a write is never admitted under an outdated role.
+    /// Idle nodes stay up to date too, because the table reconciler reads this property.
     /// </summary>
     public SiteState Current => _state is var state && state.Own == _catalogue.Epoch ? state : CatchUp();
 
@@ -66,7 +66,8 @@ internal sealed partial class SiteLeadership
     public Upstream Upstream => _state.Upstream;
 
     /// <summary>
-    /// The error for writes while this site leads but has suspended them, during the startup check or for lack of a lease. Otherwise null.
+    /// The error to return while this leader site has suspended writes, or null if it has not. Writes are suspended during the startup
+    /// check, and while the site lacks a lease from its witnesses.
     /// </summary>
     public ServerError? Held => Current is { Leads: true } state && (state.Doubt ?? (_lease.Covers(state.Own) ? null : Unleased)) is { } why
         ? ServerError.NotLeaderSite with { Message = $"the leader site is {why}; {Failures.NothingHappened}" }
@@ -83,8 +84,8 @@ internal sealed partial class SiteLeadership
     public bool HasBegun(ServedTable table) => Current.HasBegun(ProgressOf(table));
 
     /// <summary>
-    /// Whether the table is fully fetched and has entered the catalogue's epoch. If not, <paramref name="next"/> completes at the table's
-    /// next change.
+    /// Whether the table is fully fetched and has entered the catalogue's epoch. If not, the caller can wait on <paramref name="next"/> for
+    /// the table to change.
     /// </summary>
     public bool HasBegun(ServedTable table, NextChange next) => HasBegun(table) || HasBegun(table.WatchedBy(next));
 
@@ -99,7 +100,10 @@ internal sealed partial class SiteLeadership
     /// </summary>
     public bool IsCurrent(ServedTable table) => table.Group.Reader.Epoch == Latest;
 
-    /// <summary>Whether this site has created the table with this incarnation number, and has led since or just handed over.</summary>
+    /// <summary>
+    /// Whether this site created the given table incarnation in its current epoch as leader site, or in the epoch that it has just ended
+    /// with a handover.
+    /// </summary>
     public bool HasCreated(long number) => Current switch
     {
         { Role: SiteRole.Leader, Own: var own } => CatalogueKeys.EpochOf(number) == own.Number,
@@ -135,8 +139,8 @@ internal sealed partial class SiteLeadership
     }
 
     /// <summary>
-    /// Brings an empty table to revision 1, if this site accepts its writes. Under etcd's rules revision 0 means "not set", so no table
-    /// may have it. The table takes this revision once, whichever node proposes it first.
+    /// Advances a table from revision 0 to 1, because etcd treats revision 0 as "not set". Does nothing unless this site accepts writes to
+    /// the table. If several nodes do this at once, the revision still advances only once.
     /// </summary>
     public async ValueTask TakeFirstRevisionAsync(ServedTable table, CallDeadline deadline)
     {

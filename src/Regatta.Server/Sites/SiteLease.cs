@@ -13,7 +13,7 @@ namespace Regatta.Server.Sites;
 /// <remarks>See docs/design/decisions/0063.</remarks>
 internal sealed class SiteLease(TableCatalogue catalogue, TimeProvider time)
 {
-    /// <summary>The operator's instructions for when <see cref="HasMissedWitnesses"/> is true.</summary>
+    /// <summary>The message that tells the operator what to do when <see cref="HasMissedWitnesses"/> is true.</summary>
     public const string Missed =
         "other sites have a witness configuration that this site has missed. Promote one of those sites with `--force --bump-revision`, "
             + "or discard the writes that only they have: `regatta site promote --force --without-witnesses`";
@@ -37,7 +37,8 @@ internal sealed class SiteLease(TableCatalogue catalogue, TimeProvider time)
     {
         get
         {
-            // Read the cache key before the record: a record that is newer than its key only causes one extra read.
+            // Read the catalogue's position before the record. A concurrent change then causes only an extra read, never a stale cache
+            // entry.
             CataloguePlace place = catalogue.Place;
             if (_parsed is not { } parsed || parsed.Place != place)
                 _parsed = parsed = new Parsed(place, catalogue.Read(Read));
@@ -45,7 +46,7 @@ internal sealed class SiteLease(TableCatalogue catalogue, TimeProvider time)
         }
     }
 
-    /// <summary>There are witnesses, and all sites that may be promoted have learned of them.</summary>
+    /// <summary>Whether witnesses are configured and all promotable sites have learned of them.</summary>
     public bool IsInForce => Witnesses is not (null or { IsChanging: true, Former: [] });
 
     /// <summary>

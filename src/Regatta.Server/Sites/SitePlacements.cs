@@ -10,8 +10,8 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Sites;
 
 /// <summary>
-/// Looks up placements (which tables a site is allowed to have) for this site, and for other sites by name. Access checks for a calling
-/// site use only its certificate instead: see <see cref="Authorizer"/>. Thread-safe.
+/// Looks up a site's placement, which is the set of tables that it is allowed to have. Other sites are looked up by name. Incoming calls
+/// are instead authorized by certificate alone, in <see cref="Authorizer"/>. Thread-safe.
 /// </summary>
 internal sealed class SitePlacements(
     AccessControl control, PromotionRights rights, SiteLeadership leadership, EpochGossip gossip, ServerOptions options)
@@ -60,10 +60,13 @@ internal sealed class SitePlacements(
         control.Policy is { Placements.IsEmpty: false } policy && (policy.IsForgotten(name) || policy.IsForgotten(id.ToString("N")));
 
     /// <summary>
-    /// Returns a function that tells, given a site's id and name, whether the caller is allowed to report for that site. A trusted caller
-    /// can report for any site, and an untrusted one for itself. With the right <c>forward</c>, it can also report for sites that cannot be
-    /// promoted and have no tables beyond its own. Their consent is checked separately.
+    /// Returns a predicate that tells whether the caller is allowed to send health reports for the site with a given id and name.
     /// </summary>
+    /// <remarks>
+    /// A trusted caller can report for any site, and every caller can report for itself. A caller with the <c>forward</c> right can also
+    /// report for a site that is not promotable, if the caller is allowed to have all of that site's tables. That site's consent is checked
+    /// separately.
+    /// </remarks>
     public Func<Guid, string, bool> SitesBelow(Call call)
     {
         if (call.Site is not { } caller || IsTrusted(caller))
@@ -102,10 +105,11 @@ internal sealed class SitePlacements(
     public bool SpeaksFor(Caller site, Guid id, string[] names) =>
         IsTrusted(site) || Current().ById[id].Select(static node => node.SiteName).Concat(names).All(name => IsOwnName(site, name));
 
-    /// <summary>
-    /// Whether a site is allowed to use a name. Names in its certificate are always allowed. A site that is not limited to some tables can
-    /// also use another name, if neither that name nor those in its certificate belong to a known site.
-    /// </summary>
+    /// <summary>Whether a site is allowed to use a name. The names in its certificate are always allowed.</summary>
+    /// <remarks>
+    /// Any other name is allowed under two conditions. The site must not be restricted to certain tables, and no known site can already own
+    /// the requested name or a name in the certificate.
+    /// </remarks>
     public bool IsOwnName(Caller site, string name) => site.HasName(name)
         || (control.Policy.LimitOf(site) is null && !site.Groups.Append(site.Name).Append(name).Any(Current().Certified.Contains));
 

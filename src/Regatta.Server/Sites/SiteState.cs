@@ -3,7 +3,7 @@ using Regatta.Core;
 
 namespace Regatta.Server.Sites;
 
-/// <summary>What a site does in the latest epoch (the numbered period of one leader site) that a node knows.</summary>
+/// <summary>A site's role in the latest epoch that this node knows of. An epoch is like a Raft term, but for leader sites.</summary>
 internal enum SiteRole
 {
     /// <summary>The site pulls changes from its upstream, and forwards writes.</summary>
@@ -21,7 +21,9 @@ internal enum SiteRole
     Recovered,
 }
 
-/// <summary>A site's role, epoch and upstream as one node knows them, and all their transitions. Immutable, without I/O or clock.</summary>
+/// <summary>
+/// The state machine for a site's role, epoch and upstream, as seen by one node. It is immutable, does no I/O, and reads no clock.
+/// </summary>
 /// <remarks>
 /// <para>A site accepts writes to a table (<see cref="Accepts"/>) when all of this holds:</para>
 /// <list type="number">
@@ -35,7 +37,9 @@ internal enum SiteRole
 /// </remarks>
 /// <param name="Site">Id of this site.</param>
 /// <param name="HasFounded">Whether this site was the first leader site, which leads in epoch 0.</param>
-/// <param name="Succeeds">The epoch in which this site led under another id, before <c>regatta site recover</c>; null: none.</param>
+/// <param name="Succeeds">
+/// The epoch in which this site led before <c>regatta site recover</c> gave it a new id. Null if it is not a recovered leader site.
+/// </param>
 internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds)
 {
     // The highest epoch number that fits into table ids. Accepting a higher one could never be undone, because epoch numbers only grow.
@@ -56,7 +60,9 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
 
     public Upstream Upstream { get; private init; } = new();
 
-    /// <summary>Why the last attempt of a <see cref="SiteRole.Recovered"/> site to take over has failed; null: none has.</summary>
+    /// <summary>
+    /// The reason why a <see cref="SiteRole.Recovered"/> site last failed to promote itself, or null if no attempt has failed.
+    /// </summary>
     public string? TakeoverObstacle { get; private init; }
 
     /// <summary>
@@ -75,7 +81,7 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
     /// <summary>The addresses that other sites have announced for the leader site of <see cref="Latest"/>.</summary>
     public ImmutableArray<Uri> ToldAddresses => Heard.Epoch == Latest ? Heard.Addresses : [];
 
-    /// <summary>This node pulls from the leader site, and that site has just handed over.</summary>
+    /// <summary>Whether this node pulls directly from a leader site that has just handed the leadership to another site.</summary>
     public bool HasUpstreamHandedOver =>
         Upstream is { IsChosen: true, Relay: null } && Latest != Upstream.Epoch && Latest.By == Upstream.Epoch.Site;
 
@@ -87,18 +93,15 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
     /// <summary>Whether this site accepts writes to the table. This is the guard of the Write action in the TLA+ model.</summary>
     public bool Accepts(TableProgress table) => Leads && Doubt is null && HasBegun(table);
 
-    /// <summary>
-    /// Whether this node has finished its initial fetch of the table, and the table has entered the same epoch (the period of one leader
-    /// site) as the catalogue.
-    /// </summary>
+    /// <summary>Whether the table is fully fetched and is in the same epoch as the catalogue.</summary>
     public bool HasBegun(TableProgress table) => table.Epoch == Own && table.HasArrived;
 
     /// <summary>Whether the table was created in the catalogue's current epoch, so that the former leader site never had it.</summary>
     public bool IsNew(TableProgress table) => table.CreatedIn == Own.Number;
 
     /// <summary>
-    /// Whether this site must now write the marker that starts the catalogue's epoch into the table. This is the guard of the Begin action
-    /// in the TLA+ model.
+    /// Whether this site must now write a marker to the table to start the current epoch. This is the guard of the Begin action in the TLA+
+    /// model.
     /// </summary>
     public bool MustBegin(TableProgress table)
     {
@@ -111,14 +114,14 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
         return table.Epoch <= Own && (IsNew(table) ? Own.Site == Site : Own.By == Site && (table.HasArrived || !Own.IsForced));
     }
 
-    /// <summary>The epoch that a leader site proposes to its catalogue to hand over.</summary>
+    /// <summary>Returns the new epoch for a planned handover from this site to the given successor.</summary>
     public SiteEpoch EpochToAppoint(Guid successor) => new(Own.Number + 1, successor, Site);
 
-    /// <summary>
-    /// Returns the new epoch for a forced promotion of this site. Its number is at least the seconds since 2026, so that it outranks
-    /// promotions that this site has missed. A recovered site only increments the number, because no operator has chosen its data over that
-    /// of other sites.
-    /// </summary>
+    /// <summary>Returns the new epoch for a forced promotion of this site.</summary>
+    /// <remarks>
+    /// The epoch number is at least the number of seconds since 2026, so that it outranks any promotion that this site has missed. A site
+    /// that promotes itself after a recovery only increments the number, because no operator has decided that its data should win.
+    /// </remarks>
     /// <param name="inTables">The highest epoch number of any table. It may be ahead of the catalogue.</param>
     public SiteEpoch EpochToPromote(long inTables, DateTimeOffset now)
     {

@@ -7,8 +7,8 @@ using Regatta.Tables;
 namespace Regatta.Server.Sites;
 
 /// <summary>
-/// Completes a change of the leader site: writes the marker that starts the new epoch (the period of one leader site) into each table that
-/// lacks it, and the history breaks with which a forced epoch and a recreated table begin. Idempotent, so it can be repeated after a crash.
+/// Completes a change of the leader site by writing a marker that starts the new epoch into each table. Also writes the history break that
+/// a table needs after a forced promotion or after being recreated. Safe to repeat after a crash.
 /// </summary>
 /// <remarks>
 /// In a planned handover the old leader site writes the markers. The new leader site writes them in a forced promotion, and for tables
@@ -36,8 +36,8 @@ internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalo
             missing, parallel, async (table, token) =>
             {
                 long latest = table.Group.Reader.Break.Revision;
-                // Check this after reading the latest history break. If another node starts the epoch after this check, the command below
-                // has no effect.
+                // This check must come after the read of the latest history break. That way, the command below has no effect if another
+                // node starts the epoch in the meantime.
                 if (leadership.HasBegun(table))
                     return;
                 ProposalOutcome outcome = BreakOf(table, epoch) is > 0 and var revision
@@ -61,8 +61,8 @@ internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalo
             : table.HasArrived ? 0 : table.First;
 
     /// <summary>
-    /// Whether the table might have had writes that were lost, because the site was restored from copies made just after the table's
-    /// creation. Its first revisions must then not be reused.
+    /// Whether a seemingly new table might have lost writes, because the site was restored from a copy made just after the table was
+    /// created. The revisions of those writes must not be reused.
     /// </summary>
     private bool MayHaveBegunBefore(ServedTable table) =>
         leadership.IsNew(table) && CatalogueKeys.RevisionOf(table.Incarnation.Number) < catalogue.RecoveryRevision;

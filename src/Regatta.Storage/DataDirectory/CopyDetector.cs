@@ -27,7 +27,8 @@ internal static class CopyDetector
         string file = Path.Combine(root, FileName);
         string staging = file + ".tmp";
         File.Delete(staging);
-        // Writing and renaming the file keep its inode and creation time.
+        // Create the file first, so that it can store its own inode number and creation time. Neither changes when the file is written or
+        // renamed.
         File.WriteAllBytes(staging, []);
         using (var stream = new FileStream(staging, FileMode.Open, FileAccess.Write))
         {

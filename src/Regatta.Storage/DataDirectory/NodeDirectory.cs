@@ -66,13 +66,16 @@ public sealed class NodeDirectory : IDisposable
 
     public string TablesPath => Path.Combine(Root, "tables");
 
-    /// <summary>The file that records the revision at which each table from another site has first caught up. It might not exist.</summary>
+    /// <summary>
+    /// The file that stores, for each table fetched from another site, the revision at which the initial fetch is complete. The file might
+    /// not exist.
+    /// </summary>
     public string ArrivalsPath => Path.Combine(Root, "arrivals.json");
 
     /// <summary>The file with the latest change of the leader site that another site has announced. It might not exist.</summary>
     public string AnnouncementPath => Path.Combine(Root, "epoch.json");
 
-    /// <summary>The public keys of the OpenID Connect issuer. Need not exist.</summary>
+    /// <summary>The file with the public keys of the OpenID Connect issuer. It might not exist.</summary>
     public string IssuerPath => Path.Combine(Root, "issuer.json");
 
     /// <summary>The file that lists nodes of other sites that reject this site as the leader site. It might not exist.</summary>
@@ -92,10 +95,10 @@ public sealed class NodeDirectory : IDisposable
     /// <summary>Gives access to the directories that hold the table data of a Raft group.</summary>
     public TableStates States(long groupId) => new(Path.Combine(TablesPath, groupId.ToString(CultureInfo.InvariantCulture)));
 
-    /// <summary>Contains a directory for each group for which a snapshot was or is being fetched; need not exist.</summary>
+    /// <summary>The directory for snapshot downloads, with one subdirectory per Raft group. It might not exist.</summary>
     public string SnapshotsPath => Path.Combine(Root, "snapshots");
 
-    /// <summary>Where a group's snapshot is assembled while it is fetched. Related files have this name and a suffix.</summary>
+    /// <summary>The directory into which a Raft group's snapshot is downloaded. Related files use the same path plus a suffix.</summary>
     public string SnapshotPath(long groupId) => Path.Combine(SnapshotsPath, groupId.ToString(CultureInfo.InvariantCulture));
 
     /// <summary>
@@ -103,11 +106,13 @@ public sealed class NodeDirectory : IDisposable
     /// </summary>
     public string QuarantinePath(long groupId) => Path.Combine(QuarantineRoot, groupId.ToString(CultureInfo.InvariantCulture));
 
-    /// <summary>Contains the quarantined states and logs; need not exist.</summary>
+    /// <summary>The directory for quarantined table data and Raft logs. It might not exist.</summary>
     public string QuarantineRoot => Path.Combine(Root, "quarantine");
 
     /// <summary>Opens a node's directory, or creates it if it does not exist or is empty.</summary>
-    /// <param name="history">The leader site's history id, if known; null: use the stored one, or generate one at the first start.</param>
+    /// <param name="history">
+    /// The leader site's history id. If null, the stored id is used, or a new one is generated at the first start.
+    /// </param>
     /// <exception cref="StorageRefusedException">The directory is in use, or belongs to another node, role or history.</exception>
     /// <exception cref="StorageCorruptionException"><c>node.json</c> is damaged, or missing beside stored data.</exception>
     public static NodeDirectory Open(string path, NodeRole role, long nodeId, Guid? history) => Open(
@@ -197,8 +202,8 @@ public sealed class NodeDirectory : IDisposable
     public void BeginDetach() => Change(static identity => identity with { State = NodeState.Detaching });
 
     /// <summary>
-    /// Durably turns this directory into a new single-node site. It gets a new store id, which is also the new site's id and gives the site
-    /// a key that its former peers do not know.
+    /// Durably turns this directory into a new single-node site. The directory gets a new store id, which becomes the site's id. As a
+    /// result, the site also has a new key that the node's former peers do not know.
     /// </summary>
     /// <param name="succeeds">The epoch in which the former site was the leader site, or null if it was not.</param>
     public void CompleteDetach(SiteEpoch? succeeds, DateTimeOffset now)
@@ -289,7 +294,7 @@ public sealed class NodeDirectory : IDisposable
         TakeCopy();
     }
 
-    /// <summary>Releases the lock. Everything in the directory must be closed before.</summary>
+    /// <summary>Releases the directory's lock. Close everything in the directory first.</summary>
     public void Dispose() => _lock.Dispose();
 
     private string LacksWritesPath => Path.Combine(Root, "restored");

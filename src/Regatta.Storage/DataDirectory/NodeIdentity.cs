@@ -20,8 +20,8 @@ public enum NodeState
     New = 1,
 
     /// <summary>
-    /// The node has joined an existing site with an empty disk, which replaces a lost one. The lost disk may have voted or acknowledged
-    /// entries, so the node takes part in a group only after it has fetched its table.
+    /// The node has lost its disk and rejoined its site with an empty one. It has forgotten its votes and the entries that it acknowledged,
+    /// so it takes part in a Raft group only after it has fetched that group's table.
     /// </summary>
     Recovering = 2,
 
@@ -68,9 +68,8 @@ public sealed record NodeIdentity(NodeRole Role, long NodeId, Guid History, Guid
     public string ConfiguredAddress { get; init; } = "";
 
     /// <summary>
-    /// The epoch in which this directory's former site was the leader site, before <c>regatta site recover</c> gave it a new site id. As
-    /// long as no later epoch exists, the node still has to promote its site by force. Null if the directory was not recovered from a
-    /// leader site.
+    /// The epoch in which this node's site was the leader site before <c>regatta site recover</c>. Null if the directory was not recovered
+    /// from a leader site. Until a later epoch exists, the recovered site still has to promote itself by force.
     /// </summary>
     public SiteEpoch? Succeeds { get; init; }
 

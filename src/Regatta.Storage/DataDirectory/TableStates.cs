@@ -6,13 +6,15 @@ using Regatta.Storage.Stores;
 namespace Regatta.Storage.DataDirectory;
 
 /// <summary>
-/// Manages the on-disk copies ("states") of one table, each in a directory <c>tables/GROUP/NAME</c>, where GROUP is the id of its Raft
-/// group. One copy is in use; the Raft log records which. The others are obsolete, or staged snapshots (complete, but not installed yet). A
-/// directory gets its final name only when it is complete and synced, and is renamed before it is deleted.
+/// Manages the on-disk copies of one table. Each copy is a directory <c>tables/GROUP/NAME</c>, where GROUP is the table's Raft group id.
+/// The Raft log records which copy is in use. The others are obsolete, or are snapshots waiting to be installed.
 /// </summary>
 /// <remarks>
-/// A name is a hexadecimal number: the hash of a staged snapshot's content, or else a counter. <see cref="First"/> is the state that the
-/// table was created with. Methods that change files must not run concurrently, except <see cref="Stage"/>. All others are thread-safe.
+/// <para>
+/// NAME is a hexadecimal number. Downloaded snapshots use their content hash, and other copies use a counter that starts at
+/// <see cref="First"/>. A directory gets its final name only when it is complete and synced, and is renamed before it is deleted.
+/// </para>
+/// <para>Methods that change files must not run concurrently, except <see cref="Stage"/>. All others are thread-safe.</para>
 /// </remarks>
 /// <param name="root">The path of <c>tables/GROUP</c>; the directory need not exist.</param>
 public sealed class TableStates(string root)
@@ -37,7 +39,7 @@ public sealed class TableStates(string root)
     public bool Holds(UInt128 name)
     {
         if (!Directory.Exists(PathOf(name))) return false;
-        // A concurrent Stage may have renamed the directory and not synced that yet.
+        // A concurrent call to Stage might have renamed the directory without having synced the rename yet.
         DurableFile.SyncDirectory(root);
         return true;
     }
@@ -53,8 +55,8 @@ public sealed class TableStates(string root)
     }
 
     /// <summary>
-    /// Durably moves a complete, synced snapshot into the table's directory, named by its content hash. An undamaged snapshot with the same
-    /// hash is kept instead, because it might be in use or already reported to other nodes.
+    /// Durably moves a complete, synced snapshot into the table's directory, using its content hash as the name. If an intact snapshot with
+    /// that hash already exists, it is left in place, because it might be in use or have been reported to other nodes.
     /// </summary>
     public void Stage(UInt128 hash, string directory)
     {
@@ -73,7 +75,7 @@ public sealed class TableStates(string root)
     /// snapshots are listed too, since they can be fetched again.
     /// </summary>
     /// <param name="current">The name of the copy in use.</param>
-    /// <param name="isNewer">Whether the table can install a snapshot of that state.</param>
+    /// <param name="isNewer">Given a snapshot's applied state, returns whether the table can still install that snapshot.</param>
     public IReadOnlyList<string> Obsolete(UInt128 current, Func<AppliedState, bool> isNewer)
     {
         if (!Directory.Exists(root)) return [];

@@ -3,11 +3,12 @@ using Regatta.Platform;
 
 namespace Regatta.Storage.Files;
 
-/// <summary>
-/// Writes files so that they survive a power loss. .NET's flush calls ignore fsync errors (docs/design/track-record.md); these methods
-/// throw <see cref="SyncFailedException"/>. After a failed sync the kernel may have dropped the data, and a second sync could succeed
-/// without it. So callers must not retry but stop. All members are thread-safe.
-/// </summary>
+/// <summary>Writes files so that they survive a power loss. All members are thread-safe.</summary>
+/// <remarks>
+/// These methods throw <see cref="SyncFailedException"/> if fsync fails, whereas .NET's flush methods ignore the error (see
+/// docs/design/track-record.md). Callers must then stop rather than retry. The kernel might have dropped the data, so a second sync could
+/// succeed without writing it.
+/// </remarks>
 public static class DurableFile
 {
     /// <summary>Syncs an open file's data and metadata.</summary>
@@ -31,9 +32,7 @@ public static class DurableFile
         if (directory is not null) Sync(directory, path);
     }
 
-    /// <summary>
-    /// Replaces a whole file atomically: after a crash it holds the old bytes or the new ones, and the new ones once this returned.
-    /// </summary>
+    /// <summary>Replaces a file atomically and durably. A crash during the call leaves either the old content or the new content.</summary>
     public static void Replace(string path, ReadOnlySpan<byte> content)
     {
         string full = Path.GetFullPath(path);
@@ -77,8 +76,8 @@ public static class DurableFile
             FileSystem.HardLink(file, Path.Combine(target, Path.GetFileName(file)));
     }
 
-    /// <summary>Copies a directory with its subdirectories. Not synced.</summary>
-    /// <param name="isImmutable">Selects the files that become hard links, if the file system has them.</param>
+    /// <summary>Copies a directory recursively, without syncing the copy to disk.</summary>
+    /// <param name="isImmutable">Selects the files to hard-link instead of copying, if the file system supports hard links.</param>
     internal static void CloneTree(string source, string target, Func<string, bool> isImmutable)
     {
         Directory.CreateDirectory(target);

@@ -37,8 +37,8 @@ internal static class AppliedRecord
     private const int CheckOffset = 156;
 
     /// <param name="target">The destination, at least <see cref="Bytes"/> long.</param>
-    /// <returns>The record, a part of <paramref name="target"/>.</returns>
-    /// <param name="hasHistory">The table has a <see cref="HistoryRecord"/> for each change.</param>
+    /// <returns>The slice of <paramref name="target"/> that holds the encoded record.</returns>
+    /// <param name="hasHistory">Whether the table keeps a <see cref="HistoryRecord"/> for each change.</param>
     internal static ReadOnlySpan<byte> Encode(Span<byte> target, in AppliedState state, bool hasHistory = false)
     {
         target[0] = FormatVersion.Current;

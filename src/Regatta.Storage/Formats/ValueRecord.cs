@@ -28,7 +28,9 @@ internal static class ValueRecord
     /// <summary>Bytes before the value.</summary>
     internal static int HeaderBytes(in RecordHeader header) => CheckOf(header.Lease != 0) + sizeof(uint);
 
-    /// <summary>Writes header and value; <paramref name="target"/> must have <see cref="HeaderBytes"/> + the value's length.</summary>
+    /// <summary>
+    /// Encodes the header and the value. <paramref name="target"/> must have room for <see cref="HeaderBytes"/> plus the value's length.
+    /// </summary>
     internal static void Encode(Span<byte> target, ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value)
     {
         int check = CheckOf(header.Lease != 0);

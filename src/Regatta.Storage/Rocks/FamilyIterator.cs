@@ -4,9 +4,12 @@ using static Regatta.Storage.Rocks.LibRocksDb;
 namespace Regatta.Storage.Rocks;
 
 /// <summary>
-/// Iterates over a key range of a RocksDB column family. Owns its read options and the memory of its upper bound, to which RocksDB keeps a
-/// pointer: both are freed after the iterator. The database must stay open until it is disposed. Not thread-safe.
+/// Iterates over a key range of a RocksDB column family. The database must stay open until the iterator is disposed. Not thread-safe.
 /// </summary>
+/// <remarks>
+/// RocksDB keeps a pointer to the range's upper bound. This class therefore owns that memory and the read options, and frees them only
+/// after the native iterator.
+/// </remarks>
 internal sealed unsafe class FamilyIterator : IDisposable
 {
     private readonly TableDatabase _database;
@@ -43,7 +46,9 @@ internal sealed unsafe class FamilyIterator : IDisposable
     internal static ReadOnlySpan<byte> ValueOf(nint iterator) =>
         new((void*)rocksdb_iter_value(iterator, out nuint length), checked((int)length));
 
-    /// <summary>Moves to the next record, at first to the first one. False at the end; throws if a file is unreadable.</summary>
+    /// <summary>
+    /// Advances to the next record, or to the first record on the first call. Returns false at the end, and throws if a file is unreadable.
+    /// </summary>
     internal bool MoveNext()
     {
         ObjectDisposedException.ThrowIf(_iterator == 0, this);

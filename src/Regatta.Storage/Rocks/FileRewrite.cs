@@ -11,8 +11,8 @@ internal static unsafe class FileRewrite
     private const byte ForceLastLevel = 2;
 
     /// <summary>
-    /// Rewrites the files that have keys in [first, last], and blocks meanwhile. A record survives if its deletion is not flushed, or if a
-    /// RocksDB snapshot can see it.
+    /// Synchronously rewrites the files that have keys in [first, last]. A deleted record stays on disk if its deletion has not been
+    /// flushed, or if a RocksDB snapshot can still see it.
     /// </summary>
     /// <param name="first">
     /// The first key of the range. An empty span, here or in <paramref name="last"/>, leaves that end unbounded.

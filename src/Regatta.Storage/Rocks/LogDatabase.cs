@@ -3,8 +3,9 @@ using static Regatta.Storage.Rocks.LibRocksDb;
 namespace Regatta.Storage.Rocks;
 
 /// <summary>
-/// A RocksDB database with one column family and a write-ahead log, as the Raft log needs it. One thread writes, and any may read. No call
-/// may run during or after <see cref="Dispose"/>. A failure is a <see cref="StorageException"/> with RocksDB's own text.
+/// The RocksDB database that stores the Raft log. It has one column family and a write-ahead log, and supports one writer and any number of
+/// readers. Do not call it during or after <see cref="Dispose"/>. Failures throw a <see cref="StorageException"/> with RocksDB's error
+/// message.
 /// </summary>
 public sealed unsafe class LogDatabase : IDisposable
 {
@@ -36,7 +37,7 @@ public sealed unsafe class LogDatabase : IDisposable
     public long BackgroundErrors =>
         rocksdb_property_int_cf(_database, _family, "rocksdb.background-errors", out ulong count) == 0 ? (long)count : 0;
 
-    /// <returns>Null: there is no such key.</returns>
+    /// <returns>The value, or null if the key does not exist.</returns>
     public byte[]? Get(ReadOnlySpan<byte> key)
     {
         fixed (byte* start = key)
@@ -62,7 +63,7 @@ public sealed unsafe class LogDatabase : IDisposable
                 rocksdb_iter_seek(records, first, (nuint)start.Length);
                 while (rocksdb_iter_valid(records) != 0 && visit(FamilyIterator.KeyOf(records), FamilyIterator.ValueOf(records)))
                     rocksdb_iter_next(records);
-                // At a damaged block an iterator just ends. Without this check the log would only look shorter.
+                // An iterator stops silently at a damaged block. Without this check, corruption would look like the end of the log.
                 rocksdb_iter_get_error(records, out nint error);
                 ThrowOn(error);
             }
@@ -107,7 +108,9 @@ public sealed unsafe class LogDatabase : IDisposable
         DeletedKeys.Compact(_database, _family, first, last);
     }
 
-    /// <summary>Flushes, and rewrites the files that have keys in [first, last] without the deleted ones. Blocks meanwhile.</summary>
+    /// <summary>
+    /// Flushes, and then rewrites the files that overlap [first, last] to remove deleted keys. Blocks until the rewrite is done.
+    /// </summary>
     public void RewriteFiles(ReadOnlySpan<byte> first, ReadOnlySpan<byte> last, CancellationToken cancellationToken)
     {
         Flush();

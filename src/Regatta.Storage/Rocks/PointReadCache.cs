@@ -4,8 +4,8 @@ using Regatta.Core;
 namespace Regatta.Storage.Rocks;
 
 /// <summary>
-/// Remembers the results of frequent point reads for all tables of a node. An entry is valid only for the state in which it was read, so
-/// writers never touch the cache. Direct-mapped, lock-free and thread-safe.
+/// Caches the results of frequent single-key reads for all tables of a node. An entry is valid only for the table state that it was read
+/// from, so writers never need to invalidate entries. The cache is direct-mapped, lock-free and thread-safe.
 /// </summary>
 /// <param name="bytes">The cache's memory limit, in bytes.</param>
 internal sealed class PointReadCache(long bytes)
@@ -17,8 +17,8 @@ internal sealed class PointReadCache(long bytes)
     private const int MaxEntryBytes = 1024;
 
     /// <summary>
-    /// One miss in this many is stored, so that keys that are read once cost little. A prime, to avoid aliasing with readers that loop over
-    /// keys.
+    /// Only every Nth miss is cached, so that keys that are read just once cost little. N is prime, so that a reader that loops over a set
+    /// of keys does not always cache the same few.
     /// </summary>
     private const int Admission = 13;
 

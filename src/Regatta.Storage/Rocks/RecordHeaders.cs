@@ -3,14 +3,13 @@ using System.Buffers.Binary;
 namespace Regatta.Storage.Rocks;
 
 /// <summary>
-/// Checks the record headers of RocksDB's MANIFEST and write-ahead logs before a database is opened, because one kind of damage makes
-/// RocksDB 11.12 hang (facebook/rocksdb#13333): a record type that is meant for recycled log files. We recycle no files, so such a type is
-/// damage; one flipped bit can cause it. All other damage is left to RocksDB.
+/// Checks the record headers in RocksDB's MANIFEST and write-ahead logs before a database is opened. A single flipped bit can give a record
+/// a type that is meant for recycled log files, which makes RocksDB 11.12 hang (facebook/rocksdb#13333). We never recycle log files, so
+/// such a type always means corruption. Detecting other corruption is left to RocksDB.
 /// </summary>
 /// <remarks>
-/// RocksDB looks at a record's type before its checksum.
-/// A file consists of blocks of 32 KiB, and each block begins with a record: <c>[checksum u32][length u16][type u8][data]</c>
-/// (RocksDB's <c>db/log_format.h</c>).
+/// RocksDB looks at a record's type before its checksum. A file consists of blocks of 32 KiB, and each block begins with a record:
+/// <c>[checksum u32][length u16][type u8][data]</c> (RocksDB's <c>db/log_format.h</c>).
 /// </remarks>
 public static class RecordHeaders
 {
@@ -33,7 +32,8 @@ public static class RecordHeaders
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            // The database is new or open elsewhere, or RocksDB will report the same error.
+            // Ignore read errors. They are expected if the database is new or open elsewhere. In any other case, RocksDB will report the
+            // same error.
             return null;
         }
     }

@@ -25,7 +25,10 @@ internal static class RocksError
             ? Corrupt(directory, text)
             : new StorageException($"{directory}: {text}. Check the disk and its free space, then restart the node.");
 
-    /// <summary>An error while opening an existing database. Missing files and invalid references count as damage, too.</summary>
+    /// <summary>
+    /// Creates the exception for a failure to open an existing database. Missing files and invalid references are also reported as
+    /// corruption.
+    /// </summary>
     internal static StorageException OfOpen(string text, string directory)
     {
         if (text.Contains("lock hold", StringComparison.OrdinalIgnoreCase) || text.Contains(" lock file", StringComparison.Ordinal))

@@ -5,8 +5,8 @@ namespace Regatta.Storage.Rocks;
 /// <summary>Creates RocksDB's native options from settings in the form of its OPTIONS files.</summary>
 internal static class RocksOptions
 {
-    /// <param name="settings">Each is <c>name=value</c>.</param>
-    /// <returns>Options that the caller destroys.</returns>
+    /// <param name="settings">The settings, each in the form <c>name=value</c>.</param>
+    /// <returns>A handle to the native options, which the caller must destroy.</returns>
     /// <exception cref="ArgumentException">RocksDB does not know a name or a value.</exception>
     internal static nint Create(nint blockCache, ReadOnlySpan<string> settings)
     {

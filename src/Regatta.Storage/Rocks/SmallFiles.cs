@@ -7,8 +7,8 @@ namespace Regatta.Storage.Rocks;
 internal readonly record struct LiveFile(Family Family, int Level, string Name, long Bytes);
 
 /// <summary>
-/// Picks small SST files to merge. RocksDB compacts only files whose keys overlap. With ascending keys, as in every changelog, it moves
-/// each flushed file to the last level as it is, so the number of files would grow with the number of flushes. See decision 0033.
+/// Picks small SST files to merge, because RocksDB merges only files whose keys overlap. If keys are written in ascending order, as in the
+/// changelog, it moves each flushed file to the last level unchanged. Every flush would then add another file. See decision 0033.
 /// </summary>
 internal static class SmallFiles
 {
@@ -23,7 +23,9 @@ internal static class SmallFiles
     /// <summary>Limits the duration of one merge.</summary>
     private const int MaxFiles = 512;
 
-    /// <summary>All files of a database, by family and level. Below level 0 they are in key order.</summary>
+    /// <summary>
+    /// Lists a database's SST files, ordered by column family and level. Within each level except level 0, the files are in key order.
+    /// </summary>
     internal static List<LiveFile> List(nint database)
     {
         nint files = rocksdb_livefiles(database);

@@ -1,8 +1,8 @@
 namespace Regatta.Storage.Rocks;
 
 /// <summary>
-/// Resources that all tables of one node share: block cache, limit on write buffers, background threads, clock. Thread-safe. Dispose it
-/// after the stores; a store that is still open keeps what it uses.
+/// Holds the resources that all tables of a node share: the block cache, the write buffer limit, the background threads and the clock.
+/// Dispose it after closing the tables. If a table is still open, the resources that it uses stay alive. Thread-safe.
 /// </summary>
 public sealed class StorageEnvironment : IDisposable
 {
@@ -28,7 +28,7 @@ public sealed class StorageEnvironment : IDisposable
     /// <summary>Bytes in the block cache.</summary>
     public long BlockCacheUsage => Share(static shared => shared.BlockCacheUsage);
 
-    /// <summary>Bytes of write buffers, those being flushed included.</summary>
+    /// <summary>The bytes used by write buffers, including those that are being flushed.</summary>
     public long WriteBufferUsage => Share(static shared => shared.WriteBufferUsage);
 
     internal PointReadCache PointReads { get; }

@@ -79,21 +79,25 @@ internal sealed unsafe class TableDatabase : SafeHandle
     /// <summary>The range of user keys deleted since the last manual compaction.</summary>
     internal DeletedSpan Deleted { get; } = new();
 
-    /// <summary>True after Dispose. <see cref="SafeHandle.IsClosed"/> is true only after the last reference was released.</summary>
+    /// <summary>
+    /// Whether Dispose has been called. In contrast, <see cref="SafeHandle.IsClosed"/> stays false until the last reference is released.
+    /// </summary>
     internal bool IsDisposed => _isDisposed;
 
-    /// <summary>Completes when RocksDB has closed its files. <see cref="SafeHandle.IsClosed"/> is true earlier.</summary>
+    /// <summary>Completes when RocksDB has closed its files, which happens after <see cref="SafeHandle.IsClosed"/> becomes true.</summary>
     internal Task Released => _released.Task;
 
     /// <summary>Cancelled by <see cref="EndViews"/> to tell running reads that the database is about to close.</summary>
     internal CancellationToken Ending => _ending.Token;
 
-    /// <summary>Read options without a snapshot, never changed: any number of threads may use them.</summary>
+    /// <summary>The read options for lookups without a snapshot. They never change, so threads can share them.</summary>
     internal nint PointOptions { get; }
 
     public override bool IsInvalid => handle == 0;
 
-    /// <param name="create">True: the directory must not contain a database; false: it must contain a complete one.</param>
+    /// <param name="create">
+    /// Whether to create a new database. If true, the directory must not contain a database yet. If false, it must contain a complete one.
+    /// </param>
     internal static TableDatabase Open(string directory, StorageEnvironment environment, bool create) => environment.Share(shared =>
     {
         if (RecordHeaders.FindDamage(directory) is { } damage) throw RocksError.Corrupt(directory, damage);
@@ -251,7 +255,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     internal List<LiveFile> Files() => SmallFiles.List(handle);
 
     /// <summary>Rewrites adjacent files of one level as one file, on this thread. The caller must keep the database open.</summary>
-    /// <returns>False: a background compaction has taken one of the files, and nothing was done.</returns>
+    /// <returns>False if nothing was merged, for example because a background compaction is already using one of the files.</returns>
     internal bool TryMerge(LiveFile[] run)
     {
         nint options = rocksdb_compaction_options_create();
@@ -271,7 +275,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     }
 
     /// <summary>
-    /// Adjusts the limit of open files to the number of data files. One thread at a time. The caller must keep the database open.
+    /// Adjusts the open-file limit to the number of SST files. Calls must not overlap, and the caller must keep the database open.
     /// </summary>
     internal void ReserveOpenFiles(int files) => LimitOpenFiles(_openFiles.Reserve(this, files));
 

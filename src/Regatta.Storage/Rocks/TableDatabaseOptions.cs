@@ -17,7 +17,8 @@ internal sealed class TableDatabaseOptions : IDisposable
     internal const int ManifestBytes = 4 << 20;
     internal const int ManifestGrowthPercent = 500;
 
-    // A file is compacted soon if half of this many consecutive entries are deletions.
+    // The size of a sliding window over a file's entries. If half of the entries in any window are deletions, RocksDB marks the file for
+    // compaction.
     private const int DeletionWindow = 10_000;
 
     private readonly SharedResources _shared;
@@ -64,7 +65,7 @@ internal sealed class TableDatabaseOptions : IDisposable
             // One writer per table.
             "allow_concurrent_memtable_write=false",
             $"max_background_jobs={_wanted.CompactionThreads + _wanted.FlushThreads}",
-            // Idle tables must cost little memory and disk space, and no wake-ups.
+            // Keep idle tables cheap: use little memory and disk space, and run no periodic tasks.
             "info_log_level=WARN_LEVEL", "keep_log_file_num=2", "max_log_file_size=1M", "stats_dump_period_sec=0",
             "stats_persist_period_sec=0", "manifest_preallocation_size=64K", $"max_manifest_file_size={ManifestBytes}",
             $"max_manifest_space_amp_pct={ManifestGrowthPercent}", "skip_stats_update_on_db_open=true",
@@ -80,7 +81,7 @@ internal sealed class TableDatabaseOptions : IDisposable
             _wanted.BlockBytes,
             $"block_based_table_factory.filter_policy=bloomfilter:{_wanted.FilterBitsPerKey}",
             "block_based_table_factory.data_block_index_type=kDataBlockBinaryAndHash",
-            // Level 0 and the next level contain new and often rewritten data: not worth the CPU time of compression.
+            // Do not compress the first two levels. Their data is rewritten often, so compression is not worth the CPU time.
             "compression_per_level=kNoCompression:kNoCompression" + string.Concat(Enumerable.Repeat(":kLZ4Compression", 5)));
         // Compact files with many tombstones early, because range reads have to step over each tombstone.
         rocksdb_options_add_compact_on_deletion_collector_factory(options, DeletionWindow, DeletionWindow / 2);

@@ -5,11 +5,11 @@ using Regatta.Storage.Rocks;
 
 namespace Regatta.Storage.Stores;
 
-/// <summary>
-/// Compacts a table's changelog (its recent changes) and tracks the floor, the oldest revision that it still has. Writers hold the store's
-/// write lock; <see cref="Floor"/> may be read from any thread. The floor is stored in the same batch as the deletion, so after a crash
-/// they match. Records below the floor are never read.
-/// </summary>
+/// <summary>Compacts a table's changelog and tracks its floor, which is the oldest revision that it still holds.</summary>
+/// <remarks>
+/// Records below the floor are never read. A compaction deletes records and stores the new floor in one batch, so a crash cannot separate
+/// the two. Writers must hold the store's write lock, but any thread can read <see cref="Floor"/>.
+/// </remarks>
 internal sealed class Changelog
 {
     private static readonly long TimeMarkPeriod = (long)TimeSpan.FromMinutes(1).TotalMilliseconds;
@@ -26,10 +26,10 @@ internal sealed class Changelog
         _floor = floor;
     }
 
-    /// <summary>The first revision that can be read; the newest one + 1 if the changelog is empty.</summary>
+    /// <summary>The oldest revision that can be read. If the changelog is empty, this is the table's revision plus 1.</summary>
     internal long Floor => Volatile.Read(ref _floor);
 
-    /// <summary>Bytes of changelog ever written, including compacted ones.</summary>
+    /// <summary>The total number of bytes ever written to the changelog. Compaction does not reduce it.</summary>
     internal long TotalBytes => _marks.TotalBytes;
 
     /// <summary>Loads the changelog's oldest revision and its sparse index. The caller must keep the database open.</summary>
@@ -79,8 +79,8 @@ internal sealed class Changelog
     }
 
     /// <summary>
-    /// Creates a mark (index entry) that timestamps the newest revisions, for compaction by age. Null if they already have one, or the last
-    /// mark is less than a minute old.
+    /// Creates an index entry that timestamps the newest revision, so that it can later be compacted by age. Returns null if no revision
+    /// lacks a timestamp, or if the last entry is less than a minute old.
     /// </summary>
     internal ChangelogMark? AgeMark(long applied)
     {
@@ -154,9 +154,12 @@ internal sealed class Changelog
     private long Now() => _clock.GetUtcNow().ToUnixTimeMilliseconds();
 
     /// <summary>
-    /// The oldest revision to keep in order to retain the given number of revisions, not counting skipped revision numbers. Returns 0 (keep
-    /// all) if they span more than one history break, because the exact count is then unknown.
+    /// Returns the oldest revision to keep so that the given number of revisions remain. Gaps in the numbering do not count.
     /// </summary>
+    /// <remarks>
+    /// Only the gap of the latest history break has a known size. If the range reaches back past an earlier break, the result is 0, which
+    /// keeps everything.
+    /// </remarks>
     private static long FloorForCount(long count, in AppliedState applied)
     {
         long floor = applied.Revision - count + 1;
@@ -172,8 +175,8 @@ internal sealed class Changelog
     }
 
     /// <summary>
-    /// The lowest revision that can be read if this is the changelog's first record. It includes any revision numbers that the record
-    /// jumped over.
+    /// Returns the oldest readable revision, given the changelog's first record. If that record follows a gap in the revision numbers, the
+    /// result is the start of the gap.
     /// </summary>
     private static long FloorAt(in FamilyIterator record, string directory) =>
         ChangeCodec.ReadPrevious(ChangelogRecord.Decode(record.Value, record.Key, directory)) + 1

@@ -21,7 +21,7 @@ public sealed record ChangelogLimits(long? Revisions, long? Bytes, TimeSpan? Age
     /// </summary>
     public long? Pinned { get; init; }
 
-    /// <summary>The same limits with a sixteenth of the bytes, for a full disk.</summary>
+    /// <summary>The limits to use when the disk is running out of space: the size limit is divided by 16.</summary>
     public ChangelogLimits Tightened => this with { Bytes = Bytes / 16 };
 
     /// <summary>These limits with the count, size and age halved.</summary>

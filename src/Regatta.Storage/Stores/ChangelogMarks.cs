@@ -5,10 +5,13 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// Helps to compact a table's changelog by age or size, and to estimate a reader's lag. For occasional revisions it keeps a mark: the
-/// time, and the changelog bytes written so far. Marks are kept in memory and in the meta column family. Only the table's writer may use
-/// it, except for <c>BytesAfter</c> and <c>Times</c>, which are thread-safe.
+/// A sparse index of a table's changelog, used to compact it by age or size and to estimate a reader's lag. Each entry, called a mark,
+/// holds a revision, its time, and the total bytes written up to it.
 /// </summary>
+/// <remarks>
+/// Marks are kept in memory and in the meta column family. <c>BytesAfter</c> and <c>Times</c> are thread-safe. All other members are for
+/// the table's writer only.
+/// </remarks>
 internal sealed class ChangelogMarks
 {
     private readonly List<ChangelogMark> _marks = [];
@@ -102,8 +105,8 @@ internal sealed class ChangelogMarks
     }
 
     /// <summary>
-    /// The oldest revision to keep when dropping revisions known to have been written at or before <paramref name="oldest"/>. 0 if none is
-    /// known to be that old.
+    /// Returns the oldest revision to keep when compacting everything written up to the time <paramref name="oldest"/>. Returns 0 if no
+    /// revision is known to be that old.
     /// </summary>
     internal long FloorForTime(long oldest)
     {

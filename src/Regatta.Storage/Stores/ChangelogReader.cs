@@ -13,7 +13,9 @@ namespace Regatta.Storage.Stores;
 /// <param name="from">The first revision to read, 1 or more; may be after the newest one.</param>
 public sealed class ChangelogReader(TableStore store, long from, ChangeParts parts) : IChangeReader
 {
-    /// <summary>A read that has found a record returns early once it has skipped this many bytes of unrequested records.</summary>
+    /// <summary>
+    /// How many bytes of filtered-out records a read skips before it returns early, provided that it has a record to return.
+    /// </summary>
     private const long MostSkipped = 4 << 20;
 
     private static readonly ChangelogRead.CaughtUp UpToDate = new();
@@ -58,7 +60,8 @@ public sealed class ChangelogReader(TableStore store, long from, ChangeParts par
         {
             store.Database.ThrowIfEnding();
             (long Revision, int Part) at = ChangelogRecord.DecodeKey(records.Key, store.Directory);
-            // Check for missing records. A revision's number of parts is not known here, so the next revision can start after any part.
+            // Check that no record is missing. A revision is stored as an unknown number of parts, so accept either its next part or the
+            // first part of the next revision.
             long next = any ? expected.Revision + 1 : expected.Revision;
             ReadOnlySpan<byte> record = ChangelogRecord.Decode(records.Value, records.Key, store.Directory);
             bool follows = at == expected || (any && at == (next, 0)) || (at.Part == 0 && ChangeCodec.ReadPrevious(record) < next);
@@ -82,7 +85,7 @@ public sealed class ChangelogReader(TableStore store, long from, ChangeParts par
             any = true;
         }
 
-        // A revision is written atomically, so the last one is complete.
+        // Resume at the next revision. The last one read cannot gain more records, because revisions are written atomically.
         if (any) (_revision, _part) = (expected.Revision + 1, 0);
     }
 

@@ -15,7 +15,7 @@ internal sealed class Durability
     private AppliedState _written;
     private volatile string? _failure;
 
-    /// <param name="written">What the table's <c>FLUSHED</c> file says.</param>
+    /// <param name="written">The applied state that is recorded in the table's <c>FLUSHED</c> file.</param>
     internal Durability(TableDatabase database, in AppliedState written)
     {
         _database = database;
@@ -48,7 +48,8 @@ internal sealed class Durability
     }
 
     /// <summary>
-    /// The flushed state. It is recorded in <c>FLUSHED</c> before it is returned. The caller must keep the database open.
+    /// Returns the applied index and revision that are on disk, after recording them in the <c>FLUSHED</c> file. The caller must keep the
+    /// database open.
     /// </summary>
     internal AppliedState Flushed()
     {
@@ -111,8 +112,8 @@ internal sealed class Durability
     }
 
     /// <summary>
-    /// Guesses from the free space whether a full disk caused a background error. In that case RocksDB leaves no evidence: it cannot write
-    /// its LOG, and has deleted its partial files.
+    /// Guesses from the free space whether a full disk caused a background error. There is no better evidence, because on a full disk
+    /// RocksDB cannot write its LOG file, and it deletes its partly written files.
     /// </summary>
     private string LikelyCause()
     {

@@ -5,11 +5,12 @@ using Regatta.Storage.Rocks;
 
 namespace Regatta.Storage.Stores;
 
-/// <summary>
-/// Reads and writes the file <c>FLUSHED</c> beside a table's RocksDB files, which records the last Raft entry and revision known to be on
-/// disk. It detects silent data loss: RocksDB may mistake a damaged end of its MANIFEST for an interrupted write and open an older state,
-/// when the Raft log needed to catch up is already compacted. A table that opens with an older state than this file's is refused.
-/// </summary>
+/// <summary>Reads and writes a table's <c>FLUSHED</c> file, which records the last Raft entry and revision known to be on disk.</summary>
+/// <remarks>
+/// The file detects silent data loss. If the end of the MANIFEST is damaged, RocksDB can mistake that for an interrupted write and open an
+/// older state. The Raft entries needed to catch up might already be compacted. We therefore refuse to open a table whose state is older
+/// than this file says.
+/// </remarks>
 internal static class FlushedFile
 {
     private const string Name = "FLUSHED";

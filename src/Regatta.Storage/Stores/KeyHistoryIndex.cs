@@ -4,13 +4,16 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// Maintains the index of overwritten and deleted key versions that serves reads at earlier revisions: tracks the oldest readable revision
-/// and deletes older entries. The index holds only metadata; the values are in the changelog (the table's recent changes), which keeps them
-/// for the newer half of its revisions. Writers hold the store's write lock; <c>Start</c> may be read from any thread.
+/// Maintains the index of old key versions, which serves reads at past revisions. Tracks the oldest readable revision and deletes older
+/// index entries.
 /// </summary>
+/// <remarks>
+/// The index holds only metadata. The old values are in the changelog, which can supply them for reads within the newer half of its
+/// revisions. Writers must hold the store's write lock, but any thread can read <c>Start</c>.
+/// </remarks>
 internal sealed class KeyHistoryIndex(TableDatabase database)
 {
-    /// <summary>Records that one call of <see cref="Sweep"/> looks at.</summary>
+    /// <summary>The maximum number of index entries that one call to <see cref="Sweep"/> examines.</summary>
     private const int SweepRecords = 50_000;
 
     /// <summary>A cleanup pass over the index starts only after this many more revisions have become unreadable.</summary>
@@ -37,7 +40,7 @@ internal sealed class KeyHistoryIndex(TableDatabase database)
         using PinnedValue stored = database.Get(Family.Meta, database.PointOptions, HistoryRecord.StartKey);
         if (!isKept)
         {
-            // History is turned off, so later changes will be missing from it. Delete the record that says it is complete.
+            // Old key versions are no longer recorded. Delete the index's start revision, so that the index is not mistaken for complete.
             if (stored.Found) batch.DeleteRaw(Family.Meta, HistoryRecord.StartKey);
             return stored.Found;
         }

@@ -5,8 +5,8 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// Iterates over the keys of a range that were overwritten or deleted after a given revision, and returns for each the version that the
-/// first such change replaced. <c>PastView</c> combines these with the current data to serve reads at that revision.
+/// Iterates over the keys in a range that were overwritten or deleted after a given revision. Each key is returned as it was just before
+/// the first of those changes. <c>PastView</c> merges these keys with the current data to serve reads at that revision.
 /// </summary>
 internal sealed class ReplacedCursor : ITableCursor
 {
@@ -21,7 +21,7 @@ internal sealed class ReplacedCursor : ITableCursor
     /// <summary>The revision that overwrote or deleted the current record.</summary>
     private long _replacedBy;
 
-    /// <summary>The present record's value; null: it was not read yet.</summary>
+    /// <summary>The current record's value, or null if it has not been read yet.</summary>
     private ReadOnlyMemory<byte>? _found;
     private bool _closed;
 
@@ -42,7 +42,7 @@ internal sealed class ReplacedCursor : ITableCursor
             end = end[..HistoryRecord.EncodeBound(end, range.End.Span)];
         else
             HistoryRecord.AfterLast.CopyTo(end = end[..1]);
-        // An inverted range is empty.
+        // If the range ends before it starts, the iterator simply returns nothing.
         _records = new FamilyIterator(database, Family.Meta, view.Snapshot, _bound.AsSpan(0, start), end, bounded: true);
     }
 

@@ -14,7 +14,9 @@ internal sealed class SnapshotView : TableView, ITableView
     private readonly nint _readOptions;
     private long _revision;
 
-    /// <summary>Takes a RocksDB snapshot. The caller must call <see cref="ShowRevision"/> before it hands the view out.</summary>
+    /// <summary>
+    /// Takes a RocksDB snapshot. The caller must set the view's revision with <see cref="ShowRevision"/> before the view is used.
+    /// </summary>
     internal SnapshotView(TableDatabase database) : base(database)
     {
         database.AddReference();

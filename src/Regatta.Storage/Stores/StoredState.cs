@@ -10,7 +10,7 @@ namespace Regatta.Storage.Stores;
 /// </summary>
 internal static class StoredState
 {
-    /// <param name="hasHistory">The index of earlier key versions is complete up to this state.</param>
+    /// <param name="hasHistory">Whether the index of old key versions is complete up to the state's revision.</param>
     internal static void Put(TableBatch batch, in AppliedState state, bool hasHistory)
     {
         batch.PutRaw(Family.Meta, MetaRecord.AppliedKey, AppliedRecord.Encode(stackalloc byte[AppliedRecord.Bytes], state, hasHistory));
@@ -26,7 +26,8 @@ internal static class StoredState
     }
 
     /// <summary>
-    /// The newest state, or that of the snapshot in <paramref name="readOptions"/>. The caller must keep the database open.
+    /// Reads the applied state. Uses the RocksDB snapshot in <paramref name="readOptions"/> if there is one, and otherwise the latest data.
+    /// The caller must keep the database open.
     /// </summary>
     internal static AppliedState Read(TableDatabase database, nint readOptions)
     {

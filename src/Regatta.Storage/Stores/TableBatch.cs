@@ -14,7 +14,9 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
     /// <summary>The largest batch that is kept for reuse. It is small because even an idle table holds on to its batch.</summary>
     private const int KeepBytes = 128 << 10;
 
-    /// <summary>The number of deletions that a range delete counts as. An estimate: range deletes are used only for many keys.</summary>
+    /// <summary>
+    /// The assumed number of keys that a range delete removes. It is high because range deletes are used only for many keys.
+    /// </summary>
     private const int DeletionsOfRange = 10_000;
 
     private byte[] _scratch = new byte[4096];
@@ -38,10 +40,10 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
     /// <summary>Changelog bytes in this batch, keys included.</summary>
     internal long ChangelogBytes { get; private set; }
 
-    /// <summary>Highest revision in the changelog records; 0 without any.</summary>
+    /// <summary>The highest revision that this batch adds to the changelog, or 0 if it adds none.</summary>
     internal long LastRevision { get; private set; }
 
-    /// <summary>Lowest revision in the changelog records; 0 without any.</summary>
+    /// <summary>The lowest revision that this batch adds to the changelog, or 0 if it adds none.</summary>
     internal long FirstRevision { get; private set; }
 
     public void Put(ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value)

@@ -13,7 +13,7 @@ internal static class TableDirectory
     private const string Creating = ".creating";
     private const string Dropped = ".dropped";
 
-    // RocksDB first creates a checkpoint under another name next to the given one.
+    // While RocksDB builds a checkpoint, it appends ".tmp" to the name of the target directory.
     private const string CheckpointTemporary = Creating + ".tmp";
 
     internal static void Create(string directory, Incarnation incarnation, StorageEnvironment environment)

@@ -5,14 +5,14 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// Builds a table's state from records that keep their revisions, versions and leases. The state has an empty changelog, like a table that
-/// was compacted completely. Not thread-safe.
+/// Builds a table's database from existing records, preserving their revisions, versions and leases. The new table has an empty changelog,
+/// as if it had been fully compacted. Not thread-safe.
 /// </summary>
 public sealed class TableLoader : IDisposable
 {
     /// <summary>
-    /// The Raft index recorded as having granted the loaded leases. It cannot collide with a real grant, which comes after the entry that
-    /// installs this table.
+    /// A placeholder for the Raft index at which a loaded lease was granted. Real grants always have a higher index, because they follow
+    /// the entry that installs this table.
     /// </summary>
     private const long Granted = 1;
 

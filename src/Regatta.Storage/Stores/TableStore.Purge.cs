@@ -4,7 +4,8 @@ using Regatta.Storage.Rocks;
 
 namespace Regatta.Storage.Stores;
 
-// Removes the history up to a revision from the table's files, see decision 0064. One thread at a time may purge.
+// This part of the class purges a table: it physically removes old revisions from the files. Only one thread may purge at a time. See
+// design decision 0064.
 public sealed partial class TableStore
 {
     private const long NotPurged = -1;
@@ -35,7 +36,8 @@ public sealed partial class TableStore
             long floor = Math.Max(_changelog.Floor, through + 1);
             Volatile.Write(ref _savesBefore, Math.Max(_savesBefore, floor));
             _history.StartSweep(through, batch);
-            // Delete from revision 0, because DeleteFiles might have dropped an earlier range tombstone but left records that it covered.
+            // Delete from revision 0, because records compacted earlier can still be on disk. DeleteFiles might have removed the file with
+            // their range tombstone, but not the files with the records.
             _changelog.PrepareCompaction(batch, from: 0, floor);
             _changelog.Raise(floor);
             _durability.Write(batch);
@@ -75,8 +77,10 @@ public sealed partial class TableStore
     }
 
     /// <summary>Durably records that this node no longer has any copy of the table's history up to a revision.</summary>
-    /// <param name="logIndex">The Raft log's files have no entry up to this index.</param>
-    /// <returns>False if a later Raft entry holds a skipped batch, which might contain purged values.</returns>
+    /// <param name="logIndex">The index up to which entries have been physically removed from the Raft log.</param>
+    /// <returns>
+    /// False if the Raft log still holds a replicated batch that was skipped instead of applied. Such a batch might contain purged values.
+    /// </returns>
     public bool TryMarkPurged(long through, long logIndex)
     {
         lock (_marking)
@@ -89,17 +93,18 @@ public sealed partial class TableStore
         }
     }
 
-    /// <summary>
-    /// Records that a Raft entry holds a replicated batch that was skipped. If the batch repeats purged revisions, their values are back on
-    /// disk in the Raft log, so the table's purge record is durably cleared. Thread-safe.
-    /// </summary>
+    /// <summary>Records that a batch from another site is in the Raft log but was not applied. Thread-safe.</summary>
+    /// <remarks>
+    /// If the batch repeats purged revisions, it has brought their values back to this disk. The table is then durably marked as not
+    /// purged.
+    /// </remarks>
     public void NoteSkipped(long index, ReplicatedBatch batch)
     {
         lock (_marking)
         {
             _skippedIndex = index;
-            // Keep the purge record if the batch has only later revisions. _purged == 0 marks an erased table, whose log must not contain
-            // any batch.
+            // The purge still holds if the batch contains only newer revisions. The exception is a completely erased table (_purged == 0),
+            // where any batch brings data back.
             if (_purged != 0 && _purged <= batch.Before) return;
             PurgedFile.Write(Directory, []);
             Volatile.Write(ref _purged, NotPurged);

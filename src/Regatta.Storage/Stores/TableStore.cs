@@ -8,12 +8,13 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// Stores one table on this node: a RocksDB database with the column families data, changelog and meta. The Raft log serves as its WAL:
-/// unflushed writes are applied again from there after a restart. One writer; reads, flushes, checkpoints and compaction from any thread.
+/// Stores one table in a RocksDB database with the column families data, changelog and meta. The Raft log serves as the WAL, so unflushed
+/// writes are replayed from it after a restart.
 /// </summary>
 /// <remarks>
-/// Disposing without <see cref="Flush"/> loses unflushed writes, like a crash. Open views and running calls keep the
-/// files open until they end, see <see cref="Closed"/>; <see cref="EndViews"/> asks them to end.
+/// There must be only one writer, but any thread can read, flush, checkpoint and compact. Disposing the store without <see cref="Flush"/>
+/// loses unflushed writes, as a crash would. The files stay open until all views and running calls have ended. Use <see cref="EndViews"/>
+/// to ask them to end, and <see cref="Closed"/> to wait for them.
 /// </remarks>
 public sealed partial class TableStore : ITableStore, IDisposable
 {
@@ -179,15 +180,15 @@ public sealed partial class TableStore : ITableStore, IDisposable
         Rewrite(directory, environment, state => state with { Index = index, Term = term });
 
     /// <summary>
-    /// Durably turns a closed copy of a table into a different table: gives it a new incarnation, and resets its applied index, term and
-    /// site epoch.
+    /// Durably gives a copy of a table a new identity, so that it can be used as a different table. Resets the copy's applied index, term
+    /// and epoch. The copy must be closed.
     /// </summary>
     public static void Rename(string directory, Incarnation incarnation, StorageEnvironment environment) =>
         Rewrite(directory, environment, state => state with { Index = 0, Term = 0, Incarnation = incarnation, Epoch = default });
 
     /// <summary>
-    /// Creates the empty store that replaces a table when the given Raft entry erases this site's copy. The revision of
-    /// <paramref name="former"/> is kept as the compacted revision.
+    /// Creates an empty store to replace this site's copy of a table, which the given Raft entry erases. The new store reports all
+    /// revisions up to that of <paramref name="former"/> as compacted.
     /// </summary>
     public static void CreateErased(string directory, AppliedState former, long index, long term, StorageEnvironment environment)
     {
@@ -203,8 +204,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
         using DatabaseLease lease = database.Lease();
         AppliedState rebased = change(StoredState.Read(database, database.PointOptions)) with { IsRetiring = false };
         var batch = new TableBatch(database, static _ => { });
-        // Keep the key history for staged releases: a ring (a copy of the staged table) takes over that table's clients, including those
-        // that read at past revisions.
+        // Keep old key versions readable only for staged tables. Clients move from a staged table to its copy for their ring, and their
+        // reads at past revisions must keep working.
         StoredState.Put(batch, rebased, hasHistory: rebased.Staging.IsStaged && StoredState.HasHistory(database));
         try
         {
@@ -287,7 +288,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
         long published = Volatile.Read(ref _published);
         using (PinnedValue found = _database.Get(Family.Data, _database.PointOptions, key))
         {
-            // If a concurrent write changed the key after `published`, report the read at the key's mod revision.
+            // A concurrent write can make the key newer than `published`. In that case, report the key's mod revision as the read's
+            // revision.
             if (found.Found)
             {
                 RecordHeader header = ValueRecord.Decode(found.Bytes, key, Directory, out ReadOnlySpan<byte> value);
@@ -295,8 +297,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
             }
         }
 
-        // If no write has started since `published`, the key was absent at that revision. Otherwise it might just have been deleted, so
-        // read again from a snapshot.
+        // The key was not found. If a write ran concurrently, it might just have deleted the key, so we cannot tell at which revision the
+        // key was absent. In that case, read again from a snapshot.
         return Volatile.Read(ref _pending) == published
             ? new PointRead(published, false, default, default)
             : GetFromSnapshot(key, withValue);
@@ -309,7 +311,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
         var view = new SnapshotView(_database);
         try
         {
-            // If no write has begun since `published`, the snapshot has that revision. Otherwise read it from the snapshot.
+            // If no write ran concurrently, the snapshot is at revision `published`. Otherwise, look up the revision in the snapshot
+            // itself.
             view.ShowRevision(Volatile.Read(ref _pending) == published ? published : view.StoredRevision());
             return view;
         }
@@ -415,7 +418,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
                 _durability.Write(batch);
             }
 
-            // Start with a nonzero value if the table already has leases, so that their expiry is tracked.
+            // If the table already has leases, report them as a lease change, so that their expiry is tracked.
             Volatile.Write(ref _leaseChanges, ReadLeases(withKeys: false).Count > 0 ? Applied.Index + 1 : 0);
         }
     }
@@ -452,8 +455,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
     }
 
     /// <summary>
-    /// Creates a copy that can be opened as a separate table, with the state at the call or a later one. Uses hard links if the file system
-    /// has them. The directory must not exist; it is created atomically.
+    /// Creates a copy that can be opened as a separate table. The copy contains at least all writes made before this call, and uses hard
+    /// links where possible. The directory must not exist yet, and is created atomically.
     /// </summary>
     /// <exception cref="StorageException">The checkpoint failed. If its flush failed, the node must stop.</exception>
     /// <exception cref="IOException">The directory exists, or cannot be written.</exception>
@@ -474,8 +477,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
     }
 
     /// <summary>
-    /// Reads and checks every block of the table's files, including blocks that reads do not need (filters, statistics). Takes as long as
-    /// the disk needs for <see cref="DiskBytes"/>.
+    /// Verifies the checksum of every block in the table's files, including filters and statistics. This is slow, because it reads the
+    /// whole table from disk.
     /// </summary>
     /// <exception cref="StorageCorruptionException">A block is damaged.</exception>
     public void Verify()
@@ -485,12 +488,15 @@ public sealed partial class TableStore : ITableStore, IDisposable
     }
 
     /// <summary>
-    /// The oldest revision that can be read. Once the changelog has been compacted, old values are only guaranteed from <c>SavesBefore</c>
-    /// on, which is about its newer half.
+    /// The oldest revision at which the table can be read. After the first changelog compaction, reads can go back only about half the
+    /// changelog's length, to <c>SavesBefore</c>. Older reads could need values that are gone.
     /// </summary>
     private long OldestReadable => Math.Max(_history.Start, _changelog.Floor <= 1 ? 0 : Math.Min(SavesBefore, Revision));
 
-    /// <summary>Announces the limits of future compactions, so that replaced values are saved before the changelog drops them.</summary>
+    /// <summary>
+    /// Determines which revisions will soon be compacted under the given limits. When a write replaces a value from such a revision, it
+    /// copies the old value into its own changelog record, so that the value stays readable.
+    /// </summary>
     public void PlanCompaction(ChangelogLimits limits)
     {
         ArgumentNullException.ThrowIfNull(limits);
@@ -536,10 +542,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
     /// Merges small SST files, so that the file count depends on the table's size rather than on the number of flushes. Also adjusts the
     /// table's limit of open files. Call it after flushes, from one thread at a time. It is cheap if no file has changed.
     /// </summary>
-    /// <param name="freeBytes">
-    /// Measures the free disk space. A merge copies its files, and is skipped if they exceed half of that space.
-    /// </param>
-    /// <returns>True: there may be more to merge.</returns>
+    /// <param name="freeBytes">Returns the free disk space. A merge is skipped if it would need more than half of that space.</param>
+    /// <returns>True if there might be more files to merge.</returns>
     /// <exception cref="StorageException">The merge failed, and the node must stop.</exception>
     public bool MergeSmallFiles(Func<long> freeBytes)
     {
@@ -557,8 +561,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
     }
 
     /// <summary>
-    /// Frees as much disk space as possible now: compacts the changelog to <paramref name="limits"/>, flushes, so that the log can be
-    /// compacted, and compacts files with deleted keys.
+    /// Frees as much disk space as possible. Compacts the changelog to <paramref name="limits"/> and rewrites the files that contain
+    /// deleted keys. Also flushes the table, so that the Raft log can be compacted.
     /// </summary>
     /// <exception cref="StorageException">A write, flush or compaction failed, and the node must stop.</exception>
     public void ReleaseSpace(ChangelogLimits limits)
@@ -586,7 +590,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
     /// <summary>First revision that the changelog has, or that it will have next if it is empty.</summary>
     internal long ChangelogFloor => _changelog.Floor;
 
-    /// <summary>Bytes of changelog ever written, including compacted ones. For the writer's thread.</summary>
+    /// <summary>The total number of bytes ever written to the changelog. Only the table's writer may read this.</summary>
     internal long ChangelogBytesWritten => _changelog.TotalBytes;
 
     /// <summary>Approximate bytes of changelog written after a revision; 0 for the newest one. Thread-safe.</summary>

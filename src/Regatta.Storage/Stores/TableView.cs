@@ -14,7 +14,7 @@ internal abstract class TableView(TableDatabase database) : ITableView
 
     public CancellationToken Ending => database.Ending;
 
-    /// <summary>The native snapshot; 0 = the newest state.</summary>
+    /// <summary>The handle of the RocksDB snapshot, or 0 if this view reads the latest data.</summary>
     internal virtual nint Snapshot => 0;
 
     protected TableDatabase Database => database;

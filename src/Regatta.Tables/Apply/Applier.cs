@@ -11,8 +11,8 @@ using Regatta.Tables.State;
 namespace Regatta.Tables.Apply;
 
 /// <summary>
-/// Applies committed Raft entries to the table, as many as fit into one atomic write. Readers see a batch before its proposers get their
-/// results. Runs on one pool thread at a time, and only while there are entries.
+/// Applies committed Raft entries to the table, in batches that are written atomically. A write becomes visible to readers before its
+/// proposer gets the result. Runs on one thread-pool thread at a time, and only while there are entries to apply.
 /// </summary>
 internal sealed class Applier : IThreadPoolWorkItem
 {
@@ -41,8 +41,8 @@ internal sealed class Applier : IThreadPoolWorkItem
 
     /// <param name="site">The id of this site, which is passed to <see cref="TableMachine"/>.</param>
     /// <param name="needState">
-    /// Called when the staged snapshot that the entry at this index installs is missing on this node and must be fetched. May be called
-    /// repeatedly; must be cheap.
+    /// Called with an entry's index if the entry installs a snapshot that this node must fetch first. Must be cheap, and can be called
+    /// repeatedly.
     /// </param>
     public Applier(EntryLog log, IGroupState state, AppliedProgress progress, ViewRequests views, FailStop failStop, string table,
         Guid site, long maxBytes, Action<long> needState)
@@ -70,8 +70,8 @@ internal sealed class Applier : IThreadPoolWorkItem
     public bool IsStalled { get; private set; }
 
     /// <summary>
-    /// An upper bound on the index of the last entry that installed a snapshot. The table's states before this index are unknown. May be
-    /// read from any thread.
+    /// The index of the last entry that installed a snapshot, or the applied index at startup if none has since. The table's history before
+    /// this index is unknown. Thread-safe.
     /// </summary>
     public long Installed => Volatile.Read(ref _installed);
 
@@ -169,8 +169,8 @@ internal sealed class Applier : IThreadPoolWorkItem
     }
 
     /// <summary>
-    /// Returns the first entry's snapshot installation command, or null if it has none. If a later entry installs a snapshot instead, the
-    /// list is truncated before that entry.
+    /// Returns the first entry's command if it installs a snapshot, and otherwise null. If a later entry installs one instead, truncates
+    /// the list so that the next batch starts with that entry.
     /// </summary>
     private static InstallCommand? FirstInstall(List<StoredEntry> entries)
     {
@@ -244,8 +244,8 @@ internal sealed class Applier : IThreadPoolWorkItem
             entry.Proposal?.Waiters.Applied();
     }
 
-    /// <summary>Writes the revisions that become visible to the trace.</summary>
-    /// <param name="before">The revision that readers see now.</param>
+    /// <summary>Records the newly applied revisions in the group's trace, if tracing is on.</summary>
+    /// <param name="before">The table's revision before the batch was applied.</param>
     private void Trace(long before)
     {
         if (_log.Trace is not { } trace)

@@ -77,14 +77,19 @@ internal sealed class ViewRequests(ITableStore store)
         }
     }
 
-    /// <summary>Opens the requested views after a batch that <see cref="Shorten"/> has limited.</summary>
+    /// <summary>
+    /// Opens a view for each request whose revision the table has reached. Call this after applying a batch that went through
+    /// <see cref="Shorten"/>.
+    /// </summary>
     public void Serve()
     {
         while (TakeDue(store.Applied.Revision) is { } waiter)
             Open(waiter);
     }
 
-    /// <summary>No further entries will be applied. All present and future requests get <paramref name="failure"/>.</summary>
+    /// <summary>
+    /// Fails all pending and future requests with <paramref name="failure"/>. Called when no more entries will be applied.
+    /// </summary>
     public void Fail(Exception failure)
     {
         TaskCompletionSource<ExactView?>[] waiters;

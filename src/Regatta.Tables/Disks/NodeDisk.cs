@@ -7,8 +7,8 @@ public enum DiskLevel : byte
     Normal = 0,
 
     /// <summary>
-    /// Free space is below the low-water mark. The remaining space is reserved for deletes, flushes, compactions, and entries that a
-    /// majority of nodes with more space commits.
+    /// Free space is below the low-water mark. The remaining space is reserved for deletes, flushes and compactions. The node stores other
+    /// writes only while a majority of the site's nodes still has enough space.
     /// </summary>
     Low = 1,
 

@@ -22,7 +22,7 @@ internal sealed class GroupSet
     public GroupSlot RunningSlot(long groupId) =>
         _slots.GetValueOrDefault(groupId) is { Group: not null } slot ? slot : throw NotRunning(groupId);
 
-    /// <summary>Returns a group's slot, perhaps a new one, with its lock held. The caller releases the lock.</summary>
+    /// <summary>Gets or creates a group's slot, and locks it. The caller must release the lock.</summary>
     public async Task<GroupSlot> LockAsync(long groupId, CancellationToken cancellationToken)
     {
         while (true)

@@ -25,7 +25,7 @@ internal sealed class GroupSlot
     /// <summary>The table's storage. It stays open while the group is restarted.</summary>
     public StoredGroupState? State { get; set; }
 
-    /// <summary>Held while this node fetches a snapshot for staging, that is, to store it until a log entry installs it.</summary>
+    /// <summary>Held while this node fetches a snapshot that a Raft entry will install later.</summary>
     public SemaphoreSlim Staging { get; } = new(1);
 
     /// <summary>Held while a snapshot is fetched from the group's leader.</summary>

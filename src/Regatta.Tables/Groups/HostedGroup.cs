@@ -79,9 +79,10 @@ internal sealed class HostedGroup(TableGroup group) : ITableGroup
     public ValueTask DisposeAsync() => _current.DisposeAsync();
 
     /// <summary>
-    /// Stops the group and replaces it by the one that <paramref name="make"/> starts over the same state. Not to be called concurrently.
+    /// Stops the running instance of the group, and calls <paramref name="make"/> to start a new one on the same storage. Calls must not
+    /// overlap.
     /// </summary>
-    /// <param name="failed">Called if no new group could be opened, before the waiting requests fail.</param>
+    /// <param name="failed">Called if the restart fails, before the waiting requests learn of the failure.</param>
     public async Task SwapAsync(Func<Task<TableGroup>> make, Action<Exception> failed)
     {
         TaskCompletionSource swap = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -98,7 +99,7 @@ internal sealed class HostedGroup(TableGroup group) : ITableGroup
             failed(e);
             _swap = null;
             swap.SetException(e);
-            // Observes the exception: there may be no waiters.
+            // Mark the exception as observed, in case nobody awaits the task.
             _ = swap.Task.Exception;
             throw;
         }
@@ -115,7 +116,7 @@ internal sealed class HostedGroup(TableGroup group) : ITableGroup
             }
             catch (TableClosedException) when (_swap is not null || seen != _current)
             {
-                // The group was replaced. The loop continues with the new one, or reports the failure of the old one.
+                // The group is being restarted, so retry on the new instance. If the restart fails, the retry throws.
             }
 
             if (_swap is { } swap)

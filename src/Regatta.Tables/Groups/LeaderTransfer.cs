@@ -5,11 +5,13 @@ using Regatta.Transport;
 namespace Regatta.Tables.Groups;
 
 /// <summary>
-/// Transfers a Raft group's leadership: the leader stops proposing, waits for its pending entries, and asks the target node to start an
-/// election at once. The other nodes vote although they still have a leader. If the target's log is incomplete, it gets no votes and no new
-/// term begins. Queued writes go to the new leader.
+/// Transfers a Raft group's leadership. The leader stops proposing, waits for its pending entries, and asks the target node to start an
+/// election at once. Queued writes then go to the new leader.
 /// </summary>
-/// <remarks>Raft dissertation, section 3.10.</remarks>
+/// <remarks>
+/// The other nodes vote in this election even though their leader is alive. If the target's log is incomplete, it gets no votes and the
+/// term does not change. See the Raft dissertation, section 3.10.
+/// </remarks>
 internal sealed class LeaderTransfer(GroupContext context, IConsensus consensus, long groupId, Batcher batcher)
 {
     private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(20);

@@ -115,9 +115,9 @@ internal sealed partial class TableGroup
                 return new BarrierOutcome(GroupFailure.NoLeader, "This node is not the table's leader.");
             if (!await _consensus.ConfirmLeadershipAsync(deadline.Token).ConfigureAwait(false))
                 return new BarrierOutcome(GroupFailure.NoLeader, "The table has no leader.");
-            // Read the commit index only after confirming leadership: followers can apply an entry while the leader is still syncing it,
-            // and the leader's log counts the entry as committed only after that sync. A leader's commit index also covers all earlier
-            // terms.
+            // Read the commit index after confirming leadership, not before. Followers can apply an entry while the leader is still syncing
+            // it, and until that sync ends the leader's commit index would be too low. The index read here also covers all entries from
+            // earlier terms.
             await _progress.WaitForIndexAsync(_entries.Commit, deadline.Token).ConfigureAwait(false);
             return default;
         }

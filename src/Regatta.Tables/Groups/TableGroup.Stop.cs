@@ -63,10 +63,11 @@ internal sealed partial class TableGroup
         }
     }
 
-    /// <summary>
-    /// Waits until all appended entries are synced, because a follower can stop while some are still being written. If the log were
-    /// reopened without those entries, they would be written after newer ones and be mistaken for part of the log at the next start.
-    /// </summary>
+    /// <summary>Waits until all pending log writes are synced. A follower can still have such writes when it stops.</summary>
+    /// <remarks>
+    /// If the log were reopened first, those stale entries could reach the disk after newer ones. The next start would then mistake them
+    /// for valid entries.
+    /// </remarks>
     private async Task SettleAsync()
     {
         try
@@ -75,7 +76,7 @@ internal sealed partial class TableGroup
         }
         catch (Exception) when (_context.FailStop.Cause is not null)
         {
-            // The node is stopping and does not reopen its log.
+            // The node is stopping after a failure and will not reopen its log, so there is no need to wait.
         }
     }
 
@@ -101,7 +102,7 @@ internal sealed partial class TableGroup
         }
         catch (StorageException e)
         {
-            // No data is lost, because the log has it. But the disk must be checked before the node runs again.
+            // No data is lost, because the writes are still in the Raft log. Report a fatal error anyway, because the disk must be checked.
             _context.FailStop.Trigger($"Flushing table '{_spec.Name}' (group {GroupId}) failed: {e.Message}");
         }
     }

@@ -137,7 +137,8 @@ internal sealed partial class TableGroup : ITableGroup
     internal EntryLog Entries => _entries;
 
     /// <summary>
-    /// Opens the group's log, checks it against the state, and starts the group. Owns the state from then on, even if the start fails.
+    /// Opens the group's log, checks that it matches the table's storage, and starts the group. Takes ownership of the storage, even if the
+    /// start fails.
     /// </summary>
     /// <param name="isCompared">
     /// Whether this node's copy is already known to match a Raft leader's history. See <see cref="HistoryCheck"/>.
@@ -194,7 +195,7 @@ internal sealed partial class TableGroup : ITableGroup
         }
     }
 
-    /// <summary>Fails all waiting calls because the node stops after a failure. No write is acknowledged any more.</summary>
+    /// <summary>Fails all waiting calls when the node is stopping after a fatal error. No more writes are acknowledged.</summary>
     public void Abort(string cause)
     {
         _batcher.Close(GroupFailure.Stopped, $"The node is stopping after a failure; nothing was written. {cause}");
@@ -219,10 +220,10 @@ internal sealed partial class TableGroup : ITableGroup
     /// <summary>Wakes the applier to retry a snapshot installation, because the missing snapshot may have arrived.</summary>
     public void Resume() => _applier.Schedule();
 
-    /// <summary>Flushes and compacts the log if due, and checks that the group works. See GroupMaintenance.</summary>
+    /// <summary>Runs periodic maintenance: flushes the table and compacts its log if needed, and checks the group's health.</summary>
     public Task MaintainAsync() => MaintainAsync(flush: _spec.FlushesAtOnce && !_context.Members.IsAlone);
 
-    /// <summary>Flushes and compacts the log now, to free memory.</summary>
+    /// <summary>Flushes the table now to free memory, then compacts its log.</summary>
     public Task FlushAsync() => MaintainAsync(flush: true);
 
     /// <summary>Flushes, and deletes all applied entries from the log. A node that lacks them will need a snapshot.</summary>
@@ -283,8 +284,8 @@ internal sealed partial class TableGroup : ITableGroup
     private async Task StartAsync()
     {
         long last = _entries.Last;
-        // A single member leads at once, so its whole log is committed. Reads must show everything that was acknowledged before the
-        // restart. With several members only a leader knows the commit index.
+        // The only member of a group becomes leader at once, which commits its whole log. Wait until the log is applied, so that reads see
+        // all writes acknowledged before the restart. In a larger group, the commit index is not known until there is a leader.
         if (await _consensus.StartAsync(_stopToken).ConfigureAwait(false))
             await AppliedAsync(last).ConfigureAwait(false);
         LogStarted(_spec.Name, GroupId, Term, _progress.Index, last);
@@ -302,7 +303,9 @@ internal sealed partial class TableGroup : ITableGroup
         }
     }
 
-    /// <summary>Detects a failed consensus. Callers get an error instead of waiting for ever, and the status reports the fault.</summary>
+    /// <summary>
+    /// Checks whether the Raft instance has failed. If so, records the fault and fails pending writes, which would otherwise wait forever.
+    /// </summary>
     private void Supervise()
     {
         if (_fault is not null || _consensus.FindFault() is not { } found)

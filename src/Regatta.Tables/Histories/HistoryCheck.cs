@@ -69,7 +69,7 @@ internal sealed partial class HistoryCheck(
     /// <exception cref="OperationCanceledException">The call was cancelled before the state was confirmed.</exception>
     public async ValueTask ConfirmAsync(CancellationToken cancellationToken)
     {
-        // Confirm the state up to the current applied index, which is the least that a subsequent read will see.
+        // The caller's read will see everything applied so far, so the check must cover the current applied index.
         long index = store.Applied.Index;
         while (!IsConfirmed(index))
         {
@@ -82,8 +82,8 @@ internal sealed partial class HistoryCheck(
     public bool Refuses(long leader, long term)
     {
         Comparison? last = _last;
-        // Nodes restored from backups can elect a second leader in the same term. The last check says nothing about that leader's entries,
-        // so discard its result.
+        // After nodes are restored from backups, one term can have two leaders. A successful check against the first says nothing about the
+        // second, so discard the result.
         if (last is { IsSame: true } && last.Leader != leader && last.Term == term)
             _last = null;
         return last is { IsSame: false } && last.Leader == leader && last.Term == term && last.Connection == Connection(leader);
@@ -120,7 +120,7 @@ internal sealed partial class HistoryCheck(
         }
         catch (Exception e) when (e is OperationCanceledException or TableClosedException or ObjectDisposedException)
         {
-            // The next tick asks the leader again, or the group has stopped.
+            // The check timed out or the group has stopped. After a timeout, the next tick tries again.
         }
         finally
         {
@@ -135,7 +135,7 @@ internal sealed partial class HistoryCheck(
         long term = entries.Term;
         long leader = leaderNodeId();
         object? connection = Connection(leader);
-        // Entries after the index "received" come from this leader and need no check. A leader change invalidates the whole result.
+        // Remember where our log ended at the first check against this leader. Later entries come from that leader, so they need no check.
         long received = Present() is { IsSame: true } before ? before.Received : entries.Last;
         Comparison same = new(leader, connection, term, applied.Index, received, IsSame: true);
         if (leads())
@@ -172,8 +172,8 @@ internal sealed partial class HistoryCheck(
 
     private void OnSame(Comparison same)
     {
-        // Keep an earlier "different" result: copies with equal content can still differ in log entries that carry no commands. Only a
-        // snapshot from the leader, or a new leader, clears that result.
+        // A match does not override an earlier mismatch with the same leader: the tables can be equal while the logs differ in entries
+        // without commands. Only a snapshot or a new leader clears a mismatch.
         if (same.Connection is not null && Present() is { IsSame: false })
             return;
         _last = same;
@@ -199,8 +199,8 @@ internal sealed partial class HistoryCheck(
     private partial void LogDifferent(string table, long group, long leader);
 
     /// <summary>
-    /// The result of one check whether this node's copy of the table (its applied index, revision and hash of all changes) matches the Raft
-    /// leader's history. Valid only while the leader, the connection and the term stay the same.
+    /// The result of comparing this node's copy of the table with the Raft leader's history. It is valid only while the leader, the
+    /// connection and the term stay the same.
     /// </summary>
     /// <param name="Leader">The leader's node id.</param>
     /// <param name="Connection">The connection to the leader at the time; null if this node was the leader.</param>

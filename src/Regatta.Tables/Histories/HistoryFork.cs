@@ -11,7 +11,7 @@ internal static class HistoryFork
 {
     /// <param name="own">This node's copy of the table, which must not change during the search.</param>
     /// <param name="other">The node whose copy differs from this node's.</param>
-    /// <returns>The first revision that is known to differ; one above this node's revision if none is.</returns>
+    /// <returns>The first revision that is known to differ. If no difference is found, this node's revision plus 1.</returns>
     /// <exception cref="IOException">The other node cannot be reached.</exception>
     /// <exception cref="OperationCanceledException">The other node did not answer in time.</exception>
     public static async Task<long> FindAsync(ITableReader own, long group, IPeer other, CancellationToken cancellationToken)

@@ -8,7 +8,9 @@ namespace Regatta.Tables.Histories;
 /// A position in a table's history that one node sends to another to detect divergence: applied index, revision and chain hash (the hash of
 /// all changes up to that revision).
 /// </summary>
-/// <param name="Term">The sender's Raft term. 0: compare only the hash; the receiver then need not be the leader.</param>
+/// <param name="Term">
+/// The sender's Raft term. If it is 0, only the hash is compared, and the receiver does not have to be the leader.
+/// </param>
 /// <param name="Index">Raft index of the last entry applied.</param>
 internal readonly record struct HistoryPoint(long Term, long Index, long Revision, ChainHash Chain)
 {

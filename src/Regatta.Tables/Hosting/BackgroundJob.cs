@@ -40,7 +40,7 @@ internal sealed partial class BackgroundJob : IAsyncDisposable
         }
     }
 
-    /// <summary>Cancels the present run and waits for it. No further one begins.</summary>
+    /// <summary>Stops the job permanently. Cancels any run in progress and waits for it to end.</summary>
     public async ValueTask DisposeAsync()
     {
         Task running;

@@ -6,8 +6,8 @@ using Regatta.Tables.State;
 namespace Regatta.Tables.Hosting;
 
 /// <summary>
-/// Periodically measures free disk space and reports it to the other nodes. While space is low, transfers this node's Raft leaderships to
-/// other nodes and makes the Raft log store release unused space. Table storage does so by itself, see <see cref="StoredGroupState"/>.
+/// Periodically measures free disk space and reports it to the other nodes. While space is low, it moves Raft leaderships away from this
+/// node and frees unused space in the Raft log. Tables free their own space in <see cref="StoredGroupState"/>.
 /// </summary>
 internal sealed partial class DiskSpaceWatch : IAsyncDisposable
 {
@@ -21,7 +21,7 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
     private readonly BackgroundJob _move;
     private readonly BackgroundJob _release;
 
-    /// <summary>Number of group commits when the log last released disk space.</summary>
+    /// <summary>The value of the Raft log's write counter, <c>GroupCommits</c>, when the log last freed disk space.</summary>
     private long _releasedAt;
 
     /// <param name="interval">The time between two measurements of free space while tables are being written.</param>

@@ -266,8 +266,8 @@ public sealed class GroupHost : IGroupHost
         if (Context.Log.BackgroundError() is { } error)
             Context.FailStop.Trigger(error);
         Maintenance.Tick();
-        // Poll for membership changes, because a follower can receive a new node list without a commit event. The list exists only if the
-        // site's nodes have ever been changed.
+        // Poll for membership changes, because a follower can receive one without an event being raised. Skip this if the site's membership
+        // has never changed.
         if (Membership.Catalogue?.Entries.NewestMembers is not null)
             _members?.Schedule();
         await _disks.ReportAsync().ConfigureAwait(false);

@@ -20,16 +20,16 @@ public sealed record GroupHostOptions
     /// <summary>How this node connects to the other nodes of its site. Null for a single-node site.</summary>
     public SiteOptions? Site { get; init; }
 
-    /// <summary>Maximum bytes per second of snapshots that this node sends, to its site and to follower sites; 0: unlimited.</summary>
+    /// <summary>The rate limit for sending snapshots, both within this site and to follower sites. 0 means no limit.</summary>
     public long SnapshotBytesPerSecond { get; init; }
 
-    /// <summary>Directory for traces of all groups, see <see cref="GroupTrace"/>; null: no traces.</summary>
+    /// <summary>The directory to which each group writes its <see cref="GroupTrace"/>, or null to turn tracing off.</summary>
     public string? TracePath { get; init; }
 
     /// <summary>Receives status messages that say what the node is waiting for during startup.</summary>
     public StartProgress Progress { get; init; } = new();
 
-    /// <summary>Low-water mark: with fewer free bytes on the data directory's disk only deletes are accepted; 0: no check.</summary>
+    /// <summary>The minimum free space on the data directory's disk. Below it, only deletes are accepted. 0 turns the check off.</summary>
     public long LowWaterBytes { get; init; } = 256L << 20;
 
     /// <summary>
@@ -41,6 +41,6 @@ public sealed record GroupHostOptions
     /// <summary>How often the limit on unflushed writes (<see cref="StorageOptions.WriteBufferBytes"/>) is checked.</summary>
     public TimeSpan MemoryInterval { get; init; } = TimeSpan.FromMilliseconds(250);
 
-    /// <summary>How often a group that was written lately is checked: for flushes, compaction, and failures.</summary>
+    /// <summary>How often a group with recent writes is checked for failures, and flushed or compacted if needed.</summary>
     public TimeSpan MaintenanceInterval { get; init; } = TimeSpan.FromSeconds(1);
 }

@@ -103,9 +103,8 @@ internal sealed partial class GroupLifecycle(
 
     /// <inheritdoc cref="IGroupHost.DropAsync"/>
     /// <remarks>
-    /// Deletes the log first (one synced write), then the state's directory (one rename). A crash in between leaves a state without a log,
-    /// which can never be opened: a state with applied entries is refused without its log. In the reverse order, a log that was never
-    /// compacted would recreate the deleted table.
+    /// The Raft log is deleted before the table's database, and each step is atomic. A crash in between is safe, because a database with
+    /// applied entries cannot be opened without its log. In the reverse order, replaying a leftover log could bring the deleted table back.
     /// </remarks>
     public async ValueTask DropAsync(long groupId, CancellationToken cancellationToken)
     {
@@ -158,10 +157,10 @@ internal sealed partial class GroupLifecycle(
     }
 
     /// <summary>
-    /// Stops the group, runs <paramref name="change"/>, and starts the group again, also if the change has failed. Reads continue
-    /// meanwhile. Does nothing if the group was dropped.
+    /// Stops the group, runs <paramref name="change"/>, and restarts the group even if the change fails. Reads continue meanwhile. Does
+    /// nothing if the group was dropped.
     /// </summary>
-    /// <param name="change">Receives the stopped group. Returns whether its state is known to be part of a leader's history.</param>
+    /// <param name="change">Modifies the stopped group. Returns true if the resulting data is known to match a leader's history.</param>
     public async Task RestartAsync(GroupSlot slot, Func<TableGroup, bool> change)
     {
         Exception? refused = null;
@@ -201,7 +200,7 @@ internal sealed partial class GroupLifecycle(
             ExceptionDispatchInfo.Throw(refused);
     }
 
-    /// <summary>Restarts a group whose consensus has failed in the background. Its state is intact.</summary>
+    /// <summary>Restarts a group whose Raft instance has failed. The table's data is intact and is reused.</summary>
     public async Task RestartBrokenAsync(GroupSlot slot)
     {
         try

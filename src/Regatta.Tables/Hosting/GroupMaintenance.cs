@@ -13,8 +13,8 @@ namespace Regatta.Tables.Hosting;
 internal sealed class GroupMaintenance : IAsyncDisposable
 {
     /// <summary>
-    /// How long a group gets frequent maintenance after a write. Long enough for RocksDB's compactions, and for the changelog to record a
-    /// timestamp for the revision, which takes up to a minute.
+    /// How long a group gets frequent maintenance after a write. This allows time for RocksDB to compact, and for the changelog to
+    /// timestamp the write, which it does at most once a minute.
     /// </summary>
     private static readonly TimeSpan DirtyTime = TimeSpan.FromSeconds(62);
 
@@ -109,7 +109,8 @@ internal sealed class GroupMaintenance : IAsyncDisposable
             await MaintainAsync(dirty.Key).ConfigureAwait(false);
             long now = _context.Time.GetTimestamp();
             TableGroup? group = _groups.Find(dirty.Key);
-            // TryRemove also compares the timestamp, so a group that was marked dirty again in the meantime stays dirty.
+            // Stop visiting the group once it is idle. If a write has just renewed its timestamp, TryRemove finds no match and the group
+            // stays.
             if (group?.CheckHistory(now) == true)
                 _histories.Schedule();
             else if (group is null || (now >= dirty.Value && !group.AwaitsSnapshot))

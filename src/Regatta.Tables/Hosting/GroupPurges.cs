@@ -7,8 +7,8 @@ using Regatta.Tables.Snapshots;
 namespace Regatta.Tables.Hosting;
 
 /// <summary>
-/// Erases old revisions from a table's database, then from its snapshots, then from its Raft log. In this order, a snapshot taken after the
-/// first step cannot contain the erased data.
+/// Erases old revisions from a table's database, its snapshots and its Raft log, in that order. The database comes first, so that snapshots
+/// taken during the later steps cannot contain the erased data.
 /// </summary>
 internal sealed class GroupPurges(
     NodeDirectory directory, GroupContext context, GroupSet groups, SnapshotSource served, SnapshotCatchUp catchUp) : IGroupPurges
@@ -36,7 +36,7 @@ internal sealed class GroupPurges(
     public async Task<string?> PurgeAsync(long groupId, long through, CancellationToken cancellationToken)
     {
         GroupSlot slot = groups.RunningSlot(groupId);
-        // Use the same store for all steps, so that a snapshot that replaces it in the meantime is not marked as purged.
+        // Use one store for all steps. If a snapshot replaces the store meanwhile, the new store must not be marked as purged.
         TableStore store = slot.State!.Current;
         if (store.Revision < through)
             return $"the table has not reached revision {through}";

@@ -14,8 +14,8 @@ namespace Regatta.Tables.Hosting;
 public interface IGroupHost : IAsyncDisposable
 {
     /// <summary>
-    /// Raised with a group's id after its <see cref="ITableGroup.LeaderNodeId"/> may have changed, and after it was started or restarted.
-    /// Handlers run on the consensus thread: they must only set a signal.
+    /// Raised with a group's id when the group starts or restarts, and whenever its <see cref="ITableGroup.LeaderNodeId"/> might have
+    /// changed. Handlers run on the Raft thread, so they must do no more than signal another thread.
     /// </summary>
     event Action<long>? LeaderChanged;
 
@@ -70,13 +70,15 @@ public interface IGroupHost : IAsyncDisposable
     ValueTask<ITableGroup> StartAsync(GroupSpec spec, CancellationToken cancellationToken);
 
     /// <summary>
-    /// Whether this node's data for the group is fit to serve while there is no leader to check it against. The data must not be empty,
-    /// come from a copied data directory, or be known to have diverged. It can be older than what the node served before a crash.
+    /// Whether this node can serve its copy of a table without first checking it against a leader's. False if the copy is empty, comes from
+    /// a copied data directory, or is known to have diverged. Even a usable copy can be older than what the node served before a crash.
     /// </summary>
     /// <param name="withWholeLog">If true, the flushed data must also include every command in this node's Raft log.</param>
     bool HasUsableState(long groupId, bool withWholeLog);
 
-    /// <summary>Whether this node began with an empty disk, and cannot start the group until it has fetched it from a leader.</summary>
+    /// <summary>
+    /// Whether this node must fetch the group's data from a leader before starting the group, because its disk was empty.
+    /// </summary>
     bool MustFetch(long groupId);
 
     bool TryGet(long groupId, [NotNullWhen(true)] out ITableGroup? group);
@@ -103,12 +105,17 @@ public interface IGroupHost : IAsyncDisposable
     Task<InstallCommand> StageAsync(
         long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken);
 
-    /// <summary>Builds the files of a table from its content, for <see cref="StageAsync"/>. The caller disposes them.</summary>
+    /// <summary>
+    /// Builds a table's files from records, so that <see cref="StageAsync"/> can fetch them as a snapshot. The caller must dispose the
+    /// result.
+    /// </summary>
     /// <param name="revision">
     /// The new table's revision: at least 1, and no lower than any record's. The table's history begins after this revision.
     /// </param>
-    /// <param name="epoch">The site epoch (the period of one leader site) to record in the new table.</param>
-    /// <param name="pages">The records in any order. A key without a lease may be repeated; its last record counts.</param>
+    /// <param name="epoch">The leader site's epoch, which is recorded in the new table.</param>
+    /// <param name="pages">
+    /// The records, in any order. A key without a lease can appear more than once, in which case its last record wins.
+    /// </param>
     /// <exception cref="IOException">Disk space is low.</exception>
     /// <exception cref="StorageException">The disk cannot be written.</exception>
     Task<ITableFiles> BuildAsync(
@@ -116,7 +123,8 @@ public interface IGroupHost : IAsyncDisposable
         CancellationToken cancellationToken);
 
     /// <summary>
-    /// Copies a table's files at its current revision. The copy uses hard links, so it costs only the space that compaction would free.
+    /// Copies a table's files at its current revision. The copy uses hard links, so it takes no extra space until compaction replaces the
+    /// original files.
     /// </summary>
     /// <param name="leastRevision">The minimum revision of the copy. The group must have applied this revision already.</param>
     /// <exception cref="IOException">Too many copies are in progress on this node, or its disk failed.</exception>
@@ -134,11 +142,11 @@ public interface IGroupHost : IAsyncDisposable
         Guid asker, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken);
 
     /// <summary>
-    /// Moves a group's state and log to the quarantine directory, and stops the group if it runs. Nothing is deleted, and the group id is
-    /// free again. Can be repeated after a crash.
+    /// Stops a group and moves its database and log to the quarantine directory. No data is deleted, and the group id becomes available
+    /// again. Safe to repeat after a crash.
     /// </summary>
     /// <param name="epoch">
-    /// If the table is quarantined because a new leader site lacks it, the number of that leader site's epoch; otherwise 0. See
+    /// The new leader site's epoch, if the table is quarantined because that site does not have it. Otherwise 0. See
     /// <see cref="ReplacedHistory.Epoch"/>.
     /// </param>
     /// <returns>The directory that contains the group now.</returns>

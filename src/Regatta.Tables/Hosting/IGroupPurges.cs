@@ -10,8 +10,8 @@ public interface IGroupPurges
     IEnumerable<string> Quarantined { get; }
 
     /// <summary>
-    /// The revision up to which a running group's history is purged. Null if it was never purged, or not since a snapshot replaced its
-    /// data.
+    /// Returns the revision up to which a running group's history has been purged, or null if it has not been purged. Installing a snapshot
+    /// resets this to null.
     /// </summary>
     long? PurgedThrough(long groupId);
 
@@ -28,8 +28,10 @@ public interface IGroupPurges
     /// <exception cref="Core.TableClosedException">The group does not run, or its state was replaced.</exception>
     Task<string?> PurgeAsync(long groupId, long through, CancellationToken cancellationToken);
 
-    /// <summary>Removes what <see cref="IGroupHost.DropAsync"/> has left in the files of the Raft log and in snapshots.</summary>
+    /// <summary>
+    /// Purges the data of deleted groups that remains in Raft log files and snapshots after <see cref="IGroupHost.DropAsync"/>.
+    /// </summary>
     /// <param name="deleted">All groups that were ever deleted and are no longer <see cref="IGroupHost.OnDisk"/>.</param>
-    /// <returns>Null if the purge is done, otherwise what blocks it, as for <see cref="PurgeAsync"/>.</returns>
+    /// <returns>Null if the purge is done. Otherwise a description of what blocks it; call again later.</returns>
     Task<string?> PurgeDeletedAsync(IReadOnlySet<long> deleted, CancellationToken cancellationToken);
 }

@@ -10,8 +10,8 @@ internal sealed class LeadershipMover(SiteDisks disks, GroupSet groups, TimeProv
     private const int Parallelism = 8;
 
     /// <summary>
-    /// The minimum time between two transfers of the same group. A transfer can fail, or the leadership can come back because no other node
-    /// can reach the leader site.
+    /// The minimum time between two leadership transfers of the same group. This prevents constant retries when transfers fail, or when the
+    /// leadership keeps returning because only this node can reach the leader site.
     /// </summary>
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(20);
 

@@ -13,7 +13,8 @@ namespace Regatta.Tables.Hosting;
 internal sealed class MemtableFlusher(StorageEnvironment environment, GroupSet groups)
 {
     /// <summary>
-    /// The smallest memtable size worth flushing. Smaller flushes free almost nothing, because an active table keeps minimal buffers.
+    /// The smallest memtable size worth flushing. A smaller flush frees almost nothing, because an active table always needs some buffer
+    /// memory.
     /// </summary>
     private const long LeastBytes = 128 << 10;
 
@@ -31,7 +32,7 @@ internal sealed class MemtableFlusher(StorageEnvironment environment, GroupSet g
     /// Flushes tables until the memtables are within their limit. Call this a few times per second while tables are being written.
     /// Concurrent callers share one pass.
     /// </summary>
-    /// <returns>True: the memtables are still above their limit.</returns>
+    /// <returns>True if the memtables are still above their limit.</returns>
     public Task<bool> RunAsync()
     {
         if (IsWithinBound)

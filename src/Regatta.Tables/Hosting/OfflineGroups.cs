@@ -16,8 +16,8 @@ namespace Regatta.Tables.Hosting;
 public sealed class OfflineGroups : IDisposable
 {
     /// <summary>
-    /// Stands in for the node's changelog limits, which are unknown offline. With the shortest limit, applied changes save every old value
-    /// that a read at an earlier revision could need.
+    /// The changelog limits to assume, because the node's real limits are unknown offline. The shortest retention is the safe choice: it
+    /// makes writes save the values that they replace, which reads at past revisions need.
     /// </summary>
     private static readonly ChangelogLimits Shortest = new(Revisions: 1, null, null);
 
@@ -41,8 +41,8 @@ public sealed class OfflineGroups : IDisposable
     /// then default to the site's founding nodes. Can be repeated after a crash.
     /// </summary>
     /// <remarks>
-    /// All entries are applied, because this node cannot know which of them were committed and acknowledged. Change the directory's site id
-    /// only after this call: that id decides whether a client's write takes effect when it is applied.
+    /// Every entry is applied, because this node cannot know which ones were committed and acknowledged. Do not change the data directory's
+    /// site id before this call, because the outcome of applying a client's write depends on that id.
     /// </remarks>
     /// <returns>The table's applied state, or null if this node never had the table.</returns>
     /// <exception cref="InvalidDataException">The log is damaged, or an entry could not be applied.</exception>
@@ -121,7 +121,7 @@ public sealed class OfflineGroups : IDisposable
         _failStop.Dispose();
     }
 
-    /// <returns>False: an entry installs a snapshot that this node does not have.</returns>
+    /// <returns>False if applying stopped at an entry that installs a snapshot which this node does not have.</returns>
     private async Task<bool> ApplyAllAsync(GroupSpec spec, StoredGroupState state)
     {
         AppliedState applied = state.Store.Applied;

@@ -72,8 +72,8 @@ internal sealed partial class SnapshotCatchUp(
                     _ =>
                     {
                         SnapshotInstall.Run(slot.State!, context.Log, fetched, replaced: null);
-                        // Only a snapshot from the leader is known to match the leader's history. With id 0, it may have come from any
-                        // node.
+                        // Report whether the new data is known to match the leader's history. That is so only if the snapshot came from the
+                        // leader.
                         return need.LeaderNodeId != 0;
                     }).ConfigureAwait(false);
                 LogCaughtUp(need.GroupId, fetched.Applied.Index, need.LeaderNodeId);
@@ -96,11 +96,11 @@ internal sealed partial class SnapshotCatchUp(
         }
     }
 
-    /// <summary>
-    /// Decides how recent the snapshot that replaces a diverged copy must be. It must contain the entries that this node has acknowledged,
-    /// because they may have been committed. After BarrierTimeout any snapshot is accepted, because a leader that has no quorum without
-    /// this node would never commit them.
-    /// </summary>
+    /// <summary>Chooses the minimum index of the snapshot that will replace a diverged copy.</summary>
+    /// <remarks>
+    /// The snapshot should contain all entries that this node has acknowledged, because they might be committed. But a leader that needs
+    /// this node for a quorum might never commit them. So after <c>BarrierTimeout</c>, any snapshot is accepted.
+    /// </remarks>
     private SnapshotNeed BeginOtherHistory(GroupSlot slot, SnapshotNeed need)
     {
         // Delete the files of an earlier fetch, because they may contain the diverged history.

@@ -27,7 +27,7 @@ internal sealed class SnapshotFetches(GroupContext context, int limit) : IDispos
     }
 
     /// <summary>
-    /// After a failed sync the node must stop. A retry would find complete files and sync them without an error, although data may be lost.
+    /// Stops the node if a fetch failed on an fsync. Retrying is unsafe, because a second fsync can succeed even though data was lost.
     /// </summary>
     public void StopIfUnsynced(Exception cause)
     {

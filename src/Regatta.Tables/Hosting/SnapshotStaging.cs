@@ -16,10 +16,13 @@ using Regatta.Transport;
 namespace Regatta.Tables.Hosting;
 
 /// <summary>
-/// Stages a snapshot of another site (stores it on disk without using it yet): fetches it to this node, then copies it to a majority of the
-/// site. Only then may its installation be proposed. A node that has confirmed a staged snapshot keeps it until its table has reached that
-/// revision. Thread-safe.
+/// Prepares a snapshot from another site for installation, which is called staging. Fetches the snapshot to this node, then copies it to a
+/// majority of the site's nodes. Thread-safe.
 /// </summary>
+/// <remarks>
+/// The installation must not be proposed before that. Once a node confirms that it has the snapshot, it keeps it until its table reaches
+/// the snapshot's revision.
+/// </remarks>
 internal sealed partial class SnapshotStaging(
     NodeDirectory directory, StorageEnvironment environment, GroupContext context, GroupSet groups, SnapshotFetches fetches,
     CancellationToken stopping)
@@ -176,9 +179,9 @@ internal sealed partial class SnapshotStaging(
     }
 
     /// <summary>
-    /// Checks that a snapshot from another site can be opened and matches its manifest, using a hard-linked copy. A committed installation
-    /// that cannot be applied would stop every node, and do so again after each restart.
+    /// Checks that a snapshot from another site can be opened and matches its manifest. The check uses a hard-linked copy.
     /// </summary>
+    /// <remarks>If the installation of a bad snapshot were committed, every node would fail on that entry, even after a restart.</remarks>
     private void Verify(FetchedSnapshot fetched)
     {
         string copy = Path.Combine(directory.ScratchPath, $"try{fetched.Group}");
@@ -212,7 +215,7 @@ internal sealed partial class SnapshotStaging(
             TableStore.Rename(copy, incarnation, environment);
             Directory.Delete(fetched.Paths.State, recursive: true);
             using TableStore store = TableStore.Open(copy, incarnation, environment);
-            // Every node gets these files, and a damaged one would stop them all.
+            // Verify the files before they are distributed, because a damaged file would stop every node.
             store.Verify();
             store.Checkpoint(fetched.Paths.State);
         }

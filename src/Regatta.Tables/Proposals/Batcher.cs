@@ -144,7 +144,7 @@ internal sealed class Batcher : IThreadPoolWorkItem
         proposal.Complete(untouched ? Taken() : Unknown());
     }
 
-    /// <summary>Completes the callers that have no outcome yet, with their result or the failure.</summary>
+    /// <summary>Completes each proposal that is still pending, either with its own result or with the given failure.</summary>
     public void Settle(ReadOnlySpan<Proposal> callers, GroupFailure failure, string? reason)
     {
         List<Proposal> due = new(callers.Length);
@@ -216,7 +216,9 @@ internal sealed class Batcher : IThreadPoolWorkItem
         Settle(room, failure, reason);
     }
 
-    /// <summary>After <see cref="Close"/> or <see cref="Hold"/>: completes when all proposed entries have their outcome.</summary>
+    /// <summary>
+    /// Waits until all proposed entries have been applied or have failed. Call <see cref="Close"/> or <see cref="Hold"/> first.
+    /// </summary>
     public async Task DrainAsync()
     {
         Task made = Task.CompletedTask;
@@ -348,7 +350,9 @@ internal sealed class Batcher : IThreadPoolWorkItem
         _waitingBytes -= proposal.Bytes;
     }
 
-    /// <summary>Call with the lock held. Removes cancelled proposals, which would otherwise fill the queue while the log hangs.</summary>
+    /// <summary>
+    /// Removes cancelled proposals from the queue, so that they do not pile up while the log is stalled. The caller must hold the lock.
+    /// </summary>
     private void ForgetCancelled()
     {
         Proposal[] live = [.. _queue.Where(static proposal => proposal.Stage == ProposalStage.Waiting)];

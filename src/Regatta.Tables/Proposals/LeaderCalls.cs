@@ -24,7 +24,8 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
     /// <summary>Why the last attempt failed.</summary>
     private volatile string _lastFailure = "No leader is known.";
 
-    /// <param name="leads">Returns whether this node is the leader now; then the caller serves the request itself.</param>
+    /// <summary>Forwards a write to the leader.</summary>
+    /// <param name="leads">Returns whether this node has become the leader, in which case the caller must propose the write itself.</param>
     /// <returns>
     /// The write's outcome, or null if this node is the leader. A successful write is already visible on this node, unless the caller's
     /// deadline passed first.
@@ -56,9 +57,8 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
         }
     }
 
-    /// <returns>
-    /// Null if this node is the leader. Otherwise this node has applied everything that was committed when the call started.
-    /// </returns>
+    /// <summary>Gets a read index from the leader, and waits until this node has applied it.</summary>
+    /// <returns>A successful outcome, or null if this node is the leader itself.</returns>
     public async Task<BarrierOutcome?> ReadIndexAsync(Func<bool> leads, CancellationToken cancellationToken)
     {
         while (!leads())
@@ -80,9 +80,11 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
         + $"nothing was written, try again. {_lastFailure}";
 
     /// <summary>
-    /// Returns the leader to forward to, or null if there is none or it has been silent for half an election timeout. A write that is held
-    /// back from an unresponsive leader can go to the next one, instead of ending with an unknown outcome.
+    /// Returns the leader to forward to. Returns null if there is none, or if it has been silent for half an election timeout.
     /// </summary>
+    /// <remarks>
+    /// A write sent to an unresponsive leader would end with an unknown outcome, whereas an unsent write can safely go to the next leader.
+    /// </remarks>
     private IPeer? Leader()
     {
         long id = leaderNodeId();

@@ -14,15 +14,17 @@ namespace Regatta.Tables.Proposals;
 /// </param>
 internal sealed class Linger(TimeProvider time, Action over)
 {
-    /// <summary>Entries are not delayed with more concurrent writers than this, because an entry's fixed cost is then negligible.</summary>
+    /// <summary>
+    /// The maximum number of concurrent writers for which an entry is delayed. With more writers, batches are large enough anyway.
+    /// </summary>
     private const int MostCallers = 8;
 
     /// <summary>The number of entries that are proposed without a delay after delays have timed out too often.</summary>
     private const int Pause = 64;
 
     /// <summary>
-    /// A delay that collects all expected writes earns one credit, up to this limit; a timeout costs two. So entries keep being delayed as
-    /// long as fewer than a third of the delays time out.
+    /// The cap on the score that decides whether delaying entries pays off. The score rises by 1 when all expected writes arrive in time,
+    /// and falls by 2 on a timeout. Delaying therefore continues while fewer than a third of the delays time out.
     /// </summary>
     private const int MostCredit = 4;
     private const int CostInVain = 2;
@@ -44,8 +46,8 @@ internal sealed class Linger(TimeProvider time, Action over)
 
     /// <summary>Decides whether to delay the next entry. Called when the previous entry is committed.</summary>
     /// <param name="callers">The number of pending writes: those in the committed entry plus those queued for the next one.</param>
-    /// <param name="waiting">Writes that wait for the next entry.</param>
-    /// <returns>Whether the next entry waits, until <see cref="IsComplete"/> or the time limit.</returns>
+    /// <param name="waiting">The number of writes queued for the next entry.</param>
+    /// <returns>True if the next entry must wait until <see cref="IsComplete"/> returns true or the delay expires.</returns>
     public bool Begin(int callers, int waiting)
     {
         if (callers is < 2 or > MostCallers || waiting >= callers || time.GetElapsedTime(_entryBegan) < ShortestCommit)

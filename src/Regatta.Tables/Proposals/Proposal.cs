@@ -50,7 +50,9 @@ internal sealed class Proposal : IValueTaskSource<ProposalOutcome>
     /// </summary>
     public bool CancelRequested { get; set; }
 
-    /// <summary>Set while the entry is applied; shown to the caller when the write has succeeded.</summary>
+    /// <summary>
+    /// The command's result. It is set while the entry is being applied, and returned to the caller only once the write has succeeded.
+    /// </summary>
     public CommandResult? Result { get; set; }
 
     public ValueTask<ProposalOutcome> Outcome => new(this, _completion.Version);

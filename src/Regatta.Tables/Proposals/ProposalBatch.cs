@@ -30,7 +30,8 @@ internal sealed class ProposalBatch(Batcher owner, Proposal[] callers) : IPropos
     public void Fail(GroupFailure failure, string reason) => Settle(failure, reason);
 
     /// <summary>
-    /// Completes the proposals on the first call only, because they are pooled and may belong to other callers afterwards.
+    /// Completes the proposals. Repeated calls leave them alone, because completed proposals return to a pool and might already be in use
+    /// again.
     /// </summary>
     private void Settle(GroupFailure failure, string? reason)
     {

@@ -3,16 +3,20 @@ using Regatta.Core;
 namespace Regatta.Tables.Proposals;
 
 /// <summary>
-/// Keeps a table's revision from outrunning the <see cref="RevisionClock"/>, which derives a revision from the time of day. A table near or
-/// ahead of that clock, as after a recovery made its revision jump, is limited to half the clock's rate. Other tables never wait. Not
-/// thread-safe: only the current run of the table's <see cref="Batcher"/> uses it.
+/// Throttles writes so that a table's revision does not outrun the <see cref="RevisionClock"/>, which converts the current time to a
+/// revision number.
 /// </summary>
+/// <remarks>
+/// Only a table whose revision is near or above the clock's value is throttled, for example after a recovery made the revision jump. Its
+/// revision then grows at most half as fast as the clock. Not thread-safe: only the table's <see cref="Batcher"/> uses it, one run at a
+/// time.
+/// </remarks>
 /// <param name="revision">The table's applied revision.</param>
 /// <param name="over">Called without locks when a delay has passed.</param>
 internal sealed class RevisionPace(TimeProvider time, Func<long> revision, Action over)
 {
     /// <summary>
-    /// Delays accumulate up to this length before an entry has to wait, because timers are too coarse to delay each small entry.
+    /// How far writes can run ahead of the rate limit before they must wait. Timers are too coarse to delay each small entry separately.
     /// </summary>
     private static readonly TimeSpan Burst = TimeSpan.FromMilliseconds(10);
 

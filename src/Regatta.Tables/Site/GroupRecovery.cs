@@ -15,11 +15,11 @@ namespace Regatta.Tables.Site;
 /// snapshot from the leader before it takes part again, so that it cannot vote twice in a term or lose a committed entry.
 /// </summary>
 /// <remarks>
-/// The node first asks all other nodes for their terms, because any of them may be a candidate that it voted for. The snapshot must come
-/// from a confirmed leader of at least the highest term, and contain all that this leader has applied. The node then records a vote for
-/// that leader. See docs/design/decisions/0007.
+/// The node first asks every other node for its term, because it might have voted for any of them. It then finds a confirmed leader whose
+/// term is at least as high as all the answers. Finally, it fetches a snapshot of everything that this leader has applied, and records a
+/// vote for this leader. See docs/design/decisions/0007.
 /// </remarks>
-/// <param name="meet">Connects to the nodes in the given node lists, which other nodes have reported.</param>
+/// <param name="meet">Connects to the nodes that peers have reported as members of the site.</param>
 internal sealed partial class GroupRecovery(
     NodeDirectory directory, RaftLogStore log, SiteMembers members, GroupOptions options, StartProgress progress,
     Func<NodeList[], CancellationToken, Task> meet, TimeProvider time,
@@ -74,7 +74,8 @@ internal sealed partial class GroupRecovery(
     /// <returns>Null if the group was recovered; otherwise a description of what the recovery is waiting for.</returns>
     private async Task<string?> TryAsync(GroupSpec spec, CancellationToken cancellationToken)
     {
-        // A node that was added with this disk has no earlier votes or acknowledgements to honour.
+        // A newly added node that still has its original disk cannot have forgotten a vote or an entry. It need not wait for all peers to
+        // answer.
         _hasJoined = _hasJoined
             || await HasJoinedAsync(spec.GroupId == SiteMembership.CatalogueGroup, cancellationToken).ConfigureAwait(false);
         TermAnswer[] answers = await Task.WhenAll(members.Others.Select(peer => TermAsync(peer, spec.GroupId, cancellationToken)))
@@ -87,8 +88,8 @@ internal sealed partial class GroupRecovery(
             if (await LeadershipAsync(peer, spec.GroupId, cancellationToken).ConfigureAwait(false) is not { } confirmed
                 || confirmed.Term < least)
                 continue;
-            // Ask for the read index again. Until its leadership was confirmed, the leader may have committed entries using an
-            // acknowledgement that this node sent before it lost its disk. Only the second answer includes those entries.
+            // Ask for the read index a second time. During the first request, the leader might have committed more entries by counting an
+            // acknowledgement that this node sent before losing its disk. The snapshot must include those entries.
             if (await LeadershipAsync(peer, spec.GroupId, cancellationToken).ConfigureAwait(false) is not { } leadership
                 || leadership.Term != confirmed.Term)
                 continue;
@@ -110,9 +111,10 @@ internal sealed partial class GroupRecovery(
         return $"no node leads the table in term {least} or later";
     }
 
+    /// <summary>Asks the peers whether this node was added to the site with its current data directory.</summary>
     /// <param name="mayMeet">
-    /// Whether to also connect to the nodes that the peers list. Needed until the catalogue, which records the site's current nodes, has
-    /// been fetched, because this node's configuration can be out of date.
+    /// Whether to also connect to the members that the peers report. Until this node has fetched the catalogue, it knows the members only
+    /// from its configuration, which can be out of date.
     /// </param>
     private async Task<bool> HasJoinedAsync(bool mayMeet, CancellationToken cancellationToken)
     {

@@ -10,13 +10,13 @@ public interface ISiteMembership
     /// </summary>
     Func<long?> LastGroup { get; set; }
 
-    /// <summary>This node was removed from the site: it gets no changes any more.</summary>
+    /// <summary>Whether this node has been removed from the site, and so no longer receives changes.</summary>
     bool IsRemoved { get; }
 
     /// <summary>Completes when this node has been removed from the site and no group needs it any more. The node then stops.</summary>
     Task Dismissed { get; }
 
-    /// <summary>The site's nodes as this one knows them, also those that are leaving; ascending by id.</summary>
+    /// <summary>This node's view of the site's members, ordered by id. Includes nodes that are leaving.</summary>
     ImmutableArray<MemberNode> Nodes { get; }
 
     /// <summary>Adds a node, or changes an existing node's address. Idempotent, and can be called on any node.</summary>

@@ -8,8 +8,8 @@ namespace Regatta.Tables.Site;
 /// The RPC that asks another node for the committed membership of a Raft group. A node needs it after fetching a snapshot.
 /// </summary>
 /// <remarks>
-/// Sent as <see cref="PeerMethod.Site"/> with a log index. The answer may be newer than the snapshot; that is as safe as learning of a
-/// committed entry early.
+/// The request is a <see cref="PeerMethod.Site"/> call that carries a log index. The returned membership can be newer than the snapshot.
+/// That is safe, because it is already committed.
 /// </remarks>
 internal static class MembersRequest
 {
@@ -18,7 +18,7 @@ internal static class MembersRequest
 
     public static bool Is(ReadOnlyMemory<byte> request) => request.Length == RequestBytes;
 
-    /// <param name="least">The other node must know all entries up to this index.</param>
+    /// <param name="least">The minimum commit index that the other node must have reached.</param>
     /// <returns>The group's members, or null if they are still the site's original nodes.</returns>
     /// <exception cref="IOException">The other node cannot be reached, or does not know the group's members yet.</exception>
     /// <exception cref="InvalidDataException">The answer is malformed.</exception>
@@ -37,8 +37,8 @@ internal static class MembersRequest
     }
 
     /// <summary>
-    /// Asks a peer for the members of a group that this node will take part in. Throws if the peer answers "the site's original nodes" and
-    /// this node does not know which those are.
+    /// Asks a peer for the members of a group that this node is joining. A null result stands for the site's founding nodes. If this node
+    /// does not know the founding nodes, the method throws instead of returning null.
     /// </summary>
     public static async Task<GroupMembers?> AskAsync(
         IPeer peer, long group, long least, SiteMembers site, CancellationToken cancellationToken) =>

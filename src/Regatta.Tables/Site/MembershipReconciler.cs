@@ -23,7 +23,8 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
     {
         if (site.Catalogue is not { } catalogue)
             return false;
-        // Without a leader, ask for the current list of nodes: those that this node knows may all have been removed while it was down.
+        // If no leader is known, ask the peers for the current node list. The membership might have changed completely while this node was
+        // down.
         if (catalogue.LeaderNodeId == 0)
         {
             NodeList[] lists = await NodeList.AskAsync(context.Members.Others, context.Options.VoteTimeout, context.Time, cancellationToken)
@@ -127,7 +128,7 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
         }
     }
 
-    /// <summary>Changes the members of a group that this node leads by one step, if there is one to do.</summary>
+    /// <summary>Makes a group's next membership change, if one is needed and this node is the group's leader.</summary>
     private async Task StepAsync(TableGroup group, NodeList list, CancellationToken cancellationToken)
     {
         if (!group.Leads() || NextStep(group, list) is not (var now, var next))
@@ -143,8 +144,8 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
 
         if (group.GroupId == SiteMembership.CatalogueGroup && next.Voters != now.Voters)
         {
-            // New tables start with the catalogue's voters. So change those only when all other groups have the new voters in their own
-            // logs.
+            // Change the catalogue's voters last, because new tables inherit them. Wait until every other group has the new voters in its
+            // log.
             if (site.LastGroup() is not { } last || groups.Running.Any(other => other != group
                 && !(SiteMembership.IsInLog(other.Entries.Members) && site.MembershipOf(other.Entries.Members).Voters == next.Voters)))
                 return;
@@ -182,7 +183,7 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
     {
         GroupMembers? known = group.Entries.NewestMembers;
         Membership now = site.MembershipOf(known);
-        // First record the current members in the log, because other nodes may have assumed different ones.
+        // If the log does not record the membership yet, write it there unchanged first. Until then, nodes can disagree about the members.
         Membership next = SiteMembership.IsInLog(known) ? Next(now, list) : now;
         return next == now && SiteMembership.IsInLog(known) ? null : (now, next);
     }

@@ -8,13 +8,13 @@ using Regatta.Transport;
 namespace Regatta.Tables.Site;
 
 /// <summary>
-/// The desired set of the site's nodes, towards which every Raft group changes its own membership. It exists once an operator has changed
-/// the nodes, and is stored in the Raft configuration entries of the catalogue (the system table that lists all tables).
+/// The desired membership of the site. Every Raft group changes its own members to match this list. The list is created when an operator
+/// first changes the site's nodes, and is stored in the catalogue's Raft configuration entries.
 /// </summary>
 /// <param name="Former">Ids of removed nodes. They are never reused, because a removed node may come back with its old disk.</param>
 /// <param name="LastGroup">
-/// Groups with ids up to this one have their members recorded in their own Raft logs; a node that lacks such a log learns the members from
-/// the group's leader. Groups with higher ids start with the members of the catalogue's group.
+/// Separates existing groups from new ones. Groups up to this id record their members in their own logs, and a node without the log learns
+/// them from the leader. Groups with higher ids start with the catalogue's members.
 /// </param>
 internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former, long LastGroup)
 {
@@ -106,6 +106,6 @@ internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former
 /// <param name="Address">The HOST:PORT at which the other nodes reach it.</param>
 /// <param name="Store">
 /// The id of the data directory with which the node joined the site. While the node still has that directory, it cannot have lost votes or
-/// acknowledged entries. <c>Guid.Empty</c>: one of the site's original nodes, id unknown. Null: the node has not connected yet.
+/// acknowledged entries. The value is <c>Guid.Empty</c> for a founding node, and null for a node that has not connected yet.
 /// </param>
 internal sealed record ListedNode(int Id, string Address, Guid? Store);

@@ -12,12 +12,12 @@ namespace Regatta.Tables.Site;
 /// a majority of the other nodes report that they belong to none.
 /// </summary>
 /// <remarks>
-/// The data directories of these nodes are recorded as the site's founders. A node with any other directory must fetch all tables after it
-/// joins. A node waits while it finds no site and too few nodes answer.
+/// The nodes that take part in creating the site are its founders, and the ids of their data directories are recorded. A node that joins
+/// with any other directory must fetch all tables. If there is no site yet and too few nodes answer, the node keeps waiting.
 /// </remarks>
 /// <param name="newHistory">
-/// Returns the history id for a new site (the random id that a leader site shares with its follower sites); may take long. Null: this node
-/// may only join a site, not create one.
+/// Returns a new site's history id, a random id that a leader site shares with its follower sites. The call can be slow. If null, this node
+/// can join a site but cannot create one.
 /// </param>
 internal sealed partial class SiteBootstrap(
     NodeDirectory directory, SiteMembers members, Func<CancellationToken, Task<Guid>>? newHistory, StartProgress progress,
@@ -43,7 +43,8 @@ internal sealed partial class SiteBootstrap(
                 Join(site);
             else if (newHistory is not null && directory.Identity.NodeId == members.Ids[0] && known.Length >= Majority(others))
             {
-                // Getting a history id can take long, so ask the other nodes again before founding the site.
+                // Get the history id in one iteration and create the site in the next. Getting the id can be slow, so the peers' answers
+                // could be stale by then.
                 if (history is { } made)
                     await FoundAsync(made, known, cancellationToken).ConfigureAwait(false);
                 else
@@ -69,8 +70,8 @@ internal sealed partial class SiteBootstrap(
     }
 
     /// <summary>
-    /// For a node whose data directory is a copy: whether enough other nodes have intact disks. If so, they have all committed entries, and
-    /// this node can fetch them. Waits until enough of them have answered.
+    /// Checks whether enough other nodes have intact disks to supply all committed entries. Used when this node starts from a copied data
+    /// directory. Waits until enough nodes have answered.
     /// </summary>
     /// <returns>
     /// False if too many other nodes also have copied or empty data directories, so that the site must continue from the copies.

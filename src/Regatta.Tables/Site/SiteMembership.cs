@@ -21,10 +21,12 @@ public sealed class SiteMembership : ISiteMembership
 
     private const int MostNodes = 7;
 
-    /// <summary>A temporary refusal: changes are idempotent, so the caller tries again.</summary>
+    /// <summary>
+    /// The error for a membership change that a leader change interrupted. Retrying is safe, because membership changes are idempotent.
+    /// </summary>
     internal static readonly Refusal LeaderChanged = new("the Raft leader that manages membership has changed", MayPass: true);
 
-    /// <summary>Marks a group's membership as only assumed by this node, because no entry of the group's log records it yet.</summary>
+    /// <summary>The marker for a membership that this node has inferred, and that is not yet recorded in the group's log.</summary>
     private static readonly byte[] Assumed = [0];
 
     private static readonly TimeSpan LookAgain = TimeSpan.FromMilliseconds(10);
@@ -74,8 +76,8 @@ public sealed class SiteMembership : ISiteMembership
     public async Task<string?> AddAsync(int id, string address, CancellationToken cancellationToken)
     {
         string? whyNot = await AskLeaderAsync(new NodeChange(id, address), cancellationToken).ConfigureAwait(false);
-        // Catch up with the leader (best effort), so that Nodes shows the committed change. Skip this if our own address changed, because
-        // we no longer receive entries at the old one.
+        // Try to catch up with the leader, so that the Nodes property shows the change on return. Skip this if our own address changed,
+        // because the leader no longer sends entries to the old address.
         if (whyNot is null && id != _context.NodeId && Committed?.Find(id)?.Address != address && Catalogue is { } catalogue)
             await catalogue.ReadBarrierAsync(cancellationToken).ConfigureAwait(false);
         return whyNot;
@@ -182,8 +184,8 @@ public sealed class SiteMembership : ISiteMembership
     }
 
     /// <summary>
-    /// Whether this node, which has just joined the site, is an initial voter of a new group and so starts it without fetching it. That is
-    /// safe because the node still has the disk it joined with, and cannot have lost a vote or an entry.
+    /// Whether this node can start a group empty instead of fetching it. The node must be one of the group's initial voters. It must also
+    /// still have the disk with which it joined the site, so that it cannot have lost a vote or an entry.
     /// </summary>
     internal bool Begins(long groupId) =>
         Committed?.Find(_context.NodeId)?.Store == _store() && FirstOf(groupId) is { } first
@@ -261,7 +263,7 @@ public sealed class SiteMembership : ISiteMembership
     }
 
     /// <summary>
-    /// The list before the first change: only the founding nodes, even if others have been added to the configuration since.
+    /// Builds the site's initial node list from its founding nodes. Ignores nodes that were added to the configuration later.
     /// </summary>
     private NodeList Founded() => new(
         [.. _network!.Addresses.Where(node => _context.Members.Founding.Voters.Contains((int)node.Key)).OrderBy(static node => node.Key)

@@ -71,8 +71,8 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
     public SiteMembers Members { get; }
 
     /// <summary>
-    /// The addresses that this node dials at startup: the stored ones, plus the configured ones. So if all other nodes were replaced while
-    /// it was down, an operator can name the new ones in its configuration.
+    /// Returns the addresses to dial at startup, from both the data directory and the configuration. If all other nodes were replaced while
+    /// this one was down, an operator can reconnect it by configuring their addresses.
     /// </summary>
     public static ImmutableSortedDictionary<long, string> NodesOf(NodeIdentity identity, SiteOptions options) =>
         options.Members.ToImmutableSortedDictionary().SetItems(identity.Nodes);
@@ -120,8 +120,8 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
     }
 
     /// <summary>
-    /// Announces this node's address to the site if the operator has changed it in the configuration. An unchanged address is not
-    /// announced, because <c>regatta node add --replace</c> may have set a newer one.
+    /// Announces this node's configured address to the site, but only if the operator has changed it. Announcing it every time could
+    /// overwrite a newer address set with <c>regatta node add --replace</c>.
     /// </summary>
     /// <param name="announce">Writes the address to the site's node list. Returns false if it must be retried.</param>
     /// <returns>False if the announcement failed and must be retried.</returns>
@@ -130,7 +130,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
         NodeIdentity identity = _directory.Identity;
         if (Members.IsAlone || !_configured.TryGetValue(identity.NodeId, out string? own) || own == identity.ConfiguredAddress)
             return true;
-        // Do not announce from a single-node configuration, whose address might be just the local listen address.
+        // If the configuration lists only this node, do not announce its address: it might be just a local listen address.
         if (identity.ConfiguredAddress.Length > 0 && _configured.Count > 1 && !await announce(own).ConfigureAwait(false))
             return false;
         _directory.SetConfiguredAddress(own);

@@ -6,8 +6,8 @@ using Regatta.Storage.Stores;
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>
-/// The files of a table that this node has built from records, to be staged as <see cref="OfferedFiles"/>. Disposing deletes them.
-/// Thread-safe.
+/// Table files that this node has built from records. They can be served as a snapshot through <see cref="OfferedFiles"/>. Disposing this
+/// object deletes the files. Thread-safe.
 /// </summary>
 internal sealed class BuiltSnapshot : ITableFiles
 {

@@ -1,11 +1,13 @@
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>
-/// A rate limit (token bucket). A request that exceeds the remaining tokens waits until the debt is paid off, so requests are served in
-/// order. Thread-safe.
+/// A token bucket that limits bytes per second. A request takes its tokens at once, even if that overdraws the bucket, and then waits until
+/// the shortfall is refilled. Requests are therefore served in order. Thread-safe.
 /// </summary>
 /// <param name="bytesPerSecond">The rate limit, or 0 for no limit.</param>
-/// <param name="largest">Maximum bytes of one request; the burst is this or one second's worth, whichever is larger.</param>
+/// <param name="largest">
+/// The size of the largest request. The bucket holds this many bytes or one second's worth, whichever is more.
+/// </param>
 internal sealed class ByteRate(long bytesPerSecond, int largest, TimeProvider time)
 {
     private readonly Lock _gate = new();

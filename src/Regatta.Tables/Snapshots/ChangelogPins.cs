@@ -17,8 +17,8 @@ public sealed class ChangelogPins(TimeProvider time)
     // The maximum lifetime of a pin, so that no site can block changelog compaction forever.
     private static readonly TimeSpan Longest = TimeSpan.FromHours(12);
 
-    // How long a pin outlives its release. For a staged table, a site subscribes to the changes twice: before and after it installs the
-    // snapshot.
+    // How long revisions stay pinned after Release is called. A site that follows a staged table needs them a second time, because it
+    // subscribes to the changes both before and after it installs the snapshot.
     private static readonly TimeSpan Linger = TimeSpan.FromSeconds(5);
 
     private readonly long _started = time.GetTimestamp();
@@ -53,7 +53,7 @@ public sealed class ChangelogPins(TimeProvider time)
         }
     }
 
-    /// <summary>The oldest revision that a group's changelog should keep; null: none is pinned.</summary>
+    /// <summary>Returns the oldest pinned revision of a group's changelog, or null if no revision is pinned.</summary>
     public long? Oldest(long groupId)
     {
         lock (_pins)

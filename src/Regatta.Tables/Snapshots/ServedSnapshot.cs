@@ -24,7 +24,7 @@ internal sealed class ServedSnapshot(Guid id, long group, UInt128 staged, string
     public long Group => group;
 
     /// <summary>
-    /// The hash of the staged (not yet installed) snapshot that this one copies, or 0 if this one was taken from the live table.
+    /// Identifies the source of the files: 0 for the live table, or otherwise the hash of a snapshot that awaits installation on this node.
     /// </summary>
     public UInt128 Staged => staged;
 
@@ -58,7 +58,10 @@ internal sealed class ServedSnapshot(Guid id, long group, UInt128 staged, string
         return SnapshotManifest.Of(id, directory, origin.Term, cancellationToken);
     }
 
-    /// <summary>The reply to a request that <see cref="Check"/> has accepted. Null if the snapshot was deleted meanwhile.</summary>
+    /// <summary>
+    /// Reads the requested bytes and returns the encoded reply, or null if the snapshot has been deleted. Validate the request with
+    /// <see cref="Check"/> first.
+    /// </summary>
     public async Task<byte[]?> ReadAsync(SnapshotReadRequest request, CancellationToken cancellationToken)
     {
         try

@@ -8,8 +8,8 @@ using Regatta.Transport;
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>
-/// Downloads a table's snapshot from another node. After an interruption, the next run resumes after the last written chunk, even from a
-/// different node if that has the same files. Runs must not overlap; each is a separate task, because it blocks on disk I/O.
+/// Downloads a table's snapshot from another node. An interrupted download resumes where it stopped, even from a different node that has
+/// the same files. Runs must not overlap. Each needs its own task, because it blocks on disk I/O.
 /// </summary>
 /// <param name="paths">The directories that receive the files.</param>
 /// <param name="incarnation">
@@ -176,7 +176,9 @@ internal sealed partial class SnapshotFetch(
         }
     }
 
-    /// <summary>Frees the disk space on the other node, which otherwise deletes the snapshot after a timeout.</summary>
+    /// <summary>
+    /// Tells the serving node that the snapshot is no longer needed. If this call fails, that node deletes the snapshot after a timeout.
+    /// </summary>
     private async Task CloseAsync(SnapshotCalls calls, Guid id, CancellationToken cancellationToken)
     {
         try

@@ -3,11 +3,12 @@ namespace Regatta.Tables.Snapshots;
 /// <summary>Options for fetching snapshots.</summary>
 internal sealed record SnapshotFetchOptions
 {
-    /// <summary>Bytes of one read; 1 to <see cref="SnapshotReadRequest.MaxCount"/>.</summary>
+    /// <summary>The number of bytes to request per read, from 1 to <see cref="SnapshotReadRequest.MaxCount"/>.</summary>
     public int ChunkBytes { get; init; } = SnapshotReadRequest.MaxCount;
 
     /// <summary>
-    /// The maximum number of concurrent reads, which hide the round-trip time. Reads in flight must be repeated if the connection breaks.
+    /// The maximum number of concurrent reads. A higher value hides network latency, but more reads must be repeated if the connection
+    /// breaks.
     /// </summary>
     public int ReadsInFlight { get; init; } = 4;
 
@@ -17,12 +18,12 @@ internal sealed record SnapshotFetchOptions
     /// </summary>
     public TimeSpan CallTimeout { get; init; } = TimeSpan.FromSeconds(60);
 
-    /// <summary>How often a read with a damaged reply, or a file with a wrong hash, is repeated before the fetch fails.</summary>
+    /// <summary>How many times a damaged chunk or file is downloaded again before the fetch fails.</summary>
     public int MaxRepeats { get; init; } = 3;
 
     /// <summary>The number of bytes that must stay free on the disk. A snapshot that would leave less is not fetched.</summary>
     public long LeastFreeBytes { get; init; }
 
-    /// <summary>How often a run may open another snapshot because the previous one was deleted.</summary>
+    /// <summary>Limits how many times a fetch starts over with a new snapshot because the serving node deleted the previous one.</summary>
     public int MaxOpens { get; init; } = 3;
 }

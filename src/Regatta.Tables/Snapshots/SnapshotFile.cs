@@ -16,8 +16,8 @@ public readonly record struct SnapshotFile(string Name, long Bytes, UInt128 Hash
         "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.");
 
     /// <summary>
-    /// The name is safe as a file name in the target directory: letters, digits, '-', '_' and '.', and not starting with a dot. All of
-    /// RocksDB's names are of this kind.
+    /// Whether a name is safe to use as a file name. It must contain only letters, digits, '-', '_' and '.', and must not start with a dot.
+    /// All RocksDB file names qualify.
     /// </summary>
     internal static bool IsPlain(string name) =>
         name.Length is > 0 and <= MaxNameLength && name[0] != '.' && !name.AsSpan().ContainsAnyExcept(Plain);

@@ -14,7 +14,7 @@ namespace Regatta.Tables.Snapshots;
 /// </remarks>
 internal sealed class SnapshotFiles(SnapshotPaths paths)
 {
-    /// <summary>The manifest of the snapshot that is being fetched; null: none.</summary>
+    /// <summary>Reads the manifest of the download in progress. Returns null if it is missing or damaged.</summary>
     public SnapshotManifest? ReadManifest()
     {
         if (!File.Exists(paths.Manifest) || !Directory.Exists(paths.Parts) || !Directory.Exists(paths.State))
@@ -30,8 +30,8 @@ internal sealed class SnapshotFiles(SnapshotPaths paths)
     }
 
     /// <summary>
-    /// Starts to fetch this snapshot. Files of the previous one with the same name, length and hash are kept: RocksDB never changes a table
-    /// file, so two snapshots of one table share most of them.
+    /// Prepares to download a snapshot. Keeps the files from an earlier download whose name, length and hash match. SST files are
+    /// immutable, so two snapshots of a table share most of their files.
     /// </summary>
     public void Begin(SnapshotManifest manifest)
     {
@@ -55,7 +55,7 @@ internal sealed class SnapshotFiles(SnapshotPaths paths)
         return found.Exists && found.Length == file.Bytes;
     }
 
-    /// <summary>Received bytes of an incomplete file.</summary>
+    /// <summary>Returns how many bytes of an incomplete file have been downloaded.</summary>
     public long PartBytes(SnapshotFile file)
     {
         FileInfo found = new(PartPath(file));

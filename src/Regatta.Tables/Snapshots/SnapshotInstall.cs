@@ -5,15 +5,12 @@ using Regatta.Tables.State;
 
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>Installs a fetched snapshot as a table's state, crash-safely, while the table's Raft group is stopped.</summary>
+/// <summary>Replaces a table's database with a fetched snapshot. The table's Raft group must be stopped.</summary>
 /// <remarks>
-/// Each step is durable before the next one begins:
-/// <code>
-/// step                                     a crash after it leaves
-/// (fetched)                                the former state and its log; the fetch finds itself complete
-/// 1 moved to tables/GROUP/NAME             the same, and a directory that the next start deletes
-/// 2 log and state switched in one write    the new state and its log; the next start deletes the former state
-/// </code>
+/// The installation is crash-safe, because each of its two steps is durable before anything else happens. Step 1 moves the files to
+/// <c>tables/GROUP/NAME</c>. Step 2 updates the Raft log and switches to the new database in a single write. After a crash before step 1,
+/// the completed download is reused. After a crash between the steps, the next start keeps the old database and deletes the new one. After
+/// step 2, it deletes the old one.
 /// </remarks>
 internal static class SnapshotInstall
 {

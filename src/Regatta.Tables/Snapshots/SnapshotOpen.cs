@@ -47,7 +47,7 @@ internal enum SnapshotOpenStatus : byte
 {
     Ready = 1,
 
-    /// <summary>The node serves its maximum number of snapshots. Try again later.</summary>
+    /// <summary>The node has reached its limit on open snapshots. Try again later.</summary>
     Busy = 2,
 
     /// <summary>The node has not applied the requested index. Try again later, or at another node.</summary>

@@ -4,7 +4,7 @@ namespace Regatta.Tables.Snapshots;
 
 /// <summary>The callbacks with which <c>SnapshotSource</c> creates a snapshot of one table on this node.</summary>
 /// <param name="Checkpoint">
-/// Creates a copy of the table in a new directory, with the state at the call or a later one: <c>TableStore.Checkpoint</c>.
+/// Copies the table to a new directory, including at least all writes made before the call. See <c>TableStore.Checkpoint</c>.
 /// </param>
 /// <param name="Applied">Returns the table's applied index and revision. A checkpoint started afterwards is at least that recent.</param>
 /// <param name="Term">

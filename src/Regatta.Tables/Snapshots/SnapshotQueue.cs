@@ -1,14 +1,14 @@
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>
-/// The order in which tables get a snapshot for other sites: first come, first served. All sites that wait for one table share a place, as
-/// they will share the snapshot. Thread-safe.
+/// A first-come, first-served queue of the tables for which other sites are awaiting a snapshot. Sites that want the same table share one
+/// place in the queue, because one snapshot serves them all. Thread-safe.
 /// </summary>
 internal sealed class SnapshotQueue(TimeProvider time)
 {
     /// <summary>
-    /// How long a table keeps its place in the queue after its last waiter has left, in case a site retries. Such a place blocks no other
-    /// table.
+    /// How long a table keeps its place in the queue when no site is waiting for it, in case a site retries. Other tables can overtake it
+    /// meanwhile.
     /// </summary>
     private static readonly TimeSpan Kept = TimeSpan.FromMinutes(1);
 

@@ -69,7 +69,7 @@ internal static class SnapshotReadReply
     public static void Seal(byte[] message) =>
         BinaryPrimitives.WriteUInt64LittleEndian(message.AsSpan(HashAt), XxHash3.HashToUInt64(message.AsSpan(BytesAt)));
 
-    /// <returns>The requested bytes, a slice of the message; null: the snapshot was deleted.</returns>
+    /// <returns>The requested bytes as a slice of the message, or null if the snapshot was deleted.</returns>
     /// <exception cref="InvalidDataException">The message is malformed or damaged.</exception>
     public static ReadOnlyMemory<byte>? Decode(ReadOnlyMemory<byte> message, int count)
     {

@@ -4,8 +4,8 @@ using Regatta.Transport;
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>
-/// Serves snapshots of this node's tables to other nodes. A snapshot is a checkpoint of hard links in the scratch directory: it costs only
-/// the disk space that compaction would free. Thread-safe.
+/// Serves snapshots of this node's tables to other nodes. A snapshot is a RocksDB checkpoint in the scratch directory. It uses hard links,
+/// so it takes no extra space until compaction replaces the original files. Thread-safe.
 /// </summary>
 /// <param name="scratch">
 /// A directory that is emptied at every start. Must be on the same file system as the tables, so that checkpoints can use hard links.
@@ -70,7 +70,7 @@ internal sealed partial class SnapshotSource(
         return RemoveAsync(idle);
     }
 
-    /// <summary>Deletes the snapshots that these groups have now. Their readers must start again.</summary>
+    /// <summary>Deletes all current snapshots of the given groups. Downloads in progress must start over.</summary>
     public async Task DeleteAllAsync(long[] groups, CancellationToken cancellationToken)
     {
         List<ServedSnapshot> all;
@@ -87,7 +87,7 @@ internal sealed partial class SnapshotSource(
         }
     }
 
-    /// <summary>Keeps a snapshot until the result is disposed, also if nobody reads it.</summary>
+    /// <summary>Prevents a snapshot from expiring as idle until the returned object is disposed.</summary>
     public IDisposable Keep(Guid id)
     {
         lock (_gate)

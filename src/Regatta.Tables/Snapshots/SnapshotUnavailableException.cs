@@ -3,7 +3,7 @@ namespace Regatta.Tables.Snapshots;
 /// <summary>The reason why another node cannot provide a snapshot now.</summary>
 internal enum SnapshotRefusal
 {
-    /// <summary>The node serves its maximum number of snapshots.</summary>
+    /// <summary>The node has reached its limit on open snapshots.</summary>
     Busy = 0,
 
     /// <summary>The node's state is older than requested.</summary>

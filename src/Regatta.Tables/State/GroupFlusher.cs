@@ -11,8 +11,8 @@ namespace Regatta.Tables.State;
 internal sealed class GroupFlusher(EntryLog log, IGroupState state, GroupOptions options, TimeProvider time)
 {
     /// <summary>
-    /// We check whether RocksDB has flushed on its own only once the unflushed log reaches <see cref="GroupOptions.FlushBytes"/> divided by
-    /// this number. An earlier flush is unlikely, and checking costs one read per table per second.
+    /// Sets the threshold for checking whether RocksDB has flushed by itself: <see cref="GroupOptions.FlushBytes"/> divided by this number.
+    /// With fewer unflushed bytes, a flush is too unlikely to justify one read per table per second.
     /// </summary>
     private const int LeastPart = 256;
 
@@ -27,12 +27,12 @@ internal sealed class GroupFlusher(EntryLog log, IGroupState state, GroupOptions
     /// <summary>Approximate bytes of unflushed log entries; the state's write buffers use about as much.</summary>
     public long UnflushedBytes => log.BytesAfter(Flushed);
 
-    /// <summary>Age of the oldest unflushed entry, at the resolution of <see cref="RunAsync"/>.</summary>
+    /// <summary>The approximate age of the oldest unflushed entry, counted from when <see cref="RunAsync"/> first saw it.</summary>
     public TimeSpan UnflushedFor =>
         Volatile.Read(ref _unflushedSince) is var since && since != 0 ? time.GetElapsedTime(since) : TimeSpan.Zero;
 
-    /// <param name="now">True: flush now, whatever the limits say.</param>
-    /// <param name="compact">Deletes entries of the log, see <see cref="EntryLog.CompactAsync"/>.</param>
+    /// <param name="now">Whether to flush even if no flush is due.</param>
+    /// <param name="compact">Compacts the Raft log. See <see cref="EntryLog.CompactAsync"/>.</param>
     public async Task RunAsync(bool now, Func<long, long, Task> compact)
     {
         long applied = state.Store.Applied.Index;

@@ -6,12 +6,12 @@ using Regatta.Storage.Files;
 namespace Regatta.Tables.State;
 
 /// <summary>
-/// Moves a Raft group's data to the quarantine directory instead of deleting it: <c>tables/GROUP</c> to <c>quarantine/GROUP/states</c>, its
-/// log to a separate log store in <c>quarantine/GROUP/log</c>. The group can be restored from there, or opened by another node.
+/// Moves a Raft group's data to the quarantine directory instead of deleting it. Its databases go to <c>quarantine/GROUP/states</c>, and
+/// its log to <c>quarantine/GROUP/log</c>. The group can be restored from there, or opened by another node.
 /// </summary>
 /// <remarks>
-/// The log is copied and synced before the original is deleted; then the states are moved. A crash leaves one or two copies of the log,
-/// never none, and the next call continues.
+/// The log is copied and synced before the original is deleted, so a crash cannot lose it. The databases are moved last. Calling again
+/// completes an interrupted move.
 /// </remarks>
 internal static class GroupQuarantine
 {
@@ -59,7 +59,8 @@ internal static class GroupQuarantine
     public static long GroupOf(string directory) => long.Parse(Path.GetFileName(directory).Split('-')[0], CultureInfo.InvariantCulture);
 
     /// <summary>
-    /// Returns the first quarantine directory name that no finished move has used. The same group can be quarantined more than once.
+    /// Chooses the directory in which to quarantine a group. Adds a numeric suffix if the group was quarantined before, but reuses the
+    /// directory of an interrupted move.
     /// </summary>
     private static string Unfinished(string path)
     {

@@ -4,10 +4,10 @@ using Regatta.Storage.Stores;
 namespace Regatta.Tables.State;
 
 /// <summary>
-/// The storage of a table as its Raft group uses it: writes, flushes and snapshot installation. Tests use one in memory, to simulate
-/// crashes.
+/// The storage operations that a table's Raft group needs: writes, flushes and snapshot installation. Tests use an in-memory implementation
+/// to simulate crashes.
 /// </summary>
-/// <remarks>Disposal cancels its readers.</remarks>
+/// <remarks>Disposing the storage cancels running reads.</remarks>
 internal interface IGroupState : IDisposable
 {
     ITableStore Store { get; }
@@ -31,7 +31,7 @@ internal interface IGroupState : IDisposable
     void Flush();
 
     /// <summary>Compacts the changelog, and merges small files.</summary>
-    /// <returns>True: there is more to do.</returns>
+    /// <returns>True if more work remains.</returns>
     bool CompactChangelog();
 
     /// <inheritdoc cref="TableStore.NoteSkipped"/>

@@ -4,11 +4,12 @@ using Regatta.Storage.Stores;
 namespace Regatta.Tables.State;
 
 /// <summary>
-/// Wraps a table's store so that it can be replaced (by a snapshot) while it is being read. Calls that hit the closed store are retried on
-/// the new one; open views keep the old state. Only one thread may write and replace; any thread may call the other members.
+/// Wraps a table's store so that a snapshot can replace it during reads. A call that finds the old store closed is retried on the new one.
+/// Open views keep reading the old store. Only one thread may write to or replace the store; the other members are thread-safe.
 /// </summary>
 /// <param name="isDiskLow">
-/// Returns whether disk space is low. Deletes must then not add data: see <see cref="ITableStore.SavesBefore"/>.
+/// Returns whether disk space is low. If so, old values are not copied to the changelog, so that deletes do not add data. See
+/// <see cref="ITableStore.SavesBefore"/>.
 /// </param>
 internal sealed class ReplaceableStore(TableStore first, Func<bool> isDiskLow) : ITableStore, IDisposable
 {

@@ -7,13 +7,12 @@ using Regatta.Storage.Files;
 namespace Regatta.Tables.State;
 
 /// <summary>
-/// Records which revisions a node gave up when its diverged copy of a table was replaced by that of the Raft leader or of a new leader
-/// site. The old copy stays in the quarantine directory with this record until an operator deletes it.
+/// Records which revisions were lost when a node's diverged copy of a table was replaced. The replacement comes from the Raft leader or
+/// from a new leader site. The old copy and this record stay in the quarantine directory until an operator deletes them.
 /// </summary>
 /// <param name="Table">The table's name at that time.</param>
 /// <param name="FirstRevision">
-/// The first revision that this node had applied and that the site no longer has, or may not have; above
-/// <paramref name="LastRevision"/> if there is none.
+/// The first revision that might have been lost. Greater than <paramref name="LastRevision"/> if nothing was lost.
 /// </param>
 /// <param name="LastRevision">The last revision that this node had applied.</param>
 /// <param name="LeaderNodeId">The Raft leader that sent the replacement; 0 if it came from the leader site.</param>
@@ -22,7 +21,7 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
     private const string FileName = "replaced.json";
 
     /// <summary>
-    /// If the copy was replaced because a new leader site has different revisions, the number of that leader site's epoch; otherwise 0.
+    /// The epoch of the new leader site whose history replaced this copy, or 0 if the copy was replaced for another reason.
     /// </summary>
     public long Epoch { get; init; }
 
@@ -85,7 +84,9 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
     /// </summary>
     internal static bool IsIn(string state) => File.Exists(Path.Combine(state, FileName));
 
-    /// <summary>Deletes the record of a replacement that a crash prevented.</summary>
+    /// <summary>
+    /// Deletes the record from a database directory. Used when the node crashed after writing the record but before replacing the database.
+    /// </summary>
     internal static void Forget(string state) => File.Delete(Path.Combine(state, FileName));
 
     /// <summary>Writes this record to a file and syncs it.</summary>

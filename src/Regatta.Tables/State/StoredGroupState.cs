@@ -43,7 +43,9 @@ internal sealed class StoredGroupState : IGroupState
     /// <param name="name">
     /// The id of the table's current database according to the Raft log, or null if the log has no record of the group.
     /// </param>
-    /// <param name="isDiskLow">True while disk space is low. Then space is released, see <see cref="TableStore.ReleaseSpace"/>.</param>
+    /// <param name="isDiskLow">
+    /// Returns whether disk space is low, in which case maintenance calls <see cref="TableStore.ReleaseSpace"/>.
+    /// </param>
     /// <exception cref="StorageException">The state is missing, damaged, or of another incarnation. Nothing was changed.</exception>
     public static StoredGroupState Open(
         GroupSpec spec, NodeDirectory directory, UInt128? name, StorageEnvironment environment, ChangelogLimits limits,
@@ -77,7 +79,7 @@ internal sealed class StoredGroupState : IGroupState
     /// </summary>
     public Func<long?>? Pinned { get; set; }
 
-    /// <summary>The store as of now. It closes when a snapshot replaces it.</summary>
+    /// <summary>The table's current store, which is closed when a snapshot replaces it.</summary>
     public TableStore Current => _store.Current;
 
     /// <summary>The directory of the table's state.</summary>
@@ -329,10 +331,10 @@ internal sealed class StoredGroupState : IGroupState
         }
     }
 
-    /// <summary>
-    /// Returns a record of what the switch to the next database discards, or null if nothing is lost. Erasing a table always yields a
-    /// record, because the old database could otherwise be mistaken for a newer staged snapshot.
-    /// </summary>
+    /// <summary>Returns a record of the revisions lost by switching to the given database, or null if none are lost.</summary>
+    /// <remarks>
+    /// Erasing a table always produces a record. Without one, the old database would look like a newer snapshot that awaits installation.
+    /// </remarks>
     private ReplacedHistory? GivenUpFor(ITableReader next) => next.IsErased
         ? new ReplacedHistory(_spec.Name, 1, 0, 0, _environment.Clock.GetUtcNow()) { IsErased = true }
         : ReplacedHistory.GivenUp(_spec.Name, _store, next, _environment.Clock.GetUtcNow());
@@ -345,7 +347,9 @@ internal sealed class StoredGroupState : IGroupState
         return store;
     }
 
-    /// <summary>The staged snapshots. Leaves out those that were once installed, because they have been written to since.</summary>
+    /// <summary>
+    /// Lists the snapshots that await installation. Excludes any that were installed before, because later writes have changed their files.
+    /// </summary>
     private IEnumerable<UInt128> Staged() => _states.Names.Where(
         name => TableStates.IsContentHash(name) && name != _name && !IsRead(_states.PathOf(name))
             && !ReplacedHistory.IsIn(_states.PathOf(name)));

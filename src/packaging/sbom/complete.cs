@@ -3,12 +3,14 @@
 #:property PublishAot=false
 #:property RestorePackagesWithLockFile=false
 
-// Completes the bill of materials that the CycloneDX tool makes of the NuGet packages. Adds the .NET runtime, native libraries and the
-// console's npm packages, validates the result, and writes all licences into one file. ../build runs it in the repository's root:
+// Completes the software bill of materials (SBOM) that the CycloneDX tool generates from the NuGet packages. Adds the .NET runtime, native
+// libraries and the console's npm packages, validates the result, and writes all licences to one file.
+//
+// The ../build script runs this from the repository root:
 //
 //     dotnet run src/packaging/sbom/complete.cs -- BILL NOTICES
 //
-// A licence is known if licenses/ has its text. reviewed.json has what a package's metadata does not say, for one version of it.
+// The licenses/ directory holds the text of every known licence. reviewed.json supplies missing metadata for specific package versions.
 
 using System.Text.Json.Nodes;
 using System.Text.RegularExpressions;
@@ -76,7 +78,7 @@ void AddConsole()
     string[] files = File.ReadAllText("src/Regatta.WebConsole/wwwroot/vendor/licenses.txt").Split("==> ");
     foreach ((string path, JsonNode? locked) in packages.AsObject())
     {
-        // esbuild makes the bundle, and is not in it.
+        // Skip esbuild, which is a build tool and is not shipped.
         if (path.Length == 0 || path.Contains("esbuild", StringComparison.Ordinal))
             continue;
         Component package = Add(bill.Metadata.Component, "npm", path.Split("node_modules/")[^1], (string?)locked!["version"]);
@@ -92,7 +94,7 @@ void CheckNothingIsMissing()
 {
     foreach ((string name, JsonNode? library) in assets["targets"]!.AsObject().SelectMany(target => target.Value!.AsObject()))
     {
-        // NuGet's name for "no file" is _._
+        // Ignore files named "_._", which NuGet uses as placeholders in empty folders.
         bool Has(string kind) => library![kind]?.AsObject().Any(file => Path.GetFileName(file.Key) != "_._") == true;
         if ($"{library!["type"]}" == "package" && (Has("runtime") || Has("native"))
             && !bill.Components.Any(component => $"{component.Name}/{component.Version}" == name))

@@ -14,9 +14,9 @@ namespace Regatta.Api.Http.Kv;
 
 /// <summary>Sends one watch as server-sent events. Each event's id encodes the position from which to resume after that event.</summary>
 /// <remarks>
-/// The response starts with the first event, not when the watch is created, because only then do we know that the start revision is still
-/// in the changelog. So a client that cannot resume gets status 410, which stops an EventSource from retrying. The stream requests a
-/// progress notification to ensure that there is a first event.
+/// The HTTP response is delayed until the first event, which proves that the start revision is still in the changelog. If it is not, we can
+/// still send status 410, which stops a browser's EventSource from retrying. To ensure that a first event arrives, the stream requests a
+/// progress notification.
 /// </remarks>
 internal sealed class EventStream(HttpContext http, WatchCommand.Create watch) : IWatchClient
 {
@@ -29,7 +29,8 @@ internal sealed class EventStream(HttpContext http, WatchCommand.Create watch) :
     private PipeWriter Output => http.Response.BodyWriter;
 
     /// <summary>
-    /// Ends a stream that has already started with an error event. The event has no id, so the client resumes after the previous event.
+    /// Sends a final error event on a stream that has already started. The event has no id, so a reconnecting client resumes after the
+    /// previous event.
     /// </summary>
     public static async Task FailAsync(HttpContext http, Problem problem)
     {
@@ -90,7 +91,7 @@ internal sealed class EventStream(HttpContext http, WatchCommand.Create watch) :
             _next = more
                 ? new WatchStart(change.Revision, (_next.Revision == change.Revision ? _next.Skip : 0) + 1, change.In.Before)
                 : new WatchStart(change.Revision + 1, Skip: 0, change.In.Chain);
-            // Keep the chain hash (the hash of the table's history) out of the event id if the client is not allowed to see it.
+            // If the client is not allowed to see the hash of the table's history, leave the hash out of the event id.
             if (changes.Chain is null)
                 _next = _next with { Chain = null };
             Write(change.IsDelete ? "delete" : "put", new KeyEvent(change.Revision, Item.Of(change.Record, !change.IsDelete), more));

@@ -9,8 +9,8 @@ using Regatta.Server.Access;
 namespace Regatta.Api.Http.Kv;
 
 /// <summary>
-/// Serves keys as plain HTTP resources under <c>/v1/</c> (decision 0046). It finds the request's <see cref="Route"/> and runs it under the
-/// same guards as a gRPC call. Thread-safe.
+/// Serves keys as plain HTTP resources under <c>/v1/</c> (design decision 0046). Dispatches each request to its <see cref="Route"/>, with
+/// the same checks and error handling as a gRPC call. Thread-safe.
 /// </summary>
 /// <param name="needsName">True if anonymous calls must be refused; see <see cref="JsonApi"/>.</param>
 internal sealed class KvApi(Port port, bool needsName, AllowedHosts hosts, KvHandlers handlers, Authorizer access, TimeProvider time)
@@ -60,7 +60,8 @@ internal sealed class KvApi(Port port, bool needsName, AllowedHosts hosts, KvHan
             return Problems.SendAsync(http, ServerError.NotFound($"unknown path; use one of {paths}").ToRpcException());
         }
 
-        // Rejecting other methods also stops cross-site writes: a form can only POST, and a script needs a successful OPTIONS preflight.
+        // Reject unsupported HTTP methods, including POST and OPTIONS. This also blocks cross-site writes, because an HTML form would need
+        // POST, and a script would need an OPTIONS preflight.
         headers.Allow = string.Join(", ", atPath.SelectMany(static route => route.Verbs));
         return Reply.Of(Problem.Of(
                 StatusCodes.Status405MethodNotAllowed, "method_not_allowed", ErrorKind.UnknownMethod, $"use one of {headers.Allow}"))

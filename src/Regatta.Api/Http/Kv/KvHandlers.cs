@@ -59,8 +59,8 @@ internal sealed class KvHandlers(
         // The ETag is weak because the body includes the table's revision, which also changes when unlisted keys are written.
         return reply with { ETag = "W/" + Preconditions.Quote(tag), Revision = read.Header.Revision };
 
-        // After a 304, the client watches from the event id in its cached listing. So the client's ETag stays valid only as long as a watch
-        // can still start from that id.
+        // Reuses the client's ETag only if the content is unchanged and a watch can still resume from the cached listing. After a 304, the
+        // client will start its watch from that listing's event id.
         string TagOf(ReadResult result)
         {
             string content = RecordTag.Of(result.Page!);
@@ -118,7 +118,9 @@ internal sealed class KvHandlers(
         return new Reply(StatusCodes.Status200OK, new Acknowledged((await acknowledgements.AddAsync(request.Call, answer)).Release));
     }
 
-    /// <summary>Every write returns a session token, so that a client needs no special request to start a session.</summary>
+    /// <summary>
+    /// Starts a session if the request has none. Every write thus returns a session token, and clients need no separate request to get one.
+    /// </summary>
     private static Call InSession(KvRequest request)
     {
         request.Call.Session ??= SessionToken.Empty;

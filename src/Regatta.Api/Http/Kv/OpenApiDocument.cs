@@ -32,7 +32,7 @@ internal sealed class OpenApiDocument
         ("info", Map(("title", "Regatta"), ("version", "1"), ("description", "Read, write and watch keys over HTTP."))),
         // The server URL is relative to this document, because a proxy might serve the API under any path.
         ("servers", List(Map(("url", ".")))),
-        // The empty requirement makes the token optional.
+        // In OpenAPI, an empty entry in the security list means that authentication is optional.
         ("security", List(Map(("token", List())), Map())),
         ("paths", Map(
             Routes.All.GroupBy(static route => route.Path),

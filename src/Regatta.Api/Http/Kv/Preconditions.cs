@@ -6,11 +6,12 @@ using Regatta.Server.Kv.Conditional;
 namespace Regatta.Api.Http.Kv;
 
 /// <summary>
-/// The headers If-Match and If-None-Match of a request (RFC 9110, section 13). A condition that is malformed or does not apply is an error,
-/// because ignoring it could overwrite a key.
+/// Parses and evaluates a request's If-Match and If-None-Match headers (RFC 9110, section 13). A malformed or unsupported condition is an
+/// error, because ignoring it could let a write overwrite a key by mistake.
 /// </summary>
 /// <remarks>
-/// Unlike in the RFC, If-Match accepts weak ETags. A proxy that compresses a value weakens its ETag, which still names one exact state.
+/// Contrary to the RFC, If-Match accepts weak ETags. A proxy that compresses a response marks its ETag as weak, but the ETag still
+/// identifies one exact version of the key.
 /// </remarks>
 /// <param name="knownTag">The query parameter <c>etag</c>, which overrides If-None-Match. Null if it is absent.</param>
 internal sealed class Preconditions(Route route, IHeaderDictionary headers, string? knownTag)
@@ -28,7 +29,7 @@ internal sealed class Preconditions(Route route, IHeaderDictionary headers, stri
 
     /// <summary>Whether the client already has the version with the given ETag, according to If-None-Match.</summary>
     /// <param name="tag">
-    /// The current ETag, or null if the key does not exist. A client that sends no ETag is assumed to know the key as missing.
+    /// The current ETag, or null if the key does not exist. In that case, the result is true only if the client sent no ETag.
     /// </param>
     public bool IsKnown(string? tag) => _noneMatch is null ? tag is null : tag is not null && Contains(_noneMatch, tag);
 

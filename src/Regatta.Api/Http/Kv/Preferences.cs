@@ -2,13 +2,15 @@ using System.Globalization;
 
 namespace Regatta.Api.Http.Kv;
 
-/// <summary>The header Prefer of a request (RFC 7240). As the RFC requires, unknown and malformed preferences are ignored.</summary>
-/// <remarks>Open Policy Agent sends <c>modes=snapshot,delta;wait=60</c>, so semicolons separate preferences, too.</remarks>
+/// <summary>Parses a request's Prefer header (RFC 7240). As the RFC requires, unknown and malformed preferences are ignored.</summary>
+/// <remarks>
+/// Semicolons are accepted as separators in addition to commas, because Open Policy Agent sends <c>modes=snapshot,delta;wait=60</c>.
+/// </remarks>
 internal readonly struct Preferences(string? header)
 {
     /// <summary>
-    /// The content type that the client needs for a value, or null if any type will do. Open Policy Agent stops long polling unless
-    /// responses have its bundle type. It sends no Accept header, so we recognize it by its preference <c>modes</c>.
+    /// The bundle content type if the client is Open Policy Agent (OPA); otherwise null. OPA stops long polling if a response has any other
+    /// type. It sends no Accept header, so we recognize it by the <c>modes</c> preference.
     /// </summary>
     public string? ContentType => Find("modes") is null ? null : "application/vnd.openpolicyagent.bundles";
 

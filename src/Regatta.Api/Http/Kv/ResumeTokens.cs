@@ -6,11 +6,12 @@ using Regatta.Server.Kv.Reads;
 
 namespace Regatta.Api.Http.Kv;
 
-/// <summary>
-/// The text of event ids and cursors, which is opaque to clients and safe in a URL. An event id is
-/// <c>HISTORY-INCARNATION-CHAIN-REVISION-SKIP</c>, where the chain hash may be empty. A cursor is <c>ID.KEY</c>. The ETag of a listing is
-/// <c>ID.CONTENT</c>.
-/// </summary>
+/// <summary>Formats and parses the opaque, URL-safe tokens with which clients resume a watch or a listing.</summary>
+/// <remarks>
+/// An event id is <c>HISTORY-INCARNATION-CHAIN-REVISION-SKIP</c>. The first two fields identify the table, CHAIN is an optional hash of its
+/// history, and SKIP counts the events of REVISION that the client already has. A listing's cursor is <c>EVENT_ID.LAST_KEY</c>, and its
+/// ETag is <c>EVENT_ID.CONTENT_TAG</c>.
+/// </remarks>
 internal static class ResumeTokens
 {
     public static string Format(ResumePoint point) =>

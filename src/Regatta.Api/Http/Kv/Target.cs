@@ -7,8 +7,8 @@ using Regatta.Server;
 namespace Regatta.Api.Http.Kv;
 
 /// <summary>
-/// The parts of a request's URL, still percent-encoded. Keys are bytes, so they cannot come from the web server's decoded path: it resolves
-/// "..", and cannot tell "%2F" from "%252F".
+/// The parts of a request's raw URL, still percent-encoded. The web server's decoded path would corrupt some keys, because it resolves ".."
+/// and does not distinguish "%2F" from "%252F".
 /// </summary>
 /// <param name="Template">The path with placeholders, as in <see cref="Route.Path"/>. Empty if the URL names no table.</param>
 internal sealed record Target(string Template, string Table, string Key, string Query)

@@ -39,8 +39,8 @@ internal static class ApplyCommand
         FolderOptions options = new(command, common);
         return common.Runs(command, async (run, token) =>
         {
-            // The explicit session makes the write fail if the table is replaced after the plan was made. The transaction's compares alone
-            // could still succeed on the new table.
+            // Use one session for the read and the write, so that the write fails if the table is replaced in between. The transaction's
+            // compares are not enough, because they could also succeed on the new table.
             Session session = Session.Begin();
             using RegattaClient client = new(run.Connection with { Session = session });
             StagedTable staged = StagedTable.OfDraft(run) ?? new(run, run.Table);
@@ -50,7 +50,8 @@ internal static class ApplyCommand
                 await new ReleaseWatch(run, staged).AwaitTurnAsync(token);
             ReleaseStatus? status = run.Get(release) ? await staged.RequireIdleAsync(token) : null;
             KeyFolder folder = options.Folder(run) with { Table = ByteString.CopyFromUtf8(status is null ? run.Table : staged.Draft) };
-            // Read at the leader site. Stale data could wrongly yield "no changes", and then no write would follow to detect the mistake.
+            // Use a global read. A stale read could wrongly report "no changes", and that mistake would go unnoticed because no transaction
+            // would be sent.
             RangeRequest read = new() { Consistency = Consistency.Global };
             FilePlan plan = await FilePlan.CreateAsync(client, run.Get(path), folder, run.Get(prune), read, token);
             ThrowIfUnsafe(plan, run.Get(path));
@@ -67,8 +68,8 @@ internal static class ApplyCommand
             {
                 ChangeReport report = new(run, folder, plan.Changes);
                 bool hasChanges = plan.Changes.Length > 0;
-                // For a staged table, "no changes" could be wrong, because the plan read only the version released to this site. The server
-                // would reject a write, but none is sent, so check here.
+                // The server rejects direct writes to a staged table, but an empty plan sends no write, so check here. Reporting "no
+                // changes" would be misleading, because the plan saw only the version released to this site.
                 if (!hasChanges && run.Table == staged.Name && await staged.IsStagedAsync(token))
                     throw new CommandException(
                         ExitCode.Failed,
@@ -133,7 +134,7 @@ internal static class ApplyCommand
         }
         catch (Exception e) when (e is RegattaException or CommandException or OperationCanceledException)
         {
-            // The write has succeeded, so the command must not fail.
+            // Ignore the error. The write has already succeeded, and the address is needed only for the hint below.
         }
 
         await run.Context.Error.WriteLineAsync("to undo this and all later changes to the table: "
@@ -157,7 +158,7 @@ internal static class ApplyCommand
     /// <returns>Null if the error needs no translation.</returns>
     private static CommandException? Explain(RegattaException e, ApplySize size, bool sessionWasReset) => e switch
     {
-        // Even if the transaction is known to have run, its compares may have failed.
+        // Treat Applied as an unknown outcome too: the transaction ran, but we do not know whether its compares succeeded.
         { Kind: FailureKind.OutcomeUnknown or FailureKind.Applied } => new CommandException(
             ExitCode.OutcomeUnknown, e.Message, "either all changes were written or none; it is safe to run the command again"),
         { Kind: not FailureKind.Refused } => null,

@@ -20,8 +20,8 @@ internal sealed class ApplySize(FilePlan plan, ApplyTransaction transaction)
     private bool HasManyKeys => plan.Changes.Length > Limits.Default.TxnOperations;
 
     /// <summary>
-    /// Throws if the plan is too large. Limits are configured on the nodes, so a plan that exceeds the default limits is tested by sending
-    /// a read-only transaction of about the same size.
+    /// Throws if the plan is too large. Only the nodes know their configured limits. If the plan exceeds the default limits, this method
+    /// tests the real ones by sending a read-only transaction of about the same size.
     /// </summary>
     public async Task ThrowIfTooLargeAsync(RegattaClient client, CancellationToken token)
     {
@@ -52,7 +52,7 @@ internal sealed class ApplySize(FilePlan plan, ApplyTransaction transaction)
 
         string operations = $"limits.max-txn-operations to at least {plan.Changes.Length}";
         string bytes = $"limits.max-request-bytes to at least {(_bytes >> 20) + 1}MiB";
-        // A node reports the byte limit first. If the operation limit is exceeded too, name both options, so that the operator has to
+        // If both limits are exceeded, the node reports only the byte limit. Name both options in that case, so that the operator has to
         // restart the nodes only once.
         string? hint = refusal.Reason switch
         {

@@ -49,7 +49,7 @@ internal sealed class DiffCommand
             {
                 return await RunAsync(run, options.Folder(run), reading, token);
             }
-            // As with diff(1), a script must not mistake an error for a difference.
+            // As in diff(1), exit code 1 means that differences were found, so report errors with the usage exit code instead.
             catch (Exception e) when (ErrorReport.Describe(e, token) is (ExitCode.Failed, string message, string hint))
             {
                 throw CommandException.Usage(message, hint);

@@ -61,7 +61,7 @@ internal static class ExportCommand
         Dictionary<ByteString, ByteString> values = FilePlan.ManagedValues(state, tree.Ignores, notes);
         Dictionary<ByteString, string> layout = Layout(state.Folder, [.. values.Keys]);
 
-        // Leased keys are not exported, but --prune keeps their files, just as `apply --prune` keeps the keys.
+        // Never delete the file of a key that still exists. Leased keys are not exported, so --prune would otherwise remove their files.
         Change[] changes = Array.FindAll(
             Change.Between(tree.Values, values, prune),
             change => change.New is not null || !state.Pairs.ContainsKey(change.Key));

@@ -7,14 +7,19 @@ using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands.Files;
 
-/// <summary>The changes that make a folder of keys match a directory or a document. <c>diff</c> prints it, <c>apply</c> runs it.</summary>
+/// <summary>
+/// The changes needed to make the keys under a prefix match a directory, or a YAML or JSON file. <c>diff</c> prints the plan, and
+/// <c>apply</c> executes it.
+/// </summary>
 /// <param name="SourceKeys">All keys that the files define.</param>
 /// <param name="Notes">Messages that tell the user which keys and files the plan ignores.</param>
 internal sealed record FilePlan(FolderState Seen, IReadOnlyCollection<ByteString> SourceKeys, Change[] Changes, List<string> Notes)
 {
     private const int ListedNames = 3;
 
-    /// <summary>Whether the ignore rules protect a relative key from --prune.</summary>
+    /// <summary>
+    /// Tests whether a key, given without the folder's prefix, matches the ignore rules. --prune does not delete such keys.
+    /// </summary>
     public required Func<ByteString, bool> Ignores { get; init; }
 
     public static async Task<FilePlan> CreateAsync(
@@ -22,7 +27,7 @@ internal sealed record FilePlan(FolderState Seen, IReadOnlyCollection<ByteString
     {
         List<string> notes = [];
         (Dictionary<ByteString, ByteString> source, Func<ByteString, bool> ignores) = ReadSource(path, notes, token);
-        // A placeholder such as .gitkeep must not let --prune delete everything.
+        // Reject a source that has no files, or only empty placeholders such as .gitkeep. With --prune, it would delete every key.
         if (source.All(static file => file.Key.Span is [(byte)'.', ..] && file.Value.IsEmpty))
         {
             throw CommandException.Usage(
@@ -68,7 +73,8 @@ internal sealed record FilePlan(FolderState Seen, IReadOnlyCollection<ByteString
 
         if (!Directory.Exists(path))
             throw CommandException.Usage($"{path} does not exist", "check the path");
-        // Make the user name the ..data link explicitly. In a crafted directory, the link could point anywhere.
+        // `regatta sync` keeps its files under a symbolic link named ..data. Do not follow that link unless the user names it, because in a
+        // malicious directory it could point anywhere.
         if (FileSystem.CanSwitchLinks && SyncedDirectory.IsAt(path))
         {
             throw CommandException.Usage(

@@ -7,7 +7,10 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands.Files;
 
-/// <summary><c>regatta apply --release</c>: writes files to a draft and releases it. Releases nothing but what the files define.</summary>
+/// <summary>
+/// <c>regatta apply --release</c>: writes files to a table's draft and starts a release. The release includes only changes that come from
+/// the files.
+/// </summary>
 /// <param name="plan">The changes to the draft.</param>
 internal sealed class FileRelease(Invocation run, StagedTable table, FilePlan plan, ReleaseChanges unreleased)
 {
@@ -16,8 +19,8 @@ internal sealed class FileRelease(Invocation run, StagedTable table, FilePlan pl
     public FilePlan Plan => plan;
 
     /// <summary>
-    /// Extends a plan so that it also resets what a failed release has left in the draft, unless the files still define it. Otherwise,
-    /// reverting a commit that added a file would not be enough.
+    /// Extends a plan to undo the changes that a failed release left in the draft, except for keys that the files still define. Without
+    /// this, a key added by a bad Git commit would stay in the draft after the commit was reverted.
     /// </summary>
     /// <exception cref="CommandException">
     /// The draft has unrelated unreleased changes. This is an error, not a warning, because with --yes nobody reads the plan.
@@ -45,13 +48,12 @@ internal sealed class FileRelease(Invocation run, StagedTable table, FilePlan pl
     }
 
     /// <param name="writeDraft">Carries out the plan, and returns the draft's revision.</param>
-    /// <param name="waits">Follow the release to its end, and fail unless it completes.</param>
+    /// <param name="waits">True to wait for the release to end, and to fail if it does not complete successfully.</param>
     public async Task RunAsync(
         Confirmation confirmation, ReleaseStatus status, Func<Task<ulong>> writeDraft, bool waits, CancellationToken token)
     {
         ByteString[] hotfixed = [.. status.Hotfixes.Where(static fix => !fix.IsLifted).Select(static fix => fix.Key)];
-        // Merge the draft's unreleased changes with the plan's. For each key, readers will go from the old value of the first change to the
-        // new value of the last.
+        // Combine the draft's unreleased changes and the planned changes into one net change per key, which is what readers will see.
         ILookup<ByteString, Change> byKey = unreleased.Changes
             .Concat(plan.Changes.Select(change => change with { Key = _folder.FullKey(change.Key) })).ToLookup(static change => change.Key);
         Change[] changes =

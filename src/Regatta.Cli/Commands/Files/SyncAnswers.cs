@@ -9,7 +9,7 @@ namespace Regatta.Cli.Commands.Files;
 /// </summary>
 internal sealed class SyncAnswers(RegattaClient client, string table, string application)
 {
-    /// <summary>The latest report that a revision was accepted, kept for resending while a release may need it.</summary>
+    /// <summary>The most recent acceptance. It is kept so that it can be resent for as long as a release might need it.</summary>
     private AcknowledgeRequest? _open;
 
     /// <returns>Null if the acceptance did not reach the node. <see cref="RepeatAsync"/> then sends it again.</returns>
@@ -20,7 +20,7 @@ internal sealed class SyncAnswers(RegattaClient client, string table, string app
     }
 
     /// <summary>
-    /// Resends the latest acceptance, because a restarted node has forgotten it and the watch may have moved to another node. Safe to call
+    /// Resends the latest acceptance, in case the node has restarted and lost it, or the watch has moved to another node. Safe to call
     /// concurrently with the other methods.
     /// </summary>
     public async Task<AcknowledgeResponse?> RepeatAsync(CancellationToken token)

@@ -69,7 +69,8 @@ internal sealed class SyncLoop : IDisposable
             _isAnnounced &= isUpdated;
             await watch.StopAsync();
             Task changed = isUpdated ? watch.StartAsync(_folder.WatchAfter(_revision), token) : Task.CompletedTask;
-            // Run a pending --exec hook even if the update failed. A hook left over from before a crash needs only the local files.
+            // Run a pending --exec hook even if the update failed. The hook can still be pending from before a crash, and it needs only the
+            // files already on disk.
             bool isHookDone = await TryAsync("will retry", RunHookAsync(isUpdated, token), token);
             if (isUpdated && isHookDone && await TryAsync("the watch ended, so sync reads the table again", changed, token))
             {
@@ -89,7 +90,8 @@ internal sealed class SyncLoop : IDisposable
     {
         FolderState read = await ReadAsync(token);
         await RecheckAsync(read.Revision, token);
-        // Publish an empty result only if the prefix has had keys before. Otherwise the prefix may be a typo.
+        // If there are no keys, update the directory only if it has been synced before. On the first sync, an empty result might mean a
+        // mistyped prefix.
         if (read.Pairs.Count > 0 || _directory.LoadState() is not null)
             await PublishAsync(read, token);
         else if (!waitsForKeys)
@@ -166,8 +168,9 @@ internal sealed class SyncLoop : IDisposable
     }
 
     /// <summary>
-    /// Before a rollback's files are published, reruns the --exec hook on the current files and reports any failure. The hook also fails if
-    /// its service is already down, and that failure must not be blamed on the rollback and delay it.
+    /// If the next update is a rollback, first reruns the --exec hook on the current files, and rejects the current revision if the hook
+    /// fails. Otherwise, a service that is already down would make the hook fail on the rollback's files, and that rejection would hold up
+    /// the rollback.
     /// </summary>
     private async Task RecheckAsync(ulong next, CancellationToken token)
     {

@@ -10,8 +10,8 @@ namespace Regatta.Cli.Commands.Files;
 internal sealed class SyncWatch(RegattaClient client, SyncAnswers answers, TimeProvider clock) : IAsyncDisposable
 {
     /// <summary>
-    /// Ends the watch after three missed progress messages. A watch reconnects without reporting errors, so it takes the read that follows
-    /// to reveal the problem.
+    /// How long the watch can stay silent before it is ended: three progress intervals. A watch hides connection errors by reconnecting, so
+    /// ending it forces a new read, which reports the error.
     /// </summary>
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(30);
 

@@ -10,7 +10,8 @@ namespace Regatta.Cli.Commands.Kv;
 /// <summary>Reads one key, and writes it only if nobody has changed it in the meantime (compare-and-swap).</summary>
 internal sealed class ConditionalWrite(Invocation run, ByteString key) : IDisposable
 {
-    // With an explicit session, the write fails if the table was recreated after the read and its revisions mean something else.
+    // Always use a session, so that the write fails if the table is recreated after the read. Comparing revisions is not enough, because
+    // the new table's revisions are unrelated to the old ones.
     private readonly RegattaClient _client = new(run.Connection with { Session = run.Connection.Session ?? Session.Begin() });
 
     /// <summary>The key as it is shown in messages.</summary>

@@ -19,7 +19,9 @@ internal sealed class KeyOptions
     private readonly Flag _escaped = BytesArgument.MakeEscapedOption();
     private readonly string _ways;
 
-    /// <param name="isReading">Whether to add --from and --all. Deletes lack them, because they could wipe the default table.</param>
+    /// <param name="isReading">
+    /// True to add --from and --all. <c>kv del</c> does not offer these options, because they could wipe the default table.
+    /// </param>
     public KeyOptions(Command command, bool isReading)
     {
         command.Add(_key);

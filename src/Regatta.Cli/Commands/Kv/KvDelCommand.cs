@@ -37,7 +37,8 @@ internal static class KvDelCommand
                 Key = keys.Key,
                 RangeEnd = keys.RangeEnd,
                 PrevKv = run.Get(previous),
-                // Counting requires read permission, so do not request it by default if the plan's read was denied.
+                // Counting deleted keys requires read permission. Do it only if the user asked for it, or if the earlier count for the
+                // confirmation prompt was not denied.
                 Count = run.Get(count) || planned is { IsDenied: false },
             };
             DeleteRangeResponse reply = await run.Client.Kv.DeleteRangeAsync(request, token);

@@ -24,7 +24,10 @@ internal sealed class SiteWait
         command.Add(_timeout);
     }
 
-    /// <summary>Call this before the write, so that a mistyped name or a missing right changes nothing.</summary>
+    /// <summary>
+    /// Validates the options. Call this before the write, so that a mistyped site name or a missing permission fails the command before it
+    /// changes anything.
+    /// </summary>
     public async Task CheckAsync(Invocation run, CancellationToken token)
     {
         if (run.Get(_sites) is null && run.Get(_timeout) is null)

@@ -48,7 +48,10 @@ internal static class ValueEditor
         }
     }
 
-    /// <summary>Keeps the key's extension, from which editors choose their syntax highlighting.</summary>
+    /// <summary>
+    /// Returns the name of the temporary file. It has the same extension as the key, so that the editor picks the right syntax
+    /// highlighting.
+    /// </summary>
     private static string FileName(string key) =>
         Path.GetExtension(key) is { Length: > 1 and < 16 } extension && extension.Skip(1).All(char.IsAsciiLetterOrDigit)
             ? "value" + extension

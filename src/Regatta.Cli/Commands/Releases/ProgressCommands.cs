@@ -60,7 +60,7 @@ internal static class ProgressCommands
 
     private static string? OrNull(string text) => text.Length > 0 ? text : null;
 
-    /// <summary>Whether the latest release was aborted, and its changes have been taken out of the draft since.</summary>
+    /// <summary>Whether the latest release was aborted and the draft no longer has any unreleased changes.</summary>
     private static async Task<bool> IsSettledAsync(StagedTable table, ReleaseStatus status, CancellationToken token)
     {
         try

@@ -58,9 +58,7 @@ internal sealed class ReleaseView(ReleaseStatus status, StagedTable table, DateT
     private ReleaseEvent? Abort =>
         status.Log.LastOrDefault(entry => entry.Kind == ReleaseEvent.Types.Kind.Aborted && entry.Release == _release.Id);
 
-    /// <summary>
-    /// The remaining bake time (observation period) of the current ring in milliseconds. Null if it is not counting down.
-    /// </summary>
+    /// <summary>The current ring's remaining bake time in milliseconds, or null if the bake timer is not running.</summary>
     private ulong? BakeLeft => status is { Phase: ReleasePhase.Baking, Judgement.Verdict: ReleaseVerdict.Pass }
         ? status.BakeMs - (ulong)Math.Clamp(now.ToUnixTimeMilliseconds() - status.Judgement.SinceMs, 0, (long)status.BakeMs)
         : null;

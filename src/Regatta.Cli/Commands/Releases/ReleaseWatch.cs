@@ -46,8 +46,8 @@ internal sealed class ReleaseWatch(Invocation run, StagedTable table)
     }
 
     /// <summary>
-    /// Waits until the release in progress ends or is stuck. Does not wait for a later release, because that one may contain newer files,
-    /// which this command would then overwrite.
+    /// Waits until the release in progress ends or gets stuck. If another release starts in the meantime, this method does not wait for it:
+    /// it might contain newer files, which this command must not go on to overwrite.
     /// </summary>
     public async Task AwaitTurnAsync(CancellationToken token)
     {
@@ -61,8 +61,8 @@ internal sealed class ReleaseWatch(Invocation run, StagedTable table)
     }
 
     /// <summary>
-    /// Gets the next status. A release continues through elections and restarts, so this retries unreachable nodes until the release's last
-    /// known deadline.
+    /// Polls for the next status. If the nodes are unreachable, keeps retrying until the release's last known deadline, because a release
+    /// survives elections and restarts.
     /// </summary>
     private async Task<ReleaseStatus> PollAsync(ReleaseStatus last, CancellationToken token)
     {

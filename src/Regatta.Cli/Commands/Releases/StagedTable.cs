@@ -8,8 +8,8 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands.Releases;
 
-/// <summary>All pages of a <see cref="ReleaseDiff"/>.</summary>
-/// <param name="Failed">The changes that were part of an aborted or rolled-back release before.</param>
+/// <summary>The changes of a release, combined from all pages of a <see cref="ReleaseDiff"/>.</summary>
+/// <param name="Failed">The changes that were also part of an earlier release that was aborted or rolled back.</param>
 /// <param name="Summary">The first page, which has the fields that describe the whole diff.</param>
 internal sealed record ReleaseChanges(IReadOnlyList<Change> Changes, IReadOnlyList<Change> Failed, ReleaseDiff Summary)
 {
@@ -73,7 +73,7 @@ internal sealed class StagedTable(Invocation run, string name)
         ExitCode.Failed, $"release {status.Release} of table {name} is still in progress; nothing was changed",
         $"wait for it with `{Command("status", "--watch")}`, or run `{Command("abort")}`");
 
-    /// <param name="subject">Selects a release or a rollback. An empty request selects the draft.</param>
+    /// <param name="subject">The release or rollback whose changes to list. An empty request lists the draft's unreleased changes.</param>
     public async Task<ReleaseChanges> DiffAsync(ReleaseDiffRequest subject, CancellationToken token)
     {
         using RegattaClient client = PatientClient.Of(run, CompareTimeout);

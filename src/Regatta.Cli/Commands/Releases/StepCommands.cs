@@ -63,10 +63,10 @@ internal static class StepCommands
     private static ValueOption<long?> MakeReleaseOption() => new("--release", "ID", "Fail unless this is the release in progress.");
 
     /// <summary>
-    /// Creates a command that advances a release from one ring (group of sites). The request names the ring, because a repeated request
-    /// would otherwise apply to the next ring.
+    /// Creates a command that moves a release on from its current ring. The request names that ring, so that sending it twice cannot
+    /// advance the release twice.
     /// </summary>
-    /// <param name="meantRing">The default for --from.</param>
+    /// <param name="meantRing">Returns the ring to use if --from is not given.</param>
     private static Command RingStep(
         CommonOptions common, string verb, string description, Func<ReleaseCalls, StepCall> call, Func<ReleaseStatus, string> meantRing)
     {
@@ -79,7 +79,8 @@ internal static class StepCommands
             ReleaseStatus seen = await table.StatusAsync(token);
             ReleaseStepRequest step =
                 new() { Table = table.Name, Release = run.Get(release) ?? seen.Release, Ring = run.Get(from) ?? meantRing(seen) };
-            // Do not send an empty release ID or ring here, because the server would treat it as "any".
+            // Fail here if no release is running. The request would lack a release ID or ring, and the server treats a missing value as a
+            // wildcard.
             if (step.Release == 0 || (step.Ring.Length == 0 && seen.Phase is ReleasePhase.Idle or ReleasePhase.Interrupted))
                 throw new CommandException(ExitCode.Failed, $"there is no running release to {verb}", $"see `{table.Command("status")}`");
             try

@@ -37,11 +37,16 @@ internal sealed class IdTokens(OidcOptions options, IssuerKeys keys, TimeProvide
     /// <summary>Returns the settings that a client needs to get an ID token from the issuer.</summary>
     public SignInInfo Describe() => new() { Issuer = options.Issuer, ClientId = options.ClientId, Browser = keys.Current?.Stored.Browser };
 
-    /// <summary>Fetches the keys first if the token's key is unknown: the issuer may have just rotated them. Never throws.</summary>
+    /// <summary>
+    /// Refreshes the issuer's keys if the token was signed with an unknown key, because the issuer might have just rotated them. Never
+    /// throws.
+    /// </summary>
     public Task PrepareAsync(string token) =>
         IsJwt(token) && ReferenceEquals(Read(token), UnknownKey) ? keys.RefreshAsync() : Task.CompletedTask;
 
-    /// <summary>Returns whom a token names, or <see cref="Caller.Refused"/>. Does no I/O.</summary>
+    /// <summary>
+    /// Verifies a token and returns its user, or a <see cref="Caller.Refused"/> caller if the token is invalid. Does no I/O.
+    /// </summary>
     [SuppressMessage("Usage", "VSTHRD002", Justification = "All keys are in memory: the task has completed.")]
     public Caller Read(string token)
     {
@@ -78,7 +83,10 @@ internal sealed class IdTokens(OidcOptions options, IssuerKeys keys, TimeProvide
     private static IEnumerable<string> Values(JsonWebToken token, string claim) =>
         token.Claims.Where(one => one.Type == claim && one.Value.Length > 0).Select(static one => one.Value);
 
-    /// <summary>An issuer signs access and logout tokens with the same keys. RFC 7515 forbids ignoring the header <c>crit</c>.</summary>
+    /// <summary>
+    /// Distinguishes ID tokens from access and logout tokens, which the issuer signs with the same keys. Also rejects tokens with a
+    /// <c>crit</c> header, which we do not support and must not ignore (RFC 7515).
+    /// </summary>
     private static bool IsIdToken(JsonWebToken token) => (token.Typ is "" || token.Typ.Equals("JWT", StringComparison.OrdinalIgnoreCase))
         && !token.TryGetHeaderValue("crit", out object _) && !Values(token, "events").Any();
 
@@ -101,7 +109,7 @@ internal sealed class IdTokens(OidcOptions options, IssuerKeys keys, TimeProvide
     {
         if (Values(token, options.NameClaim).ToArray() is not [string name])
             return Caller.Refused($"the token must have one claim '{options.NameClaim}' with the user's name (access.oidc-name-claim)");
-        // Many issuers let users enter any address.
+        // Require a verified email address, because many issuers let users enter any address.
         if (options.NameClaim == "email" && !Values(token, "email_verified").Contains("true", StringComparer.OrdinalIgnoreCase))
             return Caller.Refused("the issuer has not verified your email address: the token's claim 'email_verified' must be true");
         return Caller.OfIssuer(name, Values(token, options.GroupsClaim));

@@ -15,8 +15,8 @@ namespace Regatta.Server.Access.Oidc;
 internal sealed record PublishedKeys(StoredIssuer Stored, ImmutableArray<SecurityKey> Keys);
 
 /// <summary>
-/// Keeps the issuer's public keys current, in memory and in a file. Only a valid answer of the issuer replaces them, so a node that is cut
-/// off goes on with the keys that it has, also after a restart. Thread-safe.
+/// Caches the OpenID Connect issuer's public keys in memory and in a file, and refreshes them. Only a valid response replaces the keys, so
+/// a node that cannot reach the issuer keeps using them, even after a restart. Thread-safe.
 /// </summary>
 internal sealed partial class IssuerKeys(
     OidcOptions options, string path, IssuerClient issuer, TimeProvider time, ILogger<IssuerKeys> logger)

@@ -7,14 +7,14 @@ using Regatta.Server.Kv.Watches;
 namespace Regatta.Server.Kv.Conditional;
 
 /// <summary>
-/// Serves reads that wait until their result differs from what the client has. A waiting read is a watch: it counts as one, ends when its
-/// client loses access, and holds no data. Thread-safe.
+/// Serves long polls: reads that wait until the result differs from the one that the client already has. A waiting read holds no data. It
+/// uses a watch, so it counts as a watch and ends if the client loses access. Thread-safe.
 /// </summary>
 internal sealed class BlockingReads(ReadPipeline reads, WatchHub watches, TimeProvider time)
 {
     /// <summary>Returns the first result that is new to the client, or the current one when the wait is over.</summary>
-    /// <param name="isKnown">Whether the client already has a result.</param>
-    /// <param name="wait">The longest wait. It ends early if the table is replaced.</param>
+    /// <param name="isKnown">Returns true if the client already has the given result.</param>
+    /// <param name="wait">The maximum time to wait. The wait ends early if the table is replaced.</param>
     public async Task<ReadResult> ReadAsync(
         Call call, ByteString table, Query.Paged query, Recency recency, Func<ReadResult, bool> isKnown, TimeSpan wait,
         CancellationToken cancellationToken)

@@ -16,7 +16,7 @@ internal sealed record KeyCondition(bool Exists, IReadOnlyList<string>? Tags = n
 /// <summary>Puts or deletes one key only if it is in the expected state. Thread-safe.</summary>
 internal sealed class ConditionalWrites(Authorizer access, ReadPipeline reads, WritePipeline writes, LeaseOperations leases)
 {
-    /// <param name="ttl">Seconds until the key of a put expires; 0: never.</param>
+    /// <param name="ttl">For a put, the key's time to live in seconds, or 0 if the key should not expire.</param>
     /// <exception cref="ServerException"><see cref="ErrorKind.ConditionFailed"/>, or any error of a write.</exception>
     public async ValueTask<WriteResult> ExecuteAsync(Call call, ByteString table, TxnOp operation, KeyCondition condition, long ttl)
     {

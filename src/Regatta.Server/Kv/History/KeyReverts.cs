@@ -11,7 +11,9 @@ using Regatta.Server.Kv.Writes;
 
 namespace Regatta.Server.Kv.History;
 
-/// <summary>Writes an earlier value of one key again. This is a conditional write, so it works at any site. Thread-safe.</summary>
+/// <summary>
+/// Reverts one key to an earlier value. The revert is an ordinary conditional write, so it works at any site. Thread-safe.
+/// </summary>
 internal sealed class KeyReverts(
     Authorizer access, ReadPipeline reads, WritePipeline writes, TableHistory history, ServedTables tables, TimeProvider time)
 {
@@ -56,7 +58,9 @@ internal sealed class KeyReverts(
         return (read.Header, new PastDifference(revision, earlier.Revision, found.Differs ? [found] : [], Skipped: 0));
     }
 
-    /// <summary>Writes what <see cref="CompareAsync"/> finds, unless the key changes meanwhile.</summary>
+    /// <summary>
+    /// Reverts the key to the earlier state that <see cref="CompareAsync"/> finds. Writes nothing if the key changes in the meantime.
+    /// </summary>
     public async Task<(ReplyHeader Header, PastDifference Reverted)> RevertAsync(
         Call call, ByteString table, ReadOnlyMemory<byte> key, EarlierState? state, long? plannedAt)
     {

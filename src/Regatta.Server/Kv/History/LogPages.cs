@@ -9,7 +9,10 @@ using Regatta.Server.Sites.Members;
 
 namespace Regatta.Server.Kv.History;
 
-/// <summary>Reads one page of a table's log, with bounded work and size. The caller checks the rights. Thread-safe.</summary>
+/// <summary>
+/// Lists a table's revisions one page at a time, limiting the size of each page and the work to build it. Does not check access rights.
+/// Thread-safe.
+/// </summary>
 internal sealed class LogPages(TableCatalogue catalogue, ReadScheduler scheduler, CallDeadlines deadlines)
 {
     private const uint MostEntries = 1000;

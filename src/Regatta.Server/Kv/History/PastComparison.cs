@@ -6,8 +6,8 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Kv.History;
 
 /// <summary>A key that differs between a table's current state and an earlier one, with its record in each.</summary>
-/// <param name="Now">The current record; null: the key does not exist now. Its value is empty unless values were requested.</param>
-/// <param name="Then">The earlier record; null: the key did not exist then.</param>
+/// <param name="Now">The current record, or null if the key does not exist now. Its value is empty unless values were requested.</param>
+/// <param name="Then">The earlier record, or null if the key did not exist then.</param>
 internal readonly record struct KeyDifference(ReadOnlyMemory<byte> Key, KeyRecord? Now, KeyRecord? Then)
 {
     public long Bytes => Key.Length + (Now?.Value.Length ?? 0) + (Then?.Value.Length ?? 0);
@@ -24,8 +24,8 @@ internal readonly record struct KeyDifference(ReadOnlyMemory<byte> Key, KeyRecor
 
 /// <summary>The result of comparing a table with an earlier revision or another table: the keys that differ.</summary>
 /// <param name="Now">The table's revision at the time of the comparison.</param>
-/// <param name="Then">The earlier revision; 0: the table was compared with another table.</param>
-/// <param name="Skipped">Number of keys that differ and are not in <c>Keys</c>, because they have a lease or had one then.</param>
+/// <param name="Then">The earlier revision, or 0 if the table was compared with another table.</param>
+/// <param name="Skipped">The number of differing keys that were left out of <c>Keys</c> because they have a lease in either state.</param>
 internal sealed record PastDifference(long Now, long Then, IReadOnlyList<KeyDifference> Keys, int Skipped);
 
 /// <summary>What a comparison returns.</summary>
@@ -118,7 +118,8 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
             token);
 
     /// <summary>
-    /// Maximum size of the differences. It is higher for a preview, which also has the current values and is never written.
+    /// The maximum size of the differences, in bytes. A preview of a revert gets a higher limit, because it includes the current values and
+    /// does not have to fit into a write.
     /// </summary>
     private long MostHeld(Compared compared) => compared == Compared.PresentValues ? 8 * options.MaxRequestBytes : options.MaxRequestBytes;
 

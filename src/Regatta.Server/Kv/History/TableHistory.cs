@@ -66,7 +66,7 @@ internal sealed class TableHistory(
         yield return (table.Header(found.Now), found with { Keys = page });
     }
 
-    /// <summary>Writes the earlier state as one new revision.</summary>
+    /// <summary>Reverts the table to an earlier state, in a single new revision.</summary>
     /// <param name="plannedAt">Keys that changed after this revision are not reverted. Null means the current revision.</param>
     /// <returns>The comparison, with the keys that were changed.</returns>
     public async Task<(ReplyHeader Header, PastDifference Reverted)> RevertAsync(
@@ -239,8 +239,8 @@ internal sealed class TableHistory(
     }
 
     /// <summary>
-    /// Scans the changelog forward from an approximate revision to the last write at or before the given time. Needed because nodes sample
-    /// the time of the current revision only about once a minute.
+    /// Finds the last revision written at or before the given time, by scanning the changelog forward from an estimate. The estimate is
+    /// coarse, because nodes record which revision is current only about once a minute.
     /// </summary>
     private async Task<long> RefineAsync(ITableReader table, long revision, long milliseconds, CancellationToken token)
     {

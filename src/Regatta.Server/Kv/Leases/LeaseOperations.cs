@@ -80,7 +80,7 @@ internal sealed class LeaseOperations(
 
     /// <summary>Renews leases, resetting each to its full TTL.</summary>
     /// <param name="ids">The lease ids. Must not be empty.</param>
-    /// <param name="patience">Ends the wait for a leader before the call's deadline.</param>
+    /// <param name="patience">Cancel this token to stop waiting for the table's Raft leader before the call's deadline.</param>
     public async Task<LeaseRenewals> RenewAsync(Call call, ByteString table, IReadOnlyList<long> ids, CancellationToken patience = default)
     {
         long asked = time.GetTimestamp();
@@ -100,11 +100,11 @@ internal sealed class LeaseOperations(
     }
 
     /// <summary>
-    /// Serves a stream of renewals until it ends. Those that arrive during a round trip to the table's leader share the next one, so a
-    /// renewal takes at most two round trips however many leases the client has.
+    /// Serves a keep-alive stream until it ends. Renewals that arrive while a request to the table's leader is in flight are batched into
+    /// the next request. A renewal therefore takes at most two round trips, no matter how many leases the client has.
     /// </summary>
-    /// <param name="receive">Returns the id of the next lease; null: the client sends no more.</param>
-    /// <param name="send">Answers a renewal with the id and the seconds that the lease lasts, in the order of the requests.</param>
+    /// <param name="receive">Returns the id of the next lease to renew, or null if the client has finished sending.</param>
+    /// <param name="send">Sends the reply to a renewal: the lease id and its TTL in seconds. Called in request order.</param>
     public Task KeepAliveAsync(
         Call call, ByteString table, Func<CancellationToken, Task<long?>> receive,
         Func<ReplyHeader, long, long, CancellationToken, Task> send, CancellationToken cancellationToken)

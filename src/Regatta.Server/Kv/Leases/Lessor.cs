@@ -10,9 +10,8 @@ using Regatta.Tables;
 namespace Regatta.Server.Kv.Leases;
 
 /// <summary>
-/// Tracks the remaining time of leases and revokes those that expire. Only a table's Raft leader at the leader site does that, by its
-/// monotonic clock; after a change of the leader every lease has its full TTL again. So a lease may last longer than its holder was told,
-/// but never shorter. Thread-safe.
+/// Tracks the remaining time of leases and revokes those that expire. Only a table's Raft leader at the leader site does this, using its
+/// monotonic clock. A new leader resets every lease to its full TTL, so a lease can expire late but never early. Thread-safe.
 /// </summary>
 internal sealed partial class Lessor(
     ServedTables tables, SiteLeadership leadership, ServerOptions options, TimeProvider time, ILogger<Lessor> logger)
@@ -21,8 +20,8 @@ internal sealed partial class Lessor(
     private const int RevocationsAtOnce = 512;
 
     /// <summary>
-    /// How many tables without lease timers are checked per interval, in rotation, to see whether they now have leases or this node has
-    /// become their leader.
+    /// How many idle tables (those with no lease timers on this node) are checked per interval. They are checked in rotation, in case one
+    /// has gained leases or this node has become its leader.
     /// </summary>
     private const int TablesPerInterval = 200;
 
@@ -70,7 +69,9 @@ internal sealed partial class Lessor(
 
     /// <summary>Returns the remaining time of each lease. Works only on the table's Raft leader.</summary>
     /// <param name="renews">Whether to reset the leases to their full TTL first.</param>
-    /// <returns>Zero for a lease that does not exist or cannot be renewed. Null: this node does not lead the table.</returns>
+    /// <returns>
+    /// One duration per lease, which is zero if the lease does not exist or cannot be renewed. Null if this node is not the table's leader.
+    /// </returns>
     public async Task<TimeSpan[]?> LeftAsync(ServedTable table, IEnumerable<long> ids, bool renews, CancellationToken cancellationToken)
     {
         long asked = time.GetTimestamp();
@@ -118,7 +119,7 @@ internal sealed partial class Lessor(
         }
         catch (Exception e) when (e is TableClosedException or OperationCanceledException)
         {
-            // The table was closed, or the node stops.
+            // The table was closed, or the node is shutting down.
         }
         catch (Exception e)
         {
@@ -210,8 +211,8 @@ internal sealed partial class Lessor(
             {
                 if (!_leases.TryGetValue(id, out LeaseTime lease) || lease.IsEnding)
                     return TimeSpan.Zero;
-                // Leases from before a recovery (history break) cannot be renewed. This way their holders notice the recovery, and a lease
-                // whose revocation was lost still expires.
+                // Refuse to renew a lease that was granted before a history break. This makes its holder notice the break. It also ensures
+                // that the lease expires if its revocation was among the lost writes.
                 if (renewed is not null && lease.Granted == TableLease.BeforeBreak)
                     return TimeSpan.Zero;
                 if (renewed is { } began && began > lease.Began)

@@ -15,7 +15,7 @@ internal sealed class LocalWaiters
     private readonly Dictionary<(ByteString Table, ByteString Name), SortedSet<Waiter>> _queues = [];
     private long _count;
 
-    /// <summary>Runs <paramref name="wait"/> when no earlier caller of the queue is left at this node.</summary>
+    /// <summary>Runs <paramref name="wait"/> once no other caller on this node is ahead of this one in the queue.</summary>
     /// <param name="revision">The create revision of the caller's key.</param>
     public async Task InTurnAsync(ByteString table, ByteString name, long revision, Func<Task> wait, CancellationToken cancellationToken)
     {
@@ -52,7 +52,7 @@ internal sealed class LocalWaiters
             return queue.Min == own ? null : queue.GetViewBetween(queue.Min, own with { Number = own.Number - 1 }).Max;
     }
 
-    /// <param name="Number">Tells callers with the same key apart.</param>
+    /// <param name="Number">A sequence number that orders callers that share a key, and therefore a revision.</param>
     private sealed record Waiter(long Revision, long Number)
     {
         public TaskCompletionSource Done { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);

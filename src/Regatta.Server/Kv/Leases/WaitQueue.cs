@@ -43,7 +43,8 @@ internal sealed class WaitQueue(
         Call call, ByteString table, ByteString name, long lease, ReadOnlyMemory<byte> value, bool leavesOnFailure)
     {
         Action reauthorize = access.AuthorizeStream(call, RequiredAccess.Write(table.ToStringUtf8(), KeysOf(name), alsoReads: true));
-        // The steps are not authorized one by one. If the token expires during the wait, the key must still be removed from the queue.
+        // Authorize once for the whole call instead of for each read and write. The caller's key must be removed from the queue even if the
+        // caller's token expires during the wait.
         call.StepsRunAs = access.CallerOf(call);
         if (lease == 0)
             (_, lease, _) = await leases.GrantAsync(call, table, id: 0, DefaultTtl);
@@ -64,8 +65,8 @@ internal sealed class WaitQueue(
                 : UntilFirstAsync());
             reauthorize();
 
-            // Check that the key still exists, because its lease can expire during the wait. Also reject a key from before a history break:
-            // holders in the lost history might have had higher fencing tokens.
+            // Check that the key still exists, because its lease can expire during the wait. Also reject a key created before a history
+            // break. Its create revision is its fencing token, and the lost writes might have given other holders higher tokens.
             ReadResult last = await reads.ExecuteAsync(call, table, new Query.Sorted(own), _linearizable);
             return last.Page!.Records is [var found] && found.Header.CreateRevision == place.CreateRevision
                 && place.CreateRevision > tables.Get(table).Group.Reader.Break.Revision
@@ -125,7 +126,7 @@ internal sealed class WaitQueue(
     }
 
     /// <summary>Changes the value of the caller's key.</summary>
-    /// <returns>Null: the key was deleted, or belongs to somebody else by now.</returns>
+    /// <returns>The reply header, or null if the key has been deleted or now belongs to another caller.</returns>
     public async Task<ReplyHeader?> ProclaimAsync(Call call, ByteString table, QueuePlace place, ReadOnlyMemory<byte> value)
     {
         TxnOp.Put put = new(place.Key, value, WantPrevious: false) { Lease = place.Lease };
@@ -144,7 +145,7 @@ internal sealed class WaitQueue(
     private static KeyRange KeysOf(ByteString name) =>
         KeyRange.Interval((byte[])[.. name.Span, (byte)'/'], (byte[])[.. name.Span, (byte)'/' + 1]);
 
-    /// <summary>Selects the first or the last in a queue.</summary>
+    /// <summary>Builds the query for the first (ascending order) or last (descending order) key in a queue.</summary>
     private static Selection ByArrival(ByteString name, SelectionOrder order) =>
         new(KeysOf(name), Limit: 1) { Target = SelectionTarget.CreateRevision, Order = order };
 
@@ -168,8 +169,8 @@ internal sealed class WaitQueue(
         }
         catch (ServerException e) when (e.Error.General is ErrorKind.Unknown or ErrorKind.DeadlineExceeded)
         {
-            // The delete may still be applied, even after a retry has acquired the lock. So report an unknown outcome, which is not
-            // retried.
+            // The delete might still be applied later, which would release the lock after the client has retried and acquired it. Report an
+            // unknown outcome, so that the client does not retry.
             throw new ServerException(ErrorKind.ProposalLost, Failures.FateUnknown);
         }
         catch (ServerException)

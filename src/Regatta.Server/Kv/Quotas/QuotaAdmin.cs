@@ -36,7 +36,7 @@ internal sealed class QuotaAdmin(
                 + $"'{StagedName.TableOf(quota.Table)}'; it applies to the draft").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
-        // A quota outlives its table, so allow changing or removing it after the table was deleted.
+        // Deleting a table does not delete its quota. So an existing quota can be changed or removed even if the table is gone.
         if (catalogue.Find(quota.Table) is null && quotas.Current.MaxBytesOf(quota.Table) is null)
             throw ServerError.TableNotFound.ToException();
         return await ChangeAsync(QuotaRecords.Change(quota), deadline);

@@ -39,8 +39,8 @@ internal sealed class QuotaCheck(QuotaCache quotas, TableSizes sizes, WriteRates
     }
 
     /// <summary>
-    /// The slow path for a write that seems not to fit. Checks again after read barriers, because keys might just have been deleted, or the
-    /// quota raised, through another node.
+    /// The slow path for a write that appears to exceed the size quota. Runs read barriers and checks again, because this node might not
+    /// have seen a recent deletion or quota increase yet.
     /// </summary>
     private async ValueTask<IDisposable?> AdmitNearLimitAsync(ServedTable table, TableCommand command, CallDeadline deadline)
     {

@@ -23,7 +23,8 @@ internal sealed class TableSize(SizeCounter counter, Task scan)
         {
             if (growth.Added > 0 && counter.Bytes + _reserved + growth.Net > maxBytes)
                 return null;
-            // Reserve the added bytes rather than the net growth: concurrent writes could all count on freeing the same key.
+            // Reserve the added bytes without subtracting the freed ones. If concurrent writes delete the same key, its space is freed only
+            // once.
             _reserved += growth.Added;
             return new Reservation(this, growth.Added);
         }

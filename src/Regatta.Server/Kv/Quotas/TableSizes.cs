@@ -19,7 +19,9 @@ internal sealed partial class TableSizes(
     private readonly ConcurrentDictionary<ServedTable, TableSize> _sizes = new();
     private readonly Lock _starting = new();
 
-    /// <summary>Starts to measure the table if necessary. A small table has been scanned when this returns.</summary>
+    /// <summary>
+    /// Returns the table's size tracker, creating it if necessary. For a small table, the initial scan finishes before this returns.
+    /// </summary>
     public TableSize Of(ServedTable table)
     {
         if (Find(table) is { } known)

@@ -3,8 +3,10 @@ using Regatta.Core;
 
 namespace Regatta.Server.Kv.Quotas;
 
-/// <summary>Upper bounds of what a write adds to a table, whichever branch of a transaction runs. <c>Net &lt;= Added</c>.</summary>
-/// <param name="Added">The growth of the keys that are created or get longer values.</param>
+/// <summary>
+/// Upper bounds on how many bytes a write adds to a table. For a transaction, they hold for both branches. <c>Net &lt;= Added</c>.
+/// </summary>
+/// <param name="Added">The bytes added by creating keys and by making values longer.</param>
 /// <param name="Net">
 /// <c>Added</c> minus the bytes that the write frees. Range deletes are ignored, because measuring them needs a scan.
 /// </param>

@@ -1,9 +1,10 @@
 namespace Regatta.Server.Kv.Quotas;
 
-/// <summary>
-/// Limits write rates on this node, with one leaky bucket per identity. In any <c>t</c> seconds an identity can write at most <c>rate * (t
-/// + 1)</c>, plus one more write. So even a write larger than the per-second limit is accepted, but it delays the next one. Thread-safe.
-/// </summary>
+/// <summary>Limits write rates on this node, with one leaky bucket per identity. Thread-safe.</summary>
+/// <remarks>
+/// In any <c>t</c> seconds, an identity can write at most <c>rate * (t + 1)</c>, plus one more write. A single write that exceeds the
+/// per-second limit is therefore accepted, but it delays the next one.
+/// </remarks>
 internal sealed class WriteRates(TimeProvider time)
 {
     private const double BurstSeconds = 1;

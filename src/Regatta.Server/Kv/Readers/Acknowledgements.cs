@@ -16,8 +16,8 @@ internal sealed class Acknowledgements(
     Authorizer access, ServedTables served, StagedTables staged, RingAlias alias, ReaderFeedback feedback, CallDeadlines deadlines,
     ServerOptions options)
 {
-    // A rejection reaches the leader site in this site's health report, which is sent every two seconds and waits up to a second at each
-    // relay. The default deadline allows for that.
+    // The default deadline for rejecting a release is long, because the call waits for the rejection to reach the leader site. It travels
+    // in this site's health report, which is sent every two seconds and waits up to a second at each relay.
     private static readonly TimeSpan RejectionDeadline = TimeSpan.FromSeconds(15);
 
     /// <exception cref="ServerException">The request is incomplete or not allowed, or its deadline has passed.</exception>
@@ -36,11 +36,13 @@ internal sealed class Acknowledgements(
         await WaitAsync(
             ring, request.Revision, deadline, $"this node does not have revision {request.Revision}; check the number, or try again");
 
-        // Ignore answers about a revision that a recovery discarded. If in doubt, count a rejection but not an acceptance.
+        // Ignore the request if its revision was lost in a history break. If this node cannot tell, be cautious: count a rejection, but
+        // ignore an acceptance.
         if (ring.Group.Reader.HasGivenUp(request.Revision) ?? !request.Rejected)
             return new AcknowledgeResponse();
 
-        // Record the answer before enforcing the right to reject: even an unauthorized rejection must hold the release back.
+        // Record the answer before refusing a caller that lacks the right to reject. Even an unauthorized rejection must keep the release
+        // from advancing.
         RequiredAccess right = RequiredAccess.Any(AccessRights.Reject, request.Table);
         Answer answer = Answer.Of(request, call.Peer, access.Allows(call, right));
         AcknowledgeResponse response = feedback.Add(table.Name, request.Revision, answer);

@@ -18,7 +18,7 @@ internal sealed record Answer(string Application, string? Rejection, string Conn
 /// <summary>What a reader has said about a release.</summary>
 internal enum AnswerState
 {
-    /// <summary>The reader has accepted the release, or is a client that never accepts or rejects releases.</summary>
+    /// <summary>The reader has accepted the release, or does not send acknowledgements at all.</summary>
     NoObjection,
 
     Awaited,
@@ -28,8 +28,8 @@ internal enum AnswerState
     Unauthorized,
 
     /// <summary>
-    /// Hotfixes override all of the release's changes to the reader's keys, so the reader need not answer and does not count in favour of
-    /// the release.
+    /// The reader sees none of the release's changes, because hotfixes override them. It does not have to answer, and it is not evidence
+    /// that the release is healthy.
     /// </summary>
     Overridden,
 }
@@ -48,7 +48,8 @@ internal sealed class ApplicationTally
     private readonly Dictionary<string, Answer> _rejections = [];
     private readonly Dictionary<string, Answer> _others = [];
 
-    // Kept across releases: which applications accepted the previous content, and which application uses which connection.
+    // These maps are kept across releases. _well records whether each application accepted the table's previous content. _names records
+    // which application uses each connection.
     private readonly Dictionary<string, bool> _well = [];
     private readonly Dictionary<string, string> _names = [];
 
@@ -80,7 +81,8 @@ internal sealed class ApplicationTally
 
     /// <summary>Records an application's answer about the release in progress.</summary>
     /// <returns>
-    /// False if the answer is ignored: it rejects a rollback, and the application had not accepted the previous content either.
+    /// False if the answer was ignored. An application's rejection of a rollback is ignored unless it had accepted the content before the
+    /// rollback.
     /// </returns>
     public bool Add(Answer answer, bool isRollback)
     {

@@ -30,8 +30,8 @@ internal static class FeedbackSums
     };
 
     /// <summary>
-    /// Counts the watchers that disconnected after the release and did not come back, or came back and left again as in a crash loop. Call
-    /// this on the total of all nodes, because a watcher can reconnect to another node.
+    /// Counts the watchers lost since the release: those that disconnected for good, and those that reconnected and left again, as in a
+    /// crash loop. Add up the counts of all nodes first, because a watcher can reconnect to another node.
     /// </summary>
     public static long Lost(this ReaderGroup group) => Math.Min(group.Gone, Math.Max((long)group.Gone - group.Joined, group.GoneAgain));
 

@@ -8,7 +8,7 @@ namespace Regatta.Server.Kv.Readers;
 /// <param name="End">The exclusive end, or empty if the range is unbounded.</param>
 internal readonly record struct KeySpan(ByteString Start, ByteString End)
 {
-    // These limits keep site reports small, because a report lists the ranges being read for every staged table.
+    // A site's health report lists the key ranges that clients read in each staged table. These limits keep the report small.
     private const int MostRanges = 16;
     private const int MostKeyBytes = 64;
 
@@ -26,8 +26,8 @@ internal readonly record struct KeySpan(ByteString Start, ByteString End)
     public static KeySpan Of(ReadRange range) => new(range.Start, range.End);
 
     /// <summary>
-    /// Returns a few ranges, with short bounds, that together contain all the spans. If there are too many ranges, merges the neighbours
-    /// with the longest common prefixes.
+    /// Returns a compact list of ranges that covers all the given spans. Long boundary keys are shortened. If there are too many ranges,
+    /// the closest neighbours (those with the longest common prefix) are merged.
     /// </summary>
     public static IEnumerable<ReadRange> Cover(IEnumerable<KeySpan> spans)
     {

@@ -15,8 +15,8 @@ internal readonly record struct ReaderId(string Address, string Application, Key
 /// </summary>
 internal sealed class Reader(TimeSpan came, CancellationToken disconnected)
 {
-    // A client counts as polling after three reads at regular intervals, or ten reads at any intervals. A person who looks at a key by hand
-    // rarely does either.
+    // A client counts as a poller after three reads at regular intervals, or ten at irregular ones. These thresholds filter out most people
+    // who just inspect a key by hand.
     private const int EvenPolls = 3;
     private const int UnevenPolls = 10;
     private const double Unevenness = 0.25;
@@ -57,9 +57,7 @@ internal sealed class Reader(TimeSpan came, CancellationToken disconnected)
     /// <summary>Whether the reader was already active when the current release reached this node.</summary>
     public bool IsEarlier { get; private set; }
 
-    /// <summary>
-    /// The time since which the reader has run with the release without interruption. Null if it has not received the release.
-    /// </summary>
+    /// <summary>When the reader's current uninterrupted run with the release began. Null if it has not received the release.</summary>
     public TimeSpan? Received { get; private set; }
 
     /// <summary>Returns the latest time at which the reader is known to have been alive.</summary>
@@ -81,8 +79,8 @@ internal sealed class Reader(TimeSpan came, CancellationToken disconnected)
     public void RestartBake(TimeSpan now) => Received = Received is null ? null : now;
 
     /// <summary>
-    /// Records the time since the last long poll as the client's usual wait between requests. Do not call this during a release, when the
-    /// client might have spent that time restarting after a crash.
+    /// Learns how long the client normally pauses between long polls, from the pause that has just ended. Do not call this during a
+    /// release, because the pause could then be due to a crash and restart.
     /// </summary>
     public void LearnRest(TimeSpan now)
     {

@@ -11,13 +11,13 @@ namespace Regatta.Server.Kv.Readers;
 
 /// <summary>Records, in memory, how this node's readers react to the releases that it serves. Thread-safe, with a lock per table.</summary>
 /// <remarks>
-/// Every method first checks whether a new release has reached this node, so that a watcher that the release crashes immediately still
-/// counts as connected beforehand. Watchers of ordinary tables are tracked too, because a table can become staged while they watch it.
+/// Every method checks for a new release before it records anything else. Otherwise a watcher that crashes as soon as the release arrives
+/// would seem to have left before it. Watchers of ordinary tables are tracked too, because a table can become staged while they watch it.
 /// </remarks>
 internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, RingAlias alias, ServerOptions options, TimeProvider time)
 {
-    // Maximum reads tracked per connection and second while no release is in progress. Tracking every read would cost a busy client about a
-    // fifth of its throughput.
+    // While no release is in progress, track at most this many reads per second on each connection. Tracking every read would cost a busy
+    // client about a fifth of its throughput.
     private const int MostIdleReads = 200;
 
     private readonly ConcurrentDictionary<string, Entry> _tables = new(StringComparer.Ordinal);
@@ -41,7 +41,7 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
         }
     }
 
-    /// <param name="byServer">The server has ended the watch.</param>
+    /// <param name="byServer">Whether the server, rather than the client, ended the watch.</param>
     public void WatchClosed(Call call, string table, ReaderId reader, bool byServer)
     {
         WatchEnding ending =
@@ -53,7 +53,8 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
     /// <summary>Notes a read of a staged table.</summary>
     public void Read(Call call, string table, Query query, in ReadResult result)
     {
-        // IsCounting is read without the lock. If it is stale and a release has just begun, the next second's reads catch that.
+        // IsCounting is read without the lock, so a read might be skipped just as a release begins. That is harmless, because the
+        // connection's reads are tracked again in the next second.
         bool isSurplus = call.StagedReads.Add(Now) > MostIdleReads && _tables.GetValueOrDefault(table)?.Readers.Tally.IsCounting != true;
         if (isSurplus || call.IsObserver || call.IsLongPoll || call.IsFromSite)
             return;
@@ -183,7 +184,8 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
         public TableReaders Readers => readers;
 
         /// <summary>
-        /// The versions of the release state and ring table last passed to <see cref="Readers"/>, to skip redundant updates.
+        /// Identifies the release state and ring table that <see cref="Readers"/> was last updated from. The next update is skipped if they
+        /// are unchanged.
         /// </summary>
         public (long? Mark, long? Group, long? Revision) Version { get; set; }
     }

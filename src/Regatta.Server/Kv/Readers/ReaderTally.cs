@@ -8,19 +8,19 @@ internal enum WatchEnding
     /// <summary>The client cancelled the watch, or its long poll was answered.</summary>
     Done,
 
-    /// <summary>The client has left in the middle of its call.</summary>
+    /// <summary>The client disconnected or aborted its call while the watch was open.</summary>
     Abandoned,
 
     ByServer,
 }
 
 /// <summary>
-/// Follows the readers of one table on one node, and counts what they have done since a release arrived. Times are monotonic. Not
-/// thread-safe.
+/// Tracks the readers of one table on one node, and counts how many have stayed, left or joined since a release arrived. Times come from
+/// the monotonic clock. Not thread-safe.
 /// </summary>
 /// <remarks>
-/// Readers cannot be recognized across connections. So a new reader counts as the replacement of any departed reader of the same changed
-/// keys (decision 0052).
+/// A client that reconnects cannot be recognized. So if one reader leaves and another starts reading the same changed keys, the second is
+/// assumed to replace the first. See docs/design/decisions/0052.
 /// </remarks>
 internal sealed class ReaderTally
 {
@@ -34,7 +34,7 @@ internal sealed class ReaderTally
 
     public bool IsEmpty => _readers.Count == 0;
 
-    /// <summary>Whether the table's release is in progress. If not, watchers that leave are forgotten.</summary>
+    /// <summary>Whether a release of the table is in progress. Watchers that disconnect are remembered only while this is true.</summary>
     public bool IsCounting { get; set; }
 
     private bool IsFull => _bytes >= MostBytes;
@@ -108,7 +108,8 @@ internal sealed class ReaderTally
         {
             bool isNeeded = reader.IsPresent(now) || (IsCounting && reader.IsEarlier);
             bool isUseful = reader.MayContinue(now) || (IsCounting && (reader.IsWatcher || reader.IsPoller));
-            // When memory is full, drop one-off reads, but keep repeated readers that might soon qualify as pollers.
+            // When the memory limit is reached, also drop inactive pollers and clients that have read only once. Keep other clients that
+            // have read repeatedly, because they might soon qualify as pollers.
             if (!isNeeded && (!isUseful || (wasFull && (reader.IsPoller || reader.Polls < 2))))
                 Remove(id);
         }
@@ -122,7 +123,10 @@ internal sealed class ReaderTally
         && _readers.Keys.Where(id => id.Application == application).ToArray() is [_, ..] own
         && own.All(id => trial.GroupOf(id.Keys) is null);
 
-    /// <summary>Fills in the feedback's reader counts: per group of changed keys, and the totals that the release needs to pass.</summary>
+    /// <summary>
+    /// Fills in the reader counts of the feedback: one set for each group of changed keys, and the totals that decide whether the release
+    /// can advance.
+    /// </summary>
     public void Describe(TableFeedback feedback, Trial trial, ApplicationTally answers, TimeSpan now)
     {
         HashSet<string> watching = [.. _readers.Where(static one => one.Value.Watches > 0).Select(static one => one.Key.Address)];
@@ -174,8 +178,8 @@ internal sealed class ReaderTally
     private static int SizeOf(ReaderId id) => BytesPerReader + id.Keys.Start.Length + id.Keys.End.Length + id.Application.Length;
 
     /// <summary>
-    /// Attributes a connection's first read to its host. During a release this counts only for hosts that were already polling, because a
-    /// client in a crash loop also reads on new connections.
+    /// Records a connection's first read under the client's host, to track clients that reconnect for every poll. During a release, only
+    /// hosts that were already polling are tracked this way, because a client in a crash loop would look the same.
     /// </summary>
     private void ReadOnNewConnection(ReaderId host, bool showsRelease, TimeSpan now)
     {
@@ -185,8 +189,8 @@ internal sealed class ReaderTally
     }
 
     /// <summary>
-    /// Called when a client turns out to reuse its connection. Takes back the credit that its host got for the first request, because that
-    /// new connection might have come from a restart.
+    /// Stops counting a client's first request as a poll by its host, once the client turns out to reuse its connection. Such a client does
+    /// not reconnect for every poll, so its new connection could mean that it restarted.
     /// </summary>
     private void DiscountHost(ReaderId client, TimeSpan now)
     {

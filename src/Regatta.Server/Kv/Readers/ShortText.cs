@@ -2,7 +2,7 @@ using System.Text;
 
 namespace Regatta.Server.Kv.Readers;
 
-/// <summary>Makes text from applications and checks safe for logs and terminals.</summary>
+/// <summary>Sanitizes text that comes from applications or health checks, so that it is safe to log and to show in a terminal.</summary>
 internal static class ShortText
 {
     private const int MostNames = 5;

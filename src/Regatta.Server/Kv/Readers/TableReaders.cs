@@ -47,7 +47,8 @@ internal sealed class TableReaders(string site)
             _applications.BeginRelease();
         }
 
-        // Go by the release being served: at a follower site, a release can reach the ring table before the decision that starts it.
+        // Treat a release as in progress as soon as this node serves it. At a follower site, the release's data can arrive before the
+        // release state says that it has started.
         Tally.IsCounting = served?.Release > decision?.Stable;
         if (!Tally.IsCounting || !served!.Equals(_served))
             _trial = null;
@@ -72,8 +73,8 @@ internal sealed class TableReaders(string site)
             return new AcknowledgeResponse { PrecedesRollback = isRollback && !_decision!.IsInLastRing() };
         }
 
-        // Ignore a rejection only if the application was already failing and reads no changed key here. If it has only just started to
-        // fail, it might have read a changed key from another node.
+        // A rejection is unrelated to the release only if the application was failing before it and reads no changed key on this node. The
+        // second condition alone is not enough, because the application might have read a changed key from another node.
         bool isUnrelated = answer.Rejection is not null && _applications.WasFailing(answer.Application)
             && _trial is not null && Tally.IsUnaffected(answer.Application, _trial);
         return new AcknowledgeResponse { Release = !isUnrelated && _applications.Add(answer, isRollback) ? _served!.Release : 0 };

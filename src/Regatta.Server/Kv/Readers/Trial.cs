@@ -3,10 +3,10 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Server.Kv.Readers;
 
-/// <summary>The criteria by which a node counts the readers of one release. Immutable.</summary>
-/// <param name="changed">The release's keys, in order.</param>
+/// <summary>Defines which readers a release affects and how long a node observes them. Immutable.</summary>
+/// <param name="changed">The keys that the release changes, sorted.</param>
 /// <param name="effective">The changed keys that no later hotfix overrides.</param>
-/// <param name="ring">The ring of the node's site.</param>
+/// <param name="ring">The ring that this node's site belongs to.</param>
 internal sealed class Trial(ByteString[] changed, ByteString[] effective, ReleasePlan plan, RingPlan ring)
 {
     // Observe readers at least this long, even if the plan sets no bake time, so that a bad release has time to crash them.
@@ -21,8 +21,8 @@ internal sealed class Trial(ByteString[] changed, ByteString[] effective, Releas
     public TimeSpan Bake { get; } = TimeSpan.FromMilliseconds((long)Math.Max(ring.BakeMs, ShortestBakeMs));
 
     /// <summary>
-    /// How long a watcher can stay disconnected before it counts as gone: a quarter of the longest bake time, within limits. A new watcher
-    /// counts as stable after half of this time.
+    /// How long a watcher can stay disconnected before it counts as gone. This is a quarter of the plan's longest bake time, clamped to
+    /// between 4 and 60 seconds. A new watcher counts as stable after half of the grace period.
     /// </summary>
     public TimeSpan Grace { get; } =
         TimeSpan.FromMilliseconds((long)Math.Clamp(plan.Rings.Max(static one => one.BakeMs) / 4, ShortestGraceMs, LongestGraceMs));

@@ -12,12 +12,13 @@ namespace Regatta.Server.Kv.Reads;
 internal sealed record ResumePoint(Incarnation Incarnation, WatchStart Start);
 
 /// <summary>The position from which a paged listing continues.</summary>
-/// <param name="Origin">The point right after the first page's revision.</param>
+/// <param name="Origin">The point in the table's history just after the revision at which the first page was read.</param>
 internal sealed record ListCursor(ResumePoint Origin, ReadOnlyMemory<byte> LastKey);
 
 /// <summary>
-/// Lists a prefix in pages that are separate calls. The node keeps no state between them, so a page may be newer than the first one, but
-/// never older. A watch from the listing's origin therefore misses no change. Thread-safe.
+/// Lists the keys with a prefix, one page per call. The node keeps no state between calls, so later pages can come from a newer revision
+/// than the first page, but never from an older one. A watch that starts just after the first page's revision therefore misses no change.
+/// Thread-safe.
 /// </summary>
 internal sealed class Listings(ServedTables tables, Sessions sessions, RingAlias alias, ServerOptions options)
 {

@@ -87,8 +87,8 @@ internal sealed class LocalReads(
         await WaitAndReadAsync(call, await FindAsync(call, name, recency), query, recency);
 
     /// <summary>
-    /// Finds the table to read. Waits for its initial sync if the read requires a minimum revision, or briefly if the table was just
-    /// opened.
+    /// Finds the table to read. If its initial sync is unfinished, a read that requires a minimum revision waits for the sync. Other reads
+    /// wait only briefly, and only if the table was just opened.
     /// </summary>
     private async ValueTask<ServedTable> FindAsync(Call call, ByteString name, Recency recency)
     {

@@ -11,8 +11,8 @@ using Regatta.Server.Sites.Staleness;
 namespace Regatta.Server.Kv.Reads;
 
 /// <summary>
-/// The entry point for every read, from any API and at any site: authorize, validate, wait for what the session has seen, route, then read
-/// here or at the leader site. Thread-safe.
+/// The entry point for every read, from any API and at any site. Authorizes and validates the read, waits until the data is as recent as
+/// the client's session requires, and then reads locally or forwards the read to the leader site. Thread-safe.
 /// </summary>
 internal sealed class ReadPipeline(
     Authorizer access, HotKeys hotKeys, Sessions sessions, Router router, LocalReads local, IForwarder leaderSite, ServedTables tables,
@@ -132,11 +132,13 @@ internal sealed class ReadPipeline(
         return result;
     }
 
-    /// <returns>The ring to read from if the table is staged, and the read's freshness requirement, including its session's.</returns>
+    /// <returns>
+    /// The ring to read from (null unless the table is staged), and how fresh the data must be to satisfy both the request and its session.
+    /// </returns>
     private async ValueTask<(RingChoice?, Recency)> ChooseAsync(Call call, ByteString table, Query query, Recency recency)
     {
         ServedTable? found = tables.Find(table);
-        // Only the leader site can tell that a table does not exist, rather than that it is too new for this node.
+        // A table that is missing here might just not have been replicated yet. Only the leader site knows whether it exists.
         if (found is null && (recency.MaxStalenessMs > 0 || (recency.MinRevision > 0 && call.AllowsForwarding)))
             recency = recency with { Consistency = ReadConsistency.Global };
         if (found is null && recency.Consistency != ReadConsistency.Local
@@ -198,7 +200,8 @@ internal sealed class ReadPipeline(
     }
 
     /// <returns>
-    /// The read's freshness requirement, adjusted for this site's role. The read is forwarded only if the result is global.
+    /// The read's freshness requirement, adjusted for this site's role. The read is forwarded to the leader site only if the returned
+    /// consistency is Global.
     /// </returns>
     private async ValueTask<Recency> PrepareAsync(Call call, ByteString table, RingChoice? choice, Query query, Recency recency)
     {
@@ -225,7 +228,8 @@ internal sealed class ReadPipeline(
     }
 
     /// <summary>
-    /// Whether a table that a restore has replaced can serve the read. It gets no more changes, so the read must not need to wait for any.
+    /// Whether the old copy of a restored table can still serve the read. The old copy receives no more changes, so it must already be
+    /// fresh enough.
     /// </summary>
     private static bool IsRecentEnough(ServedTable replaced, Query query, Recency recency) =>
         Freshness.NeedsNoWait(recency with { MinRevision = Math.Max(recency.MinRevision, query.Revision) }, replaced);
@@ -236,10 +240,11 @@ internal sealed class ReadPipeline(
         deadline => local.WaitAndReadAsync(call, tables.Get(table), query, recency, deadline),
         deadline => ForwardAsync(call, table, query, recency, deadline));
 
-    /// <summary>
-    /// Forwards a read to the leader site. etcd clients have no session token to detect divergence or keep reads monotonic. So for them the
-    /// sites' histories are compared, and the reply is held until this node has applied its revision.
-    /// </summary>
+    /// <summary>Forwards a read to the leader site.</summary>
+    /// <remarks>
+    /// etcd clients have no session token, so they need two extra steps. The two sites' histories are compared to detect divergence. And
+    /// the reply is delayed until this node has applied its revision, to keep reads monotonic.
+    /// </remarks>
     private async Task<ReadResult> ForwardAsync(Call call, ByteString table, Query query, Recency recency, CallDeadline deadline)
     {
         ForwardedCall forwarded = Forwarded(call, table, query, recency).CheckCompares((query as Query.Transaction)?.Command);

@@ -3,9 +3,9 @@ using Regatta.Core.Queries;
 namespace Regatta.Server.Kv.Reads;
 
 /// <summary>
-/// Shares the processors between long reads and everything else. A read starts at once. If it takes more than a millisecond, it continues
-/// in time slices of a few milliseconds, in order of arrival, and one processor is left to other work. So a client that counts whole tables
-/// delays neither short calls nor the node's own work. Thread-safe.
+/// Keeps long reads, such as counting a whole table, from delaying short calls and the node's own work. A read starts immediately. If it
+/// takes more than a millisecond, it takes turns with other long reads, in FIFO order and in time slices of a few milliseconds. One
+/// processor is left free for other work. Thread-safe.
 /// </summary>
 /// <param name="atOnce">Maximum number of long reads that run at a time, at least 1.</param>
 internal sealed class ReadScheduler(int atOnce)
@@ -58,8 +58,10 @@ internal sealed class ReadScheduler(int atOnce)
         }
     }
 
-    /// <param name="advance">Reads for about the given nanoseconds; returns true when done.</param>
-    /// <param name="isLarge">The request itself is expensive to process: even its first time slice waits for a turn.</param>
+    /// <param name="advance">
+    /// Continues the read for about the given number of nanoseconds, and returns true when the read is complete.
+    /// </param>
+    /// <param name="isLarge">Whether the request is so expensive to process that even its first time slice must wait for a turn.</param>
     /// <exception cref="OperationCanceledException">Cancelled between two time slices.</exception>
     public async ValueTask RunAsync(Func<long, bool> advance, bool isLarge, CancellationToken cancellationToken)
     {

@@ -9,8 +9,8 @@ using Regatta.Server.Sites.Staleness;
 namespace Regatta.Server.Kv.Reads;
 
 /// <summary>
-/// Checks that a read of a staged table uses the right ring table (the copy with this site's release). The ring is chosen from local state,
-/// which can be outdated; if it was, the read is retried. Thread-safe.
+/// Directs reads of a staged table to the table of this site's ring. The ring is chosen from local state, which can be out of date, so the
+/// choice is verified and the read is retried if it was wrong. Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0051-appendix.md.</remarks>
 internal sealed class RingReads(
@@ -19,23 +19,27 @@ internal sealed class RingReads(
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
 
-    // Makes a read retry. No other read error uses Aborted, so a follower site can also recognize it in the leader site's reply.
+    // This error causes the read to be retried. It is the only read error of kind Aborted, so a follower site can also recognize it in a
+    // reply from the leader site.
     private static readonly ServerError NeedsRing =
         new(ErrorKind.Aborted, "the table uses staged releases, and this read must be answered from the version released to this site's "
             + "ring");
 
     /// <summary>
-    /// Chooses the ring table that serves a read. A read forwarded by another site is not redirected, because that site already names its
-    /// own ring table if it has one.
+    /// Chooses the ring table that serves a read. Reads forwarded by another site are not redirected, because that site has already put the
+    /// name of its own ring table, if any, in the request.
     /// </summary>
     /// <returns>Null unless the table is staged.</returns>
     public RingChoice? Choose(Call call, ServedTable? table) =>
         alias.Resolve(table) is not { } choice ? null : call.IsFromSite ? choice with { Ring = null } : choice;
 
     /// <summary>
-    /// Catches up with the leader site before a revision far ahead of the table is refused as another ring's. After <c>release remove</c>
-    /// the table uses all revision numbers again, which a lagging node would mistake for those of other rings.
+    /// Catches up with the leader site if the client's revision is far ahead of the table and seems to belong to another ring.
     /// </summary>
+    /// <remarks>
+    /// Each ring has its own revision numbers, but after <c>release remove</c> the table uses all numbers again. A node that has not seen
+    /// the removal yet would wrongly refuse them.
+    /// </remarks>
     public Task ConfirmStagedAsync(Call call, ServedTable table, long seen, long named)
     {
         return !call.IsFromSite && (IsInDoubt(seen) || IsInDoubt(named)) ? CatchUpAsync(call, table) : Task.CompletedTask;
@@ -59,7 +63,8 @@ internal sealed class RingReads(
     }
 
     /// <summary>
-    /// Waits until the state from which the ring table was chosen is as fresh as the read requires. Can run concurrently with the read.
+    /// Waits until the local state that determines this site's ring table is as fresh as the read requires. Can run concurrently with the
+    /// read.
     /// </summary>
     public Task ConfirmAsync(Call call, RingChoice? choice, Query query, in Recency recency) =>
         choice is null || !NeedsLatest(query, recency) ? Task.CompletedTask
@@ -73,8 +78,8 @@ internal sealed class RingReads(
     /// <exception cref="ServerException">The answer comes from the wrong table.</exception>
     public void Verify(Call call, ByteString name, RingChoice? choice, Query query, in Recency recency, in ReplyHeader answer)
     {
-        // A staged table's revisions are multiples of Stride. Any other revision proves that the table did not become staged during the
-        // read, which saves most reads a lookup.
+        // Fast path for ordinary tables. A staged table's revisions are multiples of Stride, so any other revision proves that the table
+        // did not become staged during the read.
         if (choice is null && (answer.Revision % Staging.Stride != 0 || recency.ReplacedGroup != 0))
             return;
         if (HasChanged(call, name, choice) || (choice is not null && answer.GroupId != choice.Source.Group.GroupId)
@@ -95,7 +100,8 @@ internal sealed class RingReads(
     }
 
     /// <summary>
-    /// Reports the staleness as unknown if the staged table served a read in place of a ring table whose content might differ.
+    /// Reports the staleness as unknown if the read fell back to the staged table and that table has changed since it was staged. The ring
+    /// table's content might then be different.
     /// </summary>
     public static ReadOrigin Present(RingChoice? choice, ReadOrigin origin) =>
         choice is { Ring: null } && choice.Table.Group.Reader.Revision != choice.Since ? origin with { Staleness = null } : origin;
@@ -106,7 +112,7 @@ internal sealed class RingReads(
         {
             ErrorKind.Aborted => true,
             ErrorKind.TableNotFound => choice?.Ring is not null,
-            // Do not retry: the session token has been reset, and the client must see this error to learn of it.
+            // Do not retry. This error is how the client learns that its session token has been reset.
             ErrorKind.FailedPrecondition => false,
             _ => HasChanged(call, name, choice),
         };
@@ -151,8 +157,8 @@ internal sealed class RingReads(
     }
 
     /// <summary>
-    /// Confirms that no node of this site has data in the ring table, and otherwise makes the read retry. A follower site pulls each table
-    /// separately, so another node could be serving a ring table that is ahead of the staged table.
+    /// Checks that this site has not received the ring table yet, and makes the read retry if it has. Tables are replicated independently,
+    /// so another node of this site could already be serving newer data from the ring table.
     /// </summary>
     private async Task ConfirmMissingAsync(Call call, RingChoice choice)
     {

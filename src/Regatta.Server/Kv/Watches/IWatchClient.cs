@@ -26,8 +26,8 @@ internal abstract record WatchCommand(long Id)
 {
     /// <summary>Opens a watch on keys of a table.</summary>
     /// <param name="Start">Where the watch starts; revision 0 means the table's next revision.</param>
-    /// <param name="WantsProgress">The watch reports its progress every few seconds.</param>
-    /// <param name="Known">The table's incarnation (its id, which changes when it is recreated) that the client expects; null: any.</param>
+    /// <param name="WantsProgress">Whether to send a progress notification every few seconds.</param>
+    /// <param name="Known">The incarnation of the table that the client expects, or null to accept any.</param>
     public sealed record Create(
         long Id, ByteString Table, WatchedKeys Keys, WatchStart Start, bool WantsProgress, Incarnation? Known = null)
         : WatchCommand(Id)
@@ -46,7 +46,7 @@ internal abstract record WatchCommand(long Id)
     /// <summary>Closes a watch.</summary>
     public sealed record Cancel(long Id) : WatchCommand(Id);
 
-    /// <summary>Asks up to which revision the watch has sent everything.</summary>
+    /// <summary>Requests a progress notification: the revision up to which the watch has sent all events.</summary>
     public sealed record Progress(long Id) : WatchCommand(Id);
 
     /// <summary>
@@ -59,19 +59,18 @@ internal abstract record WatchCommand(long Id)
 /// <summary>A message from the server to a client about one watch. Immutable.</summary>
 internal abstract record WatchMessage(long Id)
 {
-    /// <summary>Confirms that the watch is open; its first message. The watch begins after the header's revision.</summary>
+    /// <summary>The first message of a watch, which confirms that it is open. Events start after the header's revision.</summary>
     /// <param name="Incarnation">The table's id, which changes when the table is deleted and created again.</param>
     /// <param name="Chain">
-    /// The hash over all of the table's changes up to the header's revision, with which a resumed watch detects a diverged history; null:
-    /// unknown, or the client is not allowed to see it.
+    /// The hash of the table's history up to the header's revision. A resumed watch uses it to detect divergence. Null if it is unknown or
+    /// the client is not allowed to see it.
     /// </param>
     public sealed record Created(long Id, ReplyHeader Header, Incarnation Incarnation, ChainHash? Chain) : WatchMessage(Id);
 
     /// <summary>A batch of events, which brings the watch up to the header's revision. Without events it only reports progress.</summary>
-    /// <param name="More">Further events of the header's revision follow.</param>
+    /// <param name="More">Whether more events of the header's revision follow in another message.</param>
     /// <param name="Chain">
-    /// The hash over all of the table's changes up to the last revision that was sent completely; null: unknown, or the client is not
-    /// allowed to see it.
+    /// The hash of the table's history up to the last fully sent revision. Null if it is unknown or the client is not allowed to see it.
     /// </param>
     public sealed record Changes(long Id, ReplyHeader Header, ImmutableArray<WatchEvent> Events, bool More, ChainHash? Chain)
         : WatchMessage(Id)
@@ -83,7 +82,7 @@ internal abstract record WatchMessage(long Id)
     /// <summary>All watches of the stream have sent their events up to the header's revision, and none has sent a later one.</summary>
     public sealed record StreamProgress(ReplyHeader Header) : WatchMessage(0);
 
-    /// <summary>Reports why the watch has ended; its last message, and the only one of a watch that was refused.</summary>
-    /// <param name="Oldest">After <see cref="ErrorKind.Compacted"/>: the oldest revision that a watch can start at.</param>
+    /// <summary>The last message of a watch, which says why it ended. A refused watch gets only this message.</summary>
+    /// <param name="Oldest">If the error is <see cref="ErrorKind.Compacted"/>, the oldest revision at which a watch can start.</param>
     public sealed record Ended(long Id, ServerError Error, long Oldest = 0) : WatchMessage(Id);
 }

@@ -4,8 +4,8 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Kv.Watches;
 
-// Handles watches of staged tables, whose events must come from this site's ring table (the copy with this site's release). A watch that
-// began on the staged table is moved to the ring table without the client noticing.
+// Handles watches of staged tables, whose events must come from the table of this site's ring. A watch that began on the staged table
+// itself is moved to the ring table transparently.
 internal sealed partial class OpenWatch
 {
     private static readonly WatchItem.Ended OtherRing = new(new WatchEnd.OtherRing());
@@ -16,7 +16,7 @@ internal sealed partial class OpenWatch
     /// <summary>The value of <see cref="_told"/> before the last item, which is restored if that item has to be read again.</summary>
     private long _toldBefore;
 
-    /// <summary>The client waits for a progress notification.</summary>
+    /// <summary>Whether the client is waiting for a progress notification.</summary>
     private volatile bool _owesProgress;
 
     /// <summary>Whether the last batch of events ended in the middle of a revision, so that the client expects more.</summary>
@@ -56,7 +56,8 @@ internal sealed partial class OpenWatch
 
     private static long? RevisionOf(WatchItem? item) => (item as WatchItem.Events)?.Revision ?? (item as WatchItem.Progress)?.Revision;
 
-    /// <param name="item">The item whose reported revision is capped. It must contain no events after <c>revision</c>.</param>
+    /// <summary>Caps the revision that an item reports at <c>revision</c>.</summary>
+    /// <param name="item">Must contain no events after that revision.</param>
     private static WatchItem? UpTo(WatchItem? item, long revision) => item switch
     {
         WatchItem.Events events when events.Revision > revision => events with { Revision = revision, IsComplete = true, Chain = null },

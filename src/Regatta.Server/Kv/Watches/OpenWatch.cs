@@ -49,7 +49,7 @@ internal sealed partial class OpenWatch
     /// <summary>The table that the events come from: <see cref="Table"/>, or this site's ring table if the table is staged.</summary>
     public ServedTable Source { get; private set; }
 
-    /// <summary>The header with the newest revision of the source.</summary>
+    /// <summary>A reply header with the newest revision of the table that the events come from.</summary>
     public ReplyHeader Newest =>
         Source == Table ? Table.Header() : Table.Header(Source.Group.Reader.Staging.Shown(Source.Group.Reader.Revision));
 
@@ -57,7 +57,8 @@ internal sealed partial class OpenWatch
     public required string Connection { get; init; }
 
     /// <summary>
-    /// Whether the start revision was still in the future when the watch opened. It might then be from another incarnation of the table.
+    /// Whether the watch's start revision was ahead of the table when the watch opened. Such a revision might come from another incarnation
+    /// of the table.
     /// </summary>
     public required bool IsAhead { get; init; }
 

@@ -3,8 +3,9 @@ using Regatta.Server.Calls;
 namespace Regatta.Server.Kv.Watches;
 
 /// <summary>
-/// Brings all watches of a stream to one revision, for a <see cref="WatchMessage.StreamProgress"/>. Later events are held back until the
-/// slowest watch is there, so constant writes cannot delay the answer. Used by the stream's sending loop only.
+/// Brings all watches of a stream to the same revision, so that a <see cref="WatchMessage.StreamProgress"/> can report it. Later events are
+/// held back until the slowest watch has caught up, so that continuous writes cannot delay the report. Used only by the stream's sending
+/// loop.
 /// </summary>
 internal sealed class ProgressBarrier
 {
@@ -23,12 +24,12 @@ internal sealed class ProgressBarrier
 
     public bool IsReached => _lagging.Count == 0;
 
-    /// <returns>Null: there is no single revision that can be reported for all these watches.</returns>
+    /// <returns>The barrier, or null if no single revision can be reported for all the watches.</returns>
     public static ProgressBarrier? Begin(OpenWatch[] watches)
     {
         if (watches is not [var first, ..])
             return null;
-        // Include LastSent, because a watch can send a revision from the changelog just before the table reports it as its newest.
+        // LastSent can be ahead of Newest, because a revision appears in the changelog just before it becomes the table's current revision.
         long revision = Math.Max(first.Newest.Revision, watches.Max(static watch => watch.LastSent));
         // Report nothing if a watch starts in the future: a client that resumed from the reported revision would get events from before
         // that watch's start.

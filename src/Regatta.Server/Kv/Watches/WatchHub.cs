@@ -47,7 +47,8 @@ internal sealed class WatchHub(
         ServedTable table = tables.FindReplaced(name) ?? tables.Get(name);
         ITableReader source = alias.Serving(table).Group.Reader;
         long compacted = source.Compacted;
-        // After an aborted release is retracted, report no compaction and let each watch check, so that up-to-date watches continue.
+        // If an aborted release has been hidden from watches (retracted), report no compaction here. Each watch then checks its own
+        // position, so that those that are up to date can continue.
         return (alias.Newest(table), source.Retracted > 0 ? 0 : compacted);
     }
 
@@ -98,8 +99,8 @@ internal sealed class WatchHub(
     }
 
     /// <summary>
-    /// The changes of some keys after a revision, for the server's own use: they are neither authorized nor counted. The sequence ends if
-    /// the table cannot provide the next change; the caller then reads the keys again.
+    /// Streams the changes to a key range after a revision. For internal use: it skips authorization and does not count toward the watch
+    /// limit. The stream ends if the table cannot provide the next change, and the caller must then read the keys again.
     /// </summary>
     /// <exception cref="ServerException">The table is not served, or cannot be read.</exception>
     public async IAsyncEnumerable<(ReplyHeader Header, WatchEvent Change)> ChangesAsync(
@@ -231,8 +232,8 @@ internal sealed class WatchHub(
         }
     }
 
-    // Returns the old table if the watch can use it while its restored replacement is still syncing. Not for a client that has already seen
-    // the replacement, as shown by its start revision or incarnation.
+    // While a restored table is still syncing to this node, a watch can use the old table that it replaces. Returns that old table, or null
+    // if there is none or the request's revision or incarnation shows that the client has already seen the new one.
     private ServedTable? ReplacedFor(WatchCommand.Create request) =>
         tables.FindReplaced(request.Table) is { } replaced && request.Start.Revision <= alias.Serving(replaced).Group.Reader.Revision + 1
             && (request.Known ?? replaced.Incarnation) == replaced.Incarnation
@@ -243,7 +244,8 @@ internal sealed class WatchHub(
     {
         if (tables.Snapshot.Find(watched.Name) is not { } table)
             return 0;
-        // The first revision of a draft or ring table is not a break: it continues the history of the table it was copied from.
+        // A table's first revision normally counts as a history break. Drafts and ring tables are exempt, because they continue the history
+        // of the table that they were copied from.
         bool continues = table.Incarnation == watched.Incarnation && StagedName.IsCompanion(table.Name);
         return Math.Max(continues ? 0 : table.First, alias.Serving(table).Group.Reader.Break.Revision);
     }

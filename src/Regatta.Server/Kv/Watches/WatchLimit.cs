@@ -3,14 +3,14 @@ using Regatta.Core;
 namespace Regatta.Server.Kv.Watches;
 
 /// <summary>
-/// Limits the open watches of a node, and keeps one connection from taking them all: a connection gets at most nine tenths of what the
-/// others have left. A watch with long keys counts as several, because it keeps them in memory. Thread-safe.
+/// Limits the number of open watches on a node. So that no connection can take them all, each gets at most 90% of the capacity that other
+/// connections are not using. A watch with long keys counts as several watches, because its keys stay in memory. Thread-safe.
 /// </summary>
 internal sealed class WatchLimit(long most)
 {
     private const int OwnPerFree = 9;
 
-    /// <summary>A watch counts as one more for every this many bytes of keys. The value equals the size of a watch's event queue.</summary>
+    /// <summary>Every 16 KiB of a watch's keys counts as one extra watch, because that is the size of a watch's event queue.</summary>
     private const int KeyBytesPerWatch = 16 << 10;
 
     private readonly Lock _gate = new();

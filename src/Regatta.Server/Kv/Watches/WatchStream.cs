@@ -15,7 +15,7 @@ internal sealed class WatchStream(
     // Limits the unsent answers; when it is reached, no further requests are read.
     private const int MostAnswers = 16;
 
-    // Upper bound of what a protocol adds to the keys and values of an event.
+    // An upper bound on the bytes that any API's encoding adds to an event's keys and values.
     private const int EventOverhead = 112;
 
     private readonly IReplyMemory _memory = call.Memory;
@@ -23,7 +23,8 @@ internal sealed class WatchStream(
     private readonly Dictionary<long, OpenWatch> _open = [];
     private readonly SemaphoreSlim _answers = new(MostAnswers);
 
-    // The queue is bounded in practice: each watch appears once, plus once per ring change, and MostAnswers limits the answers.
+    // This channel cannot grow without limit. A watch is queued at most once, plus once for each ring change, and at most MostAnswers
+    // replies are queued.
     private readonly Channel<Work> _work = Channel.CreateUnbounded<Work>(new UnboundedChannelOptions { SingleReader = true });
 
     /// <summary>
@@ -137,7 +138,8 @@ internal sealed class WatchStream(
         await AnswerAsync(
             new WatchMessage.Created(watch.Id, before, watch.Table.Incarnation, watch.HasHashes ? watch.Start.Chain : null),
             cancellationToken);
-        // Set HasBegun before checking access again. From then on OnEachChangeAsync handles rule and ring changes, so none is missed.
+        // Set HasBegun first, and then check access again, so that no change is missed. OnEachChangeAsync applies changes of access rules
+        // and rings only to watches that have begun.
         watch.HasBegun = true;
         Reauthorize(watch);
         watch.Watch.Start();
@@ -181,7 +183,8 @@ internal sealed class WatchStream(
 
             if (_progress is not null)
                 await ContinueProgressAsync(work.Watch, cancellationToken);
-            // Some clients, such as Patroni 3, ignore the message that ends a watch. They only notice the end of the stream.
+            // End the stream once the client has finished sending and no watch is left. Some clients, such as Patroni 3, ignore the message
+            // that ends a watch and notice only the end of the stream.
             hasAllRequests |= work.EndsRequests;
             if (hasAllRequests && !HasWatches())
                 return;
@@ -237,7 +240,7 @@ internal sealed class WatchStream(
             if (message is not null)
                 await client.SendAsync(message, cancellationToken);
             else
-                // The watch may have read much of the changelog without a match, and will continue: yield the thread to others.
+                // Yield the thread, because the watch might be scanning a long stretch of the changelog without finding a matching event.
                 await Task.Yield();
         }
         finally
@@ -247,7 +250,9 @@ internal sealed class WatchStream(
     }
 
     /// <summary>Reads the next message of a watch and reserves memory for it until the client has received it.</summary>
-    /// <returns>0; or the size of a message that did not fit in the memory limit: it was dropped and will be read again.</returns>
+    /// <returns>
+    /// 0 on success. If there is not enough memory, returns the bytes needed and discards the message, which the next call reads again.
+    /// </returns>
     private long TakeNext(OpenWatch watch, out WatchMessage? message)
     {
         ProgressBarrier? barrier = _progress?.Barrier;
@@ -324,7 +329,7 @@ internal sealed class WatchStream(
 
     private bool IsOpen(OpenWatch watch) => Find(watch.Id) == watch;
 
-    /// <param name="only">Close the watch only if it is this one; null: any watch with the id.</param>
+    /// <param name="only">If not null, the watch with this id is closed only if it is this instance.</param>
     private bool Close(long id, bool byServer, OpenWatch? only = null)
     {
         OpenWatch? watch;

@@ -18,7 +18,7 @@ internal sealed class LocalWrites(
     ServedTables tables, SiteLeadership leadership, TxnCost cost, SortedReads sorted, WriteOrigins origins,
     Sessions sessions, LeaseAccess leases, ReadOnlyCheck readOnly, QuotaCheck quotas, ServerOptions options)
 {
-    /// <param name="seen">The revision that the call's session has seen; 0: none.</param>
+    /// <param name="seen">The latest revision that the client's session has seen, or 0 if there is none.</param>
     public async ValueTask<WriteResult> ProposeAsync(Call call, ByteString name, TableCommand command, long seen, CallDeadline deadline)
     {
         ServedTable table = leadership.Writable(tables.Get(name));

@@ -10,7 +10,7 @@ namespace Regatta.Server.Kv.Writes;
 /// </summary>
 internal static class PreviousRecords
 {
-    // The size of a record as PageSize counts it: an upper bound of its tags, lengths, revisions and version on the wire.
+    // The overhead of a record on the wire: an upper bound for its tags, lengths, revisions and version. Matches what PageSize counts.
     private const int RecordBytes = 48;
 
     /// <returns>The size in bytes. 0 for a command with etcd semantics, whose reply size is not limited.</returns>
@@ -65,7 +65,7 @@ internal static class PreviousRecords
     {
         if (keys.IsSingle)
         {
-            // One record always fits in a reply, but check anyway, because a transaction can return many single records.
+            // A single record always fits in a reply. Count it anyway, because a transaction can have many single-key operations.
             if (view.TryGet(keys.Start.Span, out _, out ReadOnlyMemory<byte> value) && (left -= Size(keys.Start.Length, value.Length)) < 0)
                 throw TooLarge(pageBytes);
             return;

@@ -7,7 +7,7 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Kv.Writes;
 
 /// <summary>
-/// Stamps a write with the time and the caller's name and message, for the table's history, and with its trace context. Thread-safe.
+/// Stamps a write with the author, message and time that the table's history shows. Also attaches the trace context. Thread-safe.
 /// </summary>
 internal sealed class WriteOrigins(Authorizer access, ServerOptions options, TimeProvider time)
 {

@@ -11,7 +11,8 @@ namespace Regatta.Server.Operations.Admin;
 
 /// <summary>Serves the operators' calls that add, remove and list the nodes of this site.</summary>
 /// <param name="exposedPort">
-/// Checks this node's security options against a proposed list of nodes (HOST:PORT by node id). Returns why they would be unsafe, or null.
+/// Checks whether this node's security options are safe for a proposed membership, given as node ids and HOST:PORT addresses. Returns a
+/// description of the problem, or null if there is none.
 /// </param>
 internal sealed class NodeChanges(
     Authorizer access, ServedTables tables, ISiteMembership membership, SiteLeadership leadership, CallDeadlines deadlines,
@@ -20,7 +21,7 @@ internal sealed class NodeChanges(
     private const string FateUnknown = "the change may still be made; check with `regatta node list`, or repeat the command";
 
     /// <exception cref="ServerException">
-    /// The change was refused and had no effect. Only after <see cref="ErrorKind.DeadlineExceeded"/> might it still take effect.
+    /// The change failed. If the error is <see cref="ErrorKind.DeadlineExceeded"/>, it might still take effect. Otherwise it had no effect.
     /// </exception>
     public async Task ChangeAsync(Call call, ChangeNodeRequest request)
     {

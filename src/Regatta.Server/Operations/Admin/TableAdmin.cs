@@ -96,7 +96,7 @@ internal sealed class TableAdmin(
         string fate = $"table '{name}' is created, but does not accept writes yet";
         await ReconciledAsync(CatalogueKeys.RevisionOf(number), deadline, fate);
         TableSnapshot tables = served.Snapshot;
-        // If neither branch applies, another client has already deleted the new table. The creation still counts as successful.
+        // If the new table is neither open nor faulted, another client has already deleted it. The creation still counts as successful.
         if (tables.Find(name) is { } table && table.Incarnation.Number == number)
             await AcceptsAsync(table, deadline, fate);
         else if (tables.Faults.TryGetValue(name, out ServerError? fault))
@@ -109,8 +109,8 @@ internal sealed class TableAdmin(
         BarrierOutcome outcome = await table.Group.ReadBarrierAsync(deadline.Token);
         if (outcome.Succeeded)
             return;
-        // The table was created, so avoid UNAVAILABLE and the Raft group's own message. Both could tell the client that the call had no
-        // effect.
+        // Do not return UNAVAILABLE or pass on the read barrier's error message. Either could suggest that the call had no effect, but the
+        // table was created.
         throw deadline.Token.IsCancellationRequested ? deadline.Expired(fate, WriteOutcome.Applied) : Done(fate);
     }
 
@@ -134,7 +134,7 @@ internal sealed class TableAdmin(
 
     private async Task ThrowIfStagedAsync(string name, CallDeadline deadline)
     {
-        // Always allow deleting a damaged table. If it is a draft or ring (a copy used for staged releases), it is then copied again.
+        // Always allow deleting a damaged table. A deleted draft or ring table is then recreated from its staged table.
         if (served.Snapshot.Faults.ContainsKey(name)
             || served.Snapshot.Find(StagedName.TableOf(name)) is not { Group.Reader.Staging.IsStaged: true } table)
             return;

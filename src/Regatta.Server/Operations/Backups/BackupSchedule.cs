@@ -6,12 +6,17 @@ using Regatta.Server.Sites.Members;
 
 namespace Regatta.Server.Operations.Backups;
 
-/// <summary>
-/// Backs up all tables at the configured interval. Nodes that share a backup storage need no coordination: each reads the time of the last
-/// backup from the storage, and their start times are staggered. The node that made the last backup goes first, because it has the least to
-/// upload; the others follow in id order. An up-to-date node schedules by the age of the backed-up data rather than of the backup, so stale
-/// backups from a disconnected site do not delay its own.
-/// </summary>
+/// <summary>Backs up all tables at the configured interval.</summary>
+/// <remarks>
+/// <para>
+/// Nodes that share a backup storage need no coordination. Each reads the time of the last backup from the storage, and their start times
+/// are staggered. The node that made the last backup goes first, because it has the least to upload. The others follow in id order.
+/// </para>
+/// <para>
+/// An up-to-date node measures the interval from when the last backup's data was current, not from when that backup was made. Otherwise a
+/// disconnected site that keeps backing up stale data would postpone fresh backups.
+/// </para>
+/// </remarks>
 internal sealed partial class BackupSchedule(
     ServerOptions server, NodeTables tables, TableCatalogue catalogue, SiteRpc site, TimeProvider time, ILogger<BackupSchedule> logger)
 {
@@ -24,7 +29,7 @@ internal sealed partial class BackupSchedule(
     private readonly DateTimeOffset _start = time.GetUtcNow();
     private DateTimeOffset _lastOwn = DateTimeOffset.MinValue;
 
-    /// <summary>Age of the data of the newest complete backup; time since this node's start if there is none. Thread-safe.</summary>
+    /// <summary>How old the data in the newest complete backup is. If there is no backup, this is the node's uptime. Thread-safe.</summary>
     public TimeSpan Age => time.GetUtcNow() - (Newest?.Manifest.AsOf ?? _start);
 
     /// <summary>The newest complete backup as of this node's last look at the storage, or null if none is known. Thread-safe.</summary>
@@ -77,8 +82,8 @@ internal sealed partial class BackupSchedule(
         {
             Failure = e.Message;
             LogFailed(_options.Storage, e.Message);
-            // The retry delay grows with uptime. Early retries are quick, because backups on a new follower node fail only until it has
-            // fetched its tables.
+            // Retry quickly just after startup, and more slowly later. On a new follower node, backups are expected to fail until the node
+            // has fetched its tables.
             return TimeSpan.FromTicks(Math.Clamp((time.GetUtcNow() - _start).Ticks, FirstRetryPause.Ticks, RetryPause.Ticks));
         }
     }

@@ -17,7 +17,8 @@ internal static class CopyMessages
     private const ulong MostBytes = 1UL << 40;
 
     /// <param name="epoch">
-    /// The number of a site epoch (a leader site's period of leadership) that the table had reached. The manifest does not record it.
+    /// The number of an epoch that the table had already reached when the snapshot was taken. It is passed separately because the manifest
+    /// does not record it.
     /// </param>
     public static TableFiles Write(SnapshotManifest manifest, long epoch)
     {

@@ -30,8 +30,8 @@ internal sealed class NodeTables(
     }
 
     /// <summary>
-    /// Reads the catalogue for a backup; call this after a read barrier. The list includes tables that this node cannot read, in which case
-    /// another node must make the backup.
+    /// Reads the catalogue for a backup. Call this after a read barrier. The result also lists tables that this node cannot read; if there
+    /// are any, another node must make the backup.
     /// </summary>
     public CatalogueCopy ReadCatalogue()
     {
@@ -48,7 +48,7 @@ internal sealed class NodeTables(
     {
         Epoch = (ulong)epoch,
         Revision = (ulong)state.Revision,
-        // Skip ring tables (the copies used for staged releases), because they are rebuilt from the table that they belong to.
+        // Skip ring tables, because they are rebuilt from their staged table after a restore.
         Tables = { state.Tables.Select(static table => table.Name).Where(static name => !StagedName.IsRing(name)) },
         Access = AccessRecords.Copy(AccessRecords.Read(view)),
         Quotas = QuotaRecords.Read(view) is { IsEmpty: false } quotas ? quotas.ToMessage() : null,
@@ -66,8 +66,8 @@ internal sealed class NodeTables(
         long purged = groups.Purges.PurgedThrough(table.Group.GroupId) ?? 0;
         ITableFiles copy = await groups.CopyAsync(table.Group.GroupId, revision, cancellationToken);
         TableFiles files = CopyMessages.Write(copy.Manifest, epoch);
-        // Use the lower of the purge revisions from before and after the copy. Meanwhile a purge might have finished, or a snapshot might
-        // have replaced the purged data.
+        // Never claim that more has been purged from the copy than really has, so take the lower of the values from before and after
+        // copying. In between, a purge might have finished, or a snapshot might have brought purged data back.
         files.PurgedThrough = (ulong)Math.Min(purged, groups.Purges.PurgedThrough(table.Group.GroupId) ?? 0);
         if (freshness.IsKnown)
             files.StalenessMs = staleness is { } known ? (ulong)Freshness.Milliseconds(known) : BackedUpTable.UnknownStaleness;

@@ -13,11 +13,11 @@ using Presence = Regatta.Protocol.V1Ext.RevisionAtSite.Types.Presence;
 
 namespace Regatta.Server.Operations.Health;
 
-/// <summary>
-/// Determines from the sites' status reports which sites have a revision. A site has revision R if it reports a revision P &gt;= R whose
-/// chain hash (a hash of the table's history) equals this node's at P. The number alone proves nothing: after a recovery, a site might have
-/// reached it through different writes. Thread-safe.
-/// </summary>
+/// <summary>Uses the sites' status reports to determine which sites have a revision. Thread-safe.</summary>
+/// <remarks>
+/// A site has revision R if it reports a revision P &gt;= R, and its hash of the table's history up to P matches this node's. Comparing
+/// revision numbers is not enough, because after a recovery two sites can reach the same number through different writes.
+/// </remarks>
 internal sealed class RevisionSites(
     Authorizer access, ServedTables served, SiteReports reports, TablePositions positions, SiteLeadership leadership, RingAlias alias,
     StagedTables staged, AccessControl control, EpochGossip gossip, SiteLease lease, Freshness freshness, CallDeadlines deadlines,
@@ -77,10 +77,12 @@ internal sealed class RevisionSites(
     }
 
     /// <summary>
-    /// Confirms that the leader site still held its leadership lease after the sites reported the revision, by waiting for a newer
-    /// freshness watermark. A forced promotion collects data from other sites only after that lease has ended, so it will find the revision
-    /// there.
+    /// Confirms that the leader site still holds its leadership lease, now that the other sites have reported the revision. A new freshness
+    /// watermark serves as the proof.
     /// </summary>
+    /// <remarks>
+    /// A forced promotion collects data from the other sites only after that lease has ended, so it will find the revision there.
+    /// </remarks>
     private async Task<RevisionSitesResponse> ConfirmLeaseAsync(Call call, RevisionSitesRequest request, ulong revision)
     {
         using CallDeadline deadline = deadlines.Start(call);
@@ -102,8 +104,8 @@ internal sealed class RevisionSites(
     public async Task<RevisionSitesResponse> LookAsync(RevisionSitesRequest request, ulong revision, CancellationToken cancellationToken)
     {
         ServedTable named = served.Get(request.Table);
-        // A ring (a copy of the table for staged releases) shares the table's history up to the fork revision, so use the ring only for
-        // later revisions.
+        // A ring table starts as a copy of the staged table at revision Fork. Look up later revisions in the ring table, and all others in
+        // the staged table.
         ServedTable table = alias.Serving(named) is var ring && revision > (ulong)ring.Group.Reader.Staging.Fork ? ring : named;
         ReleasePlan? plan = table == named ? null : staged.DecisionOf(named)?.Plan;
         positions.Want(table.Name);
@@ -146,8 +148,8 @@ internal sealed class RevisionSites(
     }
 
     /// <summary>
-    /// Returns an Unknown result if the site is in another ring (rollout group); otherwise null. Every site stores the tables of all rings,
-    /// but its clients read only their own ring's revisions.
+    /// Returns an Unknown result if the site is in a different ring than this site, or null otherwise. Such a site stores the tables of all
+    /// rings, but its clients never read this ring's revisions.
     /// </summary>
     private RevisionAtSite? InOtherRing(SiteReport site, ReleasePlan? plan) =>
         plan?.RingOf(site.Name).Name is { } ring && ring != plan.RingOf(options.ClusterName).Name

@@ -20,7 +20,7 @@ namespace Regatta.Server.Operations.Health;
 /// <param name="Report">The site's health report, as of the start of the check.</param>
 /// <param name="CheckedNodes">Ids of the nodes that answered.</param>
 /// <param name="WantedTables">
-/// The tables whose revision at other sites any of the checked nodes wants to know; see <see cref="TablePositions.Wanted"/>.
+/// The tables for which the checked nodes want other sites to report their revisions; see <see cref="TablePositions.Wanted"/>.
 /// </param>
 /// <param name="Feedback">
 /// Applications' feedback on staged releases. Must not be shown to clients, because a rejection reason can quote a stored value.

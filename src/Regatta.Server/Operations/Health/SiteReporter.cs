@@ -12,8 +12,8 @@ using Regatta.Server.Sites.Reports;
 namespace Regatta.Server.Operations.Health;
 
 /// <summary>
-/// Sends health reports upstream, toward the leader site. Each site's report is made by the Raft leader of its catalogue (the list of
-/// tables). Every node also forwards the reports that it receives from downstream sites, merged into one call per second.
+/// Sends health reports upstream, toward the leader site. The catalogue's Raft leader produces this site's report. Every node also forwards
+/// the reports that it receives from downstream sites, batched into one call per second.
 /// </summary>
 internal sealed class SiteReporter(
     ServerOptions options, SiteLeadership leadership, TableCatalogue catalogue, SiteCheck check, LatestReports latest,
@@ -46,8 +46,8 @@ internal sealed class SiteReporter(
         if (addresses.Api.Port == 0)
             return WantedInterval;
 
-        // Put a new upstream site in the report without waiting for its acknowledgement. Otherwise, if it never answers, the report would
-        // blame the previous upstream.
+        // When the upstream site changes, name the new one in the report immediately. If we waited for it to answer and it never did, the
+        // report would blame the previous upstream for the outage.
         if ((leadership.Upstream.Relay?.Id ?? leadership.Current.Source) is { } upstream && upstream != _upstream)
             (_upstream, _sender.Upstream) = (upstream, CommandMessages.Id(upstream));
         if (MakesReports && (latest.Now + ShortestDelay >= _due || HasNews()))
@@ -85,7 +85,7 @@ internal sealed class SiteReporter(
     }
 
     /// <returns>
-    /// False if the upstream site does not answer, or if it disagrees about the current site epoch (which determines the leader site).
+    /// False if the upstream site does not answer, or if it reports a different epoch than the latest that this node knows.
     /// </returns>
     private async Task<bool> TrySendAsync(CancellationToken stopping)
     {

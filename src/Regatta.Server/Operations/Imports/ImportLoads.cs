@@ -78,8 +78,8 @@ internal sealed partial class ImportLoads(
     }
 
     /// <summary>
-    /// Loads the keys. The table starts out in the current site epoch (this leader site's period of leadership), because recording the
-    /// epoch later would use up a revision.
+    /// Loads the imported keys into the new table. Also records the current epoch in the table, because doing so later would use up a
+    /// revision, and revisions must match the source's.
     /// </summary>
     private async Task FillAsync(
         CatalogueRestore restore, ITableGroup group, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
@@ -87,8 +87,8 @@ internal sealed partial class ImportLoads(
     {
         SiteEpoch epoch = catalogue.Epoch;
         Incarnation incarnation = new(catalogue.History, restore.Number);
-        // An import at revision 1 replays the whole history of a source that was never compacted. Write that revision as a command instead
-        // of installing a snapshot, so that a watch can start there.
+        // If the source was never compacted, the import can start at revision 1 and replay the whole history. In that case, create revision
+        // 1 with a command instead of a snapshot, so that watches can start from it.
         TableCommand fill = restore.First == 1
             ? new ReplicatedBatch(incarnation, 0, [epoch == default ? new DummyCommand() : new EpochCommand(epoch, incarnation)])
             : await StageAsync();

@@ -77,8 +77,8 @@ internal sealed partial class TableImports(
         // Apply the batch only if the import is still running and the table is at exactly the revision that precedes the batch.
         if (status.FinishedRevision > 0 || status.Revision != batch.Before)
             return status;
-        // Check disk space here. Replication batches are allowed to use the disk's reserved space, because follower sites cannot refuse
-        // them.
+        // Check for low disk space explicitly. The import is proposed as a replication batch, and those are allowed to use the disk's
+        // reserve because follower sites cannot refuse them.
         if (groups.DiskShortage is { } shortage)
             throw new ServerException(ErrorKind.DiskFull, $"the import cannot continue until disk space is freed: {shortage}");
         ProposalOutcome outcome = await leadership.ConfirmAsync(table.Group.ProposeAsync(batch, deadline.Token), deadline);
@@ -163,8 +163,8 @@ internal sealed partial class TableImports(
             return null;
         ServedTable table = await OpenAsync(entry, deadline);
         ITableReader reader = table.Group.Reader;
-        // Read the revision first. If the import is still running afterwards, no client can have written, so the revision is the source
-        // store's.
+        // Read the revision first, and then confirm that the import is still running. Clients cannot write during an import, so this proves
+        // that the revision came from the source store.
         ImportStatus status = new() { Incarnation = entry.Number, Revision = reader.Revision, Source = entry.Import?.Source ?? "" };
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         if (catalogue.Find(name) != entry)

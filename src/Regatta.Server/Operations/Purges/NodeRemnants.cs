@@ -28,7 +28,7 @@ internal sealed partial class NodeRemnants(
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(ListAsync, [_wanted], time, logger, stopping);
 
     /// <returns>
-    /// Null if no purge was ever requested, or if this node's open tables do not yet reflect the catalogue revision of the latest request.
+    /// Null if no purge was ever requested, or if this node's set of open tables has not caught up with the latest purge request yet.
     /// </returns>
     public PurgeReport? Report()
     {
@@ -39,7 +39,8 @@ internal sealed partial class NodeRemnants(
         foreach (PurgeOrder order in orders)
             Add(order, purger.Unfinished(order, state), needsOperator: false);
 
-        // A backup listing is valid only for the current purge progress: until a table is purged, new backups still contain its history.
+        // The backups must be listed again whenever the purge makes progress. Until a table is purged, every new backup still contains its
+        // history.
         Progress now = new(latest.Id, string.Join(',', report.Remnants.Select(static one => one.Table)));
         foreach (PurgeOrder order in orders)
         {

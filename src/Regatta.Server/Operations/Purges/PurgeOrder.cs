@@ -10,9 +10,7 @@ namespace Regatta.Server.Operations.Purges;
 /// A request for all nodes to purge a table's history, stored in the catalogue at <c>purge/TABLE</c>. It is never deleted, because a node
 /// can be offline for arbitrarily long.
 /// </summary>
-/// <param name="Incarnation">
-/// The table's incarnation number (which changes when the table is recreated), or 0 if the table has been deleted.
-/// </param>
+/// <param name="Incarnation">The table's incarnation number, or 0 if the table has been deleted.</param>
 /// <param name="Through">The last revision to purge. Never decreases within an incarnation.</param>
 /// <param name="Id">
 /// A new id for each run of the purge command. A report that echoes this id must have been made after that run began.
@@ -39,9 +37,7 @@ internal sealed record PurgeOrder(string Table, long Incarnation, long Through, 
         return [.. orders.OrderBy(static order => order.Written)];
     }
 
-    /// <summary>
-    /// Whether the name is that of the purged table, or of one of the copies (draft or ring) that it had for staged releases.
-    /// </summary>
+    /// <summary>Whether the name refers to the purged table, its draft or one of its ring tables.</summary>
     public bool Concerns(string name) => name == Table || StagedName.TableOf(name) == Table;
 
     /// <summary>

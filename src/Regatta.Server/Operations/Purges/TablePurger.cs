@@ -47,8 +47,8 @@ internal sealed partial class TablePurger(
             yield return "the table is not open; see `regatta status`";
         else if (excluded is not null || order.Through > 0)
         {
-            // List the table's other copies on disk before checking the live one. Otherwise a snapshot installed between the two checks
-            // would escape both.
+            // List the table's inactive copies on disk before checking the live copy. In the opposite order, a snapshot that became the
+            // live copy between the two checks would be missed.
             string[] others = [.. host.Purges.OtherStates(group)];
             long through = excluded is null ? order.Through : 0;
             if (Objection(found, through) is { } objection)
@@ -106,8 +106,8 @@ internal sealed partial class TablePurger(
     private bool IsPurged(ServedTable table, long through) => host.Purges.PurgedThrough(table.Group.GroupId) >= through;
 
     /// <summary>
-    /// Returns the reason why the table must not be purged yet, or null. The table must first be known to match the leader site, as in a
-    /// diverged copy the same revision would cover different writes.
+    /// Returns the reason why the table must not be purged yet, or null. This copy must first be known to match the leader site's, because
+    /// in a diverged copy the same revision numbers refer to different writes.
     /// </summary>
     private string? Objection(ServedTable table, long through) => table.Group.Reader.Revision switch
     {

@@ -18,6 +18,6 @@ public sealed record DiskTable(string Name, long Revision, string? Problem)
     /// </summary>
     public bool HasDiverged { get; init; }
 
-    /// <summary>The number of the latest site epoch (a leader site's period of leadership) that the table has recorded.</summary>
+    /// <summary>The number of the latest epoch that the table has recorded.</summary>
     internal long Epoch { get; init; }
 }

@@ -60,7 +60,7 @@ public sealed class StoppedNode : IDisposable
 
     /// <summary>
     /// Turns the directory into a single-node site with a new site id. If the old site was the leader site, the node force-promotes the new
-    /// one at startup. If this method is interrupted, no node can start from the directory until it is run again.
+    /// site at startup. An interrupted recovery must be repeated before a node can start from the directory.
     /// </summary>
     /// <exception cref="StorageException">A table cannot be read or written.</exception>
     /// <exception cref="InvalidDataException">An entry of the log cannot be applied.</exception>

@@ -59,7 +59,7 @@ internal sealed class BoundedSchema
     /// </summary>
     public bool HasGivenUp { get; private set; }
 
-    /// <returns>What is wrong with the value, which may quote parts of it; null if it matches.</returns>
+    /// <returns>Null if the value matches the schema. Otherwise a description of the problem, which can quote parts of the value.</returns>
     public string? Problem(ReadOnlyMemory<byte> value, CancellationToken cancellationToken)
     {
         if (!Utf8.IsValid(value.Span))

@@ -5,14 +5,18 @@ using static Regatta.Server.Releases.Guards.Excerpt;
 
 namespace Regatta.Server.Releases.Guards;
 
-/// <summary>Checks the content of a release or hotfix against a valid plan. Violations are messages, and may quote values.</summary>
+/// <summary>
+/// Checks the content of a release or hotfix against the guards of a plan, which must be valid. Each violation is returned as a message,
+/// which can quote values from the table.
+/// </summary>
 internal static class GuardRules
 {
     // Growth up to this many bytes is always allowed. Percentages mean little for small values: "on" to "off" grows by 50%.
     private const int FreeValueGrowth = 64;
     private const int FreeTableGrowth = 4 << 10;
 
-    // Keep lists of violations short: they are stored with a release that overrides them, and sent in the headers of errors.
+    // Lists of violations must be short. They are sent in the headers of error responses, and they are stored with a release that is
+    // started in spite of them.
     private const int MostViolations = 20;
     private const int MostInAnError = 3;
     private const int ViolationLength = 250;

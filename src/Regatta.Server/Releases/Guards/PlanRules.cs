@@ -8,7 +8,8 @@ namespace Regatta.Server.Releases.Guards;
 /// <summary>Validates release plans. Each problem reads "line N: what is wrong; what to do". Pure.</summary>
 internal static class PlanRules
 {
-    // Each ring needs one of 31 revision slots, and while a plan is being replaced, the old and new rings need them at the same time.
+    // Each ring takes its revision numbers from its own slot, and there are 31 slots. A plan can use only half of them, because the old and
+    // new rings coexist while the plan is being replaced.
     private const int MostRings = 15;
 
     // The plan's size is limited because it is stored again with every step of a release.
@@ -99,7 +100,7 @@ internal static class PlanRules
 
         return null;
 
-        // A prefix covers another pattern exactly if it matches that pattern's text.
+        // Patterns are names or prefixes, so one covers another if it matches the other's text: "eu-*" matches "eu-west-*".
         static bool Covers(string pattern, string other) => ReleaseMessages.Matches(pattern, other);
     }
 

@@ -6,9 +6,13 @@ namespace Regatta.Server.Releases.Guards;
 internal static partial class PromQl
 {
     /// <summary>
-    /// Whether the query's values come directly from a comparison. That drops the series that should fail, or with <c>bool</c> turns NaN
-    /// into 0. A comparison in an argument, or after <c>and</c> or <c>unless</c>, does not count.
+    /// Whether the query's result comes directly from a comparison, as in <c>errors &lt; 5</c>. Comparisons in a function argument, or
+    /// after <c>and</c> or <c>unless</c>, do not count.
     /// </summary>
+    /// <remarks>
+    /// Such a query is unsafe as a health check. The comparison filters out the series that should fail the check, and with <c>bool</c> it
+    /// turns NaN into 0.
+    /// </remarks>
     public static bool IsComparison(string query)
     {
         string[] tokens =

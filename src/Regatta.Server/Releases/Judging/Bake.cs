@@ -18,8 +18,8 @@ internal enum BakeStep
 /// Tracks how long a release has had the same health verdict in its ring, and derives the controller's next step. Times are monotonic.
 /// Immutable.
 /// </summary>
-/// <param name="Since">When the verdict began.</param>
-/// <param name="Recorded">When the controller last tried to commit the judgement.</param>
+/// <param name="Since">When the release got its current verdict.</param>
+/// <param name="Recorded">When the controller last tried to commit the verdict and its evidence.</param>
 internal sealed record Bake(Judgement Judgement, KeptEvidence Kept, BakeStep Step, TimeSpan Since, TimeSpan Recorded)
 {
     // If only the details of a verdict change, commit them at most this often, because each commit is replicated to every site.
@@ -38,7 +38,8 @@ internal sealed record Bake(Judgement Judgement, KeptEvidence Kept, BakeStep Ste
     /// <param name="clock">The wall-clock time. Used for display, not to measure the bake time.</param>
     public static Bake Next(Bake? last, Decision decision, Assessment found, TimeSpan now, DateTimeOffset clock)
     {
-        // The bake timer keeps running only while the stored verdict is unchanged. Entering a ring or resuming clears that verdict.
+        // Restart the bake timer unless the verdict is still the one stored in the release state. The stored verdict is cleared when the
+        // release enters a ring or is resumed.
         bool continues = last is not null && decision.Judgement is { } recorded && recorded.SinceMs == last.Judgement.SinceMs
             && recorded.Verdict == found.Verdict && last.Judgement.Verdict == found.Verdict;
         Judgement judgement = new()

@@ -5,8 +5,8 @@ using Regatta.Server.Sites.Reports;
 namespace Regatta.Server.Releases.Judging;
 
 /// <summary>
-/// Gathers the health evidence about one table's releases during one Raft term of this node as leader. External checks run in the
-/// background, so that a slow check does not delay an abort for other reasons. Not thread-safe.
+/// Gathers evidence about the health of one table's releases. The table's Raft leader uses one instance per term. External checks run in
+/// the background, so that a slow check cannot delay an abort that other evidence calls for. Not thread-safe.
 /// </summary>
 internal sealed class ReleaseJudge(SiteReports reports, SitePlacements sites, ReleaseChecks checks, TimeProvider time) : IAsyncDisposable
 {
@@ -40,7 +40,8 @@ internal sealed class ReleaseJudge(SiteReports reports, SitePlacements sites, Re
     public async ValueTask DisposeAsync() => await _checking;
 
     /// <summary>
-    /// Whether to run the checks again: for a new release or ring, and then every tenth of the bake time, at most 10 s apart.
+    /// Whether it is time to run the checks. They run as soon as the release or ring changes. After that, the interval is a tenth of the
+    /// bake time or 10 seconds, whichever is shorter.
     /// </summary>
     private bool AreChecksDue(Decision decision, TimeSpan now)
     {

@@ -16,7 +16,7 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
     private const uint DefaultMaxLostWatchers = 20;
     private const uint DefaultMinReaders = 1;
 
-    // This many new readers must leave early to count as a crash loop. A single one may be a person who looked at a key.
+    // Assume a crash loop only if at least this many new readers disconnect early. A single one could be a person inspecting a key.
     private const uint ShortestCrashLoop = 2;
 
     private readonly ReleaseThresholds _limits = decision.Plan.Thresholds ?? new ReleaseThresholds();
@@ -61,14 +61,17 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
     /// </summary>
     public IEnumerable<DatedEvidence> OfInterrupted() => [OfApplications(ifRejected: Fail, ifDenied: Unknown)];
 
-    /// <summary>The evidence about a rollback. Only applications that were healthy before it can reject it.</summary>
+    /// <summary>
+    /// Returns the evidence about a rollback. A rejection counts only if the application was healthy before the rollback.
+    /// </summary>
     public IEnumerable<DatedEvidence> OfRollback() => [OfApplications(ifRejected: HasPassed ? Pass : Unknown, ifDenied: Pass)];
 
-    /// <summary>
-    /// Whether a site stopped reporting before the release could have affected it. In the first ring, the site must have been known to be
-    /// silent at the start, because the release might have broken it between two reports. Later rings get the release later, so for them a
-    /// last report before the start is enough.
-    /// </summary>
+    /// <summary>Whether a site stopped reporting before the release could have affected it.</summary>
+    /// <remarks>
+    /// The first ring gets the release immediately, so the release could break a site there before its next report. Such a site therefore
+    /// qualifies only if it was already known to be silent when the release started. In later rings, it is enough that the site's last
+    /// report predates the start.
+    /// </remarks>
     private bool WasSilentBefore(SiteReport site, DateTimeOffset clock) => Diagnosis.IsSilent(site) && !HasRelease(site)
         && (kept.SilentSites.Contains(site.Name) || (!IsFirst && site.HasAgeMs
             && clock.ToUnixTimeMilliseconds() - (long)site.AgeMs < decision.Find(decision.Release)!.StartedMs));
@@ -96,7 +99,9 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
         static string Listed(string title, string[] names) => names.Length > 0 ? $"; {title}: {ShortText.List(names)}" : "";
     }
 
-    /// <summary>The evidence from applications. Their rejections still count after their site falls silent.</summary>
+    /// <summary>
+    /// Returns the evidence from applications. A rejection still counts after the application's site has stopped reporting.
+    /// </summary>
     private DatedEvidence OfApplications(ReleaseVerdict ifRejected, ReleaseVerdict ifDenied)
     {
         IEnumerable<KeptRejection> reported = sites.SelectMany(

@@ -12,7 +12,7 @@ internal static class RingSites
     /// Returns the reports of a ring's sites, sorted by name. A site that the plan names but that has never reported gets an empty report,
     /// so that it counts as silent.
     /// </summary>
-    /// <param name="hasTable">Returns whether the named site is allowed to have the table. Sites that are not belong to no ring.</param>
+    /// <param name="hasTable">Returns whether the named site is allowed to have the table. If not, the site is left out.</param>
     public static SiteReport[] Of(ReleasePlan plan, string ring, IReadOnlyList<SiteReport> reports, Func<string, bool> hasTable)
     {
         IEnumerable<SiteReport> missing = plan.Rings.SelectMany(static one => one.Sites).Where(static name => !name.EndsWith('*'))

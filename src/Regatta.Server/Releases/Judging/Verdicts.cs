@@ -6,12 +6,13 @@ namespace Regatta.Server.Releases.Judging;
 
 /// <summary>One observation about a release's health, and the time at which it was made.</summary>
 /// <param name="Made">
-/// A monotonic time at or before the observation. <see cref="Verdicts.Never"/> if the evidence is pending and could still fail.
+/// The monotonic time of the observation, or a lower bound for it. <see cref="Verdicts.Never"/> if the result is still pending and could
+/// turn out to be a failure.
 /// </param>
 internal sealed record DatedEvidence(Evidence Evidence, TimeSpan Made);
 
 /// <summary>A verdict on the release in progress.</summary>
-/// <param name="ProvenUntil">All evidence was made at this time or later.</param>
+/// <param name="ProvenUntil">The time of the oldest observation on which the verdict is based.</param>
 /// <param name="Kept">The part of the evidence to store in the table's release state.</param>
 /// <param name="IsHeld">Whether missing readers or a rejected rollback hold the release back; see <see cref="Judgement.IsHeld"/>.</param>
 internal sealed record Assessment(

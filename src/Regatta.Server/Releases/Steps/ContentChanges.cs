@@ -22,9 +22,9 @@ internal static class ContentChanges
         return changes;
     }
 
-    /// <summary>The changes that bring back a completed release, apart from hotfixed keys.</summary>
+    /// <summary>Computes the changes that roll the table back to a completed release. Hotfixed keys are left as they are.</summary>
     /// <param name="to">The release to return to, or 0 for the default; see <see cref="RollbackRequest.To"/>.</param>
-    /// <exception cref="ServerException">No such release is kept, or it was rolled back.</exception>
+    /// <exception cref="ServerException">The release is unknown, is no longer retained, or was itself rolled back.</exception>
     public static (long Release, List<ValueChange> Changes) OfRollback(StagedView table, Decision decision, long to)
     {
         long target = RollbackTarget(decision, to);

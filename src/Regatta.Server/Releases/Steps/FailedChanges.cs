@@ -7,7 +7,8 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Releases.Steps;
 
 /// <summary>
-/// The overlap between proposed changes and earlier failed (aborted or rolled back) releases. The texts can quote table values.
+/// Describes which proposed changes were already part of a release that was aborted or rolled back. The descriptions can quote values from
+/// the table.
 /// </summary>
 /// <param name="Keys">The keys that would get the same value as in a failed release.</param>
 /// <param name="ReadThen">The key ranges that clients in the first ring were reading when the overlapping releases started.</param>

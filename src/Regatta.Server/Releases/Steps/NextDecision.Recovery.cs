@@ -15,17 +15,19 @@ internal sealed partial class NextDecision
     public bool NeedsRecovery => Decision.NeedsRecovery(Table.Break, Table.Epoch);
 
     /// <summary>
-    /// Merges the ring tables' release state into the staged table's, and interrupts any unfinished release. Commit and call again while
-    /// <see cref="NeedsRecovery"/> is true.
+    /// Merges the ring tables' release state into the staged table's, and interrupts any unfinished release. This can take several commits:
+    /// commit the result and repeat until <see cref="NeedsRecovery"/> is false.
     /// </summary>
-    /// <param name="rings">Views of the existing ring tables by ring name, each opened after that table's own history break.</param>
+    /// <param name="rings">
+    /// Views of the existing ring tables, by ring name. Each must have been opened after that ring table applied its history break.
+    /// </param>
     /// <param name="aborted">The ids of additional aborted releases, as recorded in ring tables from before a restore.</param>
     /// <param name="above">A revision that the new decision's revision must exceed, as for <see cref="SetPlan"/>.</param>
     public void Recover(IReadOnlyDictionary<string, StagedView> rings, IEnumerable<long> aborted, long above)
     {
         Dictionary<string, RingState> states = rings.ToDictionary(static ring => ring.Key, static ring => ring.Value.ReadRingState());
-        // A ring ignores decisions with a lower mark (revision) than the last one it applied. That mark can come from a lost leader site
-        // whose clock was ahead, so choose a mark above those of all rings.
+        // Give this decision a higher revision (Mark) than any that a ring has applied, because rings ignore older decisions. A ring can be
+        // ahead if the lost leader site's clock was ahead, since revisions jump to a clock-based value.
         Decision.Mark = Math.Max(Decision.Mark, Table.Staging.After(states.Values.Select(static state => state.Mark).Append(above).Max()));
         MarkAborted(
             [.. states.Values.SelectMany(static state => state.Aborted).Union(aborted).Where(id => id > Decision.Stable)],
@@ -41,8 +43,8 @@ internal sealed partial class NextDecision
         // Commit the recovered hotfixes first, because Adopt reconstructs lost releases by comparing the rings with the table's keys.
         if (_writes.Count > 0)
             return;
-        // Adopt the releases that the rings hold only after a history break. A planned promotion loses nothing, so no ring's target
-        // changes.
+        // After a history break, derive each ring's target from the release that it actually holds. A planned promotion loses nothing, so
+        // it leaves the targets unchanged.
         foreach (RingTarget ring in Decision.Rings.Where(ring => rings.ContainsKey(ring.Name) && Decision.HistoryBreak != Table.Break))
             ring.Release = Adopt(states[ring.Name].Release, rings[ring.Name]);
 

@@ -25,8 +25,8 @@ internal sealed partial class NextDecision
     }
 
     /// <summary>
-    /// Moves the release past its current ring, which must already have it. A manual promotion can override a pause, but not a required
-    /// approval.
+    /// Advances the release beyond its current ring, which must already have received it. A user can advance a paused release, but cannot
+    /// skip a required approval.
     /// </summary>
     public void Pass()
     {

@@ -36,7 +36,8 @@ internal sealed partial class NextDecision
         if (changes.Count == 0)
             return;
         Begin(rollback, changes);
-        // Rings that the replaced release had reached get the rollback at once. Otherwise they would return to the bad content meanwhile.
+        // Send the rollback immediately to the rings that had the release just aborted. Otherwise they would revert to the stable release,
+        // which is the bad content being rolled back.
         foreach (RingTarget ring in reached)
             ring.Release = Decision.Release;
     }
@@ -53,7 +54,8 @@ internal sealed partial class NextDecision
         foreach (Release release in Decision.Completed().Where(one => !one.IsRolledBack && ContentOf(one) > rollback.RollbackTo))
         {
             release.IsRolledBack = true;
-            // Leave out changes that set the very value being restored. No retry could contain them, so no retry would be recognized.
+            // Record only the changes that the rollback really undoes. A later attempt at the same release is recognized only if it repeats
+            // every recorded change, and it would not include a value that the table already has.
             IEnumerable<ValueChange> undone = Table.ReadChanges(release.Id).Where(change => change.NewValue() != Restored(change.Key));
             Remember(release, undone, Ending("rolled back", rollback.Author, rollback.Message));
         }
@@ -73,7 +75,8 @@ internal sealed partial class NextDecision
     }
 
     /// <summary>
-    /// Removes changes that have now passed every ring from the records of failed releases. Only the remaining changes stay suspect.
+    /// Clears the given changes from the records of failed releases, because they have now passed every ring. The other changes of those
+    /// releases remain suspect.
     /// </summary>
     private void ForgetFailures(ValueChange[] changes)
     {

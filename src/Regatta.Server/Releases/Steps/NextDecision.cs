@@ -9,13 +9,12 @@ using State = Regatta.Protocol.V1Ext.Release.Types.State;
 namespace Regatta.Server.Releases.Steps;
 
 /// <summary>
-/// The state machine of releases. Applies a step to a staged table's decision (the record of what each ring should contain), and builds the
-/// command that commits the result by compare-and-swap. Has no clock and proposes nothing, so simulations run the same code. Not
-/// thread-safe.
+/// The state machine of releases. Applies a step to a staged table's release state (its decision), and builds the compare-and-swap command
+/// that commits the result. It neither reads a clock nor proposes commands, so simulations can run the same code. Not thread-safe.
 /// </summary>
 /// <remarks>
-/// Invariant: the staged table's keys are the stable release with all hotfixes. A step that is not allowed in the current phase throws a
-/// <see cref="ServerException"/>. The model is tla/StagedRelease.tla.
+/// Invariant: the staged table contains the stable release with all hotfixes applied. A step that is not allowed in the current phase
+/// throws a <see cref="ServerException"/>. The TLA+ model is tla/StagedRelease.tla.
 /// </remarks>
 internal sealed partial class NextDecision
 {
@@ -49,8 +48,8 @@ internal sealed partial class NextDecision
 
     /// <summary>Turns on staged releases for the table, or replaces its release plan.</summary>
     /// <param name="above">
-    /// The plan is committed at a revision above this one. Must be at least every ring table's revision, so that a new ring that reuses an
-    /// old ring's slot does not repeat its revision numbers.
+    /// The plan is committed at a revision above this one. Pass at least the highest revision of any ring table, so that a new ring never
+    /// reuses the revision numbers of an old one.
     /// </param>
     public void SetPlan(string table, ReleasePlan plan, long above)
     {

@@ -7,14 +7,14 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Releases.Steps;
 
 /// <summary>
-/// Builds the commands that update a ring table to match a decision, the record of what each ring should contain. It is safe for any node
-/// to propose them at any time, even for an outdated decision. No side effects.
+/// Builds the commands that update a ring table to match the staged table's release state (its decision). Any node can safely propose them
+/// at any time, even if they were built from outdated state. No side effects.
 /// </summary>
 internal static class RingCommands
 {
     /// <summary>
-    /// Whether a ring table is up to date with this release state or a later one. The aborted releases must match too, because recording an
-    /// abort is what keeps a delayed update from installing that release.
+    /// Whether a ring table is up to date with this release state or a later one. The ring table must also have recorded all aborted
+    /// releases. Otherwise a delayed update could still install one of them.
     /// </summary>
     public static bool Agrees(RingState ring, Decision decision, RingTarget target) => ring.Mark >= decision.Mark
         || (ring.Release.Id == target.Release && ring.Aborted.Equals(decision.Aborted) && ring.Hotfixes.Equals(decision.Hotfixes));
@@ -34,8 +34,8 @@ internal static class RingCommands
         {
             Operations = [.. Writes(table, decision, target.Release, ring, held)
                 .OrderBy(static one => one.Key.Memory, KeyComparer.Instance).Select(static one => StagedView.Write(one.Key, one.Value))],
-            // Hide the old release from watches if it was aborted, and also if the ring moves back to an older release. A recovery can do
-            // that before the abort, which would then have nothing to retract.
+            // Hide the outgoing release from watches if it was aborted, or if the ring is moving back to an older release. A recovery can
+            // move a ring back before the release is aborted, and by the time of the abort it would be too late to hide it.
             Retracts = decision.Aborted.Contains(held.Release.Id) || held.Release.Id > target.Release,
             Origin = CauseOf(decision, target, held, now).Origin,
         };
@@ -48,7 +48,8 @@ internal static class RingCommands
     {
         Decision decision = copy.ReadDecision()!;
         Staging staging = copy.Staging with { Slot = slot, Fork = copy.Keys.Revision };
-        // Use Mark - 1, so that the new ring table still accepts an update for the copied release state, but none for an earlier state.
+        // A ring table accepts only updates with a higher Mark than its own. Start at Mark - 1, so that it accepts the current decision but
+        // no earlier one.
         RingState state = StateOf(decision, decision.Stable, decision.Mark - 1);
         return copy.Command(staging.After(copy.Keys.Revision), staging, [StagedView.RecordOf(state), .. DeleteChanges(decision)]);
     }
@@ -72,7 +73,8 @@ internal static class RingCommands
         Lazy<Dictionary<ByteString, ValueChange>> released =
             new(() => target == decision.Stable ? [] : table.ReadChanges(target).ToDictionary(static change => change.Key));
 
-        // The three common cases use the recorded changes and look up only hotfixed keys, because each lookup can cost a block read.
+        // Avoid key lookups, because each can cost a block read. The three common cases (only hotfixes changed, a release arrives, a
+        // release is undone) look up only hotfixed keys, and take other values from the release's recorded changes.
         if (held.Release.Id == target)
             return LookUp(hotfixed.Except(held.Hotfixes.Intersect(decision.Hotfixes).Select(static fix => fix.Key)));
         if (held.Release.Id == decision.Stable)
@@ -92,7 +94,8 @@ internal static class RingCommands
     }
 
     /// <summary>
-    /// Returns changes that include every key in which the ring table might differ from the staged table, apart from hotfixes.
+    /// Finds the keys whose values might differ between the ring table and the staged table, not counting hotfixes. Returns at least one
+    /// change for each such key.
     /// </summary>
     private static IEnumerable<ValueChange> UnlikeStable(StagedView table, Decision decision, StagedView ring, RingState held)
     {

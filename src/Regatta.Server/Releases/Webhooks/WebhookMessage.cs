@@ -7,7 +7,9 @@ using static System.FormattableString;
 
 namespace Regatta.Server.Releases.Webhooks;
 
-/// <summary>An event in the Standard Webhooks format. Every node makes the same id and body from it. Pure.</summary>
+/// <summary>
+/// A release event in the Standard Webhooks format. The id and body are deterministic, so they are the same on every node. No side effects.
+/// </summary>
 internal sealed record WebhookMessage(string Id, string Body)
 {
     public static WebhookMessage Of(string table, ReleaseEvent entry)

@@ -4,8 +4,8 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Releases.Webhooks;
 
 /// <summary>
-/// Reads the secrets that sign a table's webhook from this node's disk. The file has the table's name, so a plan can neither reveal a
-/// secret nor use that of another table.
+/// Reads a table's webhook signing secrets from a file on this node. The file is named after the table, and a release plan does not refer
+/// to it. A plan can therefore neither reveal a secret nor use another table's.
 /// </summary>
 internal static class WebhookSecrets
 {

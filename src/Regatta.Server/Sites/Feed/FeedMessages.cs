@@ -51,8 +51,8 @@ internal static class FeedMessages
         ? CommandMessages.Read(epoch)
         : throw ServerError.Invalid("invalid epoch: its ids must be 16 bytes").ToException();
 
-    /// <summary>The message for an item, without its commands.</summary>
-    /// <param name="hasHistory">False: the follower runs Go Regatta.</param>
+    /// <summary>Builds the response for a feed item, leaving out the item's commands.</summary>
+    /// <param name="hasHistory">False if the follower runs Go Regatta.</param>
     public static ReplicateResponse State(PulledItem pulled, bool hasHistory)
     {
         ReplicateResponse message = new()

@@ -7,8 +7,8 @@ using Regatta.Server.Calls;
 namespace Regatta.Server.Sites.Feed;
 
 /// <summary>
-/// The state of one follower node's stream: its subscriptions, and which of them may have something to send. It queues no messages: what
-/// the follower has not received stays in the changelog. One task receives, and one sends.
+/// The state of one follower node's stream: its subscriptions, and which of them might have changes to send. Unsent changes are not
+/// buffered, because they can be read from the changelog. Used by one receiving task and one sending task.
 /// </summary>
 internal sealed class FollowerStream(Call call, Authorizer access, AccessControl rules, TableFeeds gate, SharedFeeds feeds) : IDisposable
 {
@@ -19,7 +19,7 @@ internal sealed class FollowerStream(Call call, Authorizer access, AccessControl
     /// </summary>
     private const int SpareSubscriptions = 64;
 
-    /// <summary>Updates of further tables are added to a message until it reaches this size.</summary>
+    /// <summary>Updates of several tables are batched into one message until it reaches this size.</summary>
     private const int FullBytes = 64 << 10;
 
     private readonly Action _reauthorize = access.AuthorizeStream(call);

@@ -10,7 +10,9 @@ internal sealed class FollowerStreams(
     Authorizer access, AccessControl rules, TableFeeds gate, SharedFeeds feeds, WatermarkRounds rounds, Freshness freshness,
     TimeProvider time) : IDisposable
 {
-    /// <summary>Must stay well below 2.5 seconds, after which a follower considers a silent stream stalled.</summary>
+    /// <summary>
+    /// The time between heartbeats. Must stay well below 2.5 seconds, after which a follower treats a silent stream as stalled.
+    /// </summary>
     private static readonly TimeSpan HeartbeatInterval = TimeSpan.FromSeconds(1);
 
     private readonly StreamAdmission _admission = new(time);
@@ -55,7 +57,8 @@ internal sealed class FollowerStreams(
             stream.Take(request);
             if (request.Probe == 0)
                 continue;
-            // The first probe needs fresh watermarks: a new node starts serving its tables once they reach these revisions.
+            // Do not answer the first probe with cached watermarks. A new follower node starts serving its tables as soon as they reach the
+            // revisions in this answer.
             stream.Answer(new ReceivedProbe(request.Probe, rounds.Microseconds(received) + 1, await rounds.CurrentAsync(isFirstProbe)));
             isFirstProbe = false;
         }

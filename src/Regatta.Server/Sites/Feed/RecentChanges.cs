@@ -4,14 +4,16 @@ using Regatta.Replication.Feed;
 
 namespace Regatta.Server.Sites.Feed;
 
-/// <summary>One read of a changelog, ready to be sent to any follower at the same position.</summary>
+/// <summary>
+/// An encoded batch of changes from a changelog, which can be sent to any follower that is at the batch's start position.
+/// </summary>
 /// <param name="Item">The feed item, with its commands removed because they are stored in encoded form.</param>
 /// <param name="Next">The next revision to read. Together with <paramref name="Chain"/>, it is the position after these changes.</param>
 internal sealed record EncodedChanges(FeedItem Item, ByteString Commands, long Next, ChainHash? Chain);
 
 /// <summary>
-/// The latest encoded changes of all tables, by the position at which they begin. Followers that got the same batch ask for the same next
-/// one, so only the first of them reads it. Thread-safe.
+/// Caches recently encoded batches of changes for all tables, keyed by start position. Followers at the same position need the same batch,
+/// so it is read from the changelog only once. Thread-safe.
 /// </summary>
 internal sealed class RecentChanges
 {

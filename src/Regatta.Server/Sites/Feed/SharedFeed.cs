@@ -9,8 +9,8 @@ using Regatta.Tables;
 namespace Regatta.Server.Sites.Feed;
 
 /// <summary>
-/// Shares read barriers, the wait for the next revision, and encoded changes among all subscriptions of one table. Its two background tasks
-/// end when no subscription needs them, or when the table's Raft group stops. Thread-safe.
+/// Does the work that all subscriptions to one table can share: running read barriers, waiting for the next revision, and encoding changes.
+/// Its two background tasks end when no subscription needs them, or when the table's Raft group stops. Thread-safe.
 /// </summary>
 internal sealed partial class SharedFeed(ServedTable table, RecentChanges recent, int batchBytes, TimeProvider time, ILogger logger)
 {
@@ -67,7 +67,9 @@ internal sealed partial class SharedFeed(ServedTable table, RecentChanges recent
         }
     }
 
-    /// <param name="isFirst">The position has not been compared with this table yet.</param>
+    /// <param name="isFirst">
+    /// Whether this is the subscription's first read, so that its position must still be validated against the table.
+    /// </param>
     /// <param name="wantedBytes">The follower's limit on the batch size. At least one revision is returned, even if it is larger.</param>
     public EncodedChanges Read(FeedPosition position, bool isFirst, long wantedBytes)
     {

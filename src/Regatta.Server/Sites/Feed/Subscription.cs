@@ -84,7 +84,10 @@ internal sealed class Subscription(ulong id, long credit, Action<Subscription> m
         _feed?.Leave(this);
     }
 
-    /// <summary>The next update; null: there is none, or no credit. Only the stream's sender calls it.</summary>
+    /// <summary>
+    /// Returns the next update, or null if there is nothing to send or no flow-control credit left. Only the stream's sending task calls
+    /// this.
+    /// </summary>
     /// <param name="mostBytes">The size limit of an update. A revision that exceeds it ends the subscription with an error.</param>
     public TableUpdate? Next(long mostBytes)
     {

@@ -16,8 +16,8 @@ using Regatta.Tables.Hosting;
 namespace Regatta.Server.Sites.Feed;
 
 /// <summary>
-/// Sends the changes and snapshots of tables to follower sites. Any node of the leader site or of a relay does it. The only state per
-/// follower is the position of its stream and one message. Thread-safe.
+/// Sends the changes and snapshots of tables to follower sites. Runs on any node of the leader site or of a relay. For each follower, it
+/// holds only the stream's position and one message. Thread-safe.
 /// </summary>
 internal sealed class TableFeeds(
     Authorizer access, ServedTables tables, RelayGate gate, SiteLeadership leadership, IGroupHost groups, CallDeadlines deadlines,
@@ -38,8 +38,8 @@ internal sealed class TableFeeds(
     /// </summary>
     public ViewLimit Snapshots { get; } = new((int)options.ReplicationMaxSnapshots, "Snapshot.Stream");
 
-    /// <summary>A table's changes from a position on.</summary>
-    /// <param name="follows">The stream waits for further changes instead of ending.</param>
+    /// <summary>Streams a table's changes, starting at the given position.</summary>
+    /// <param name="follows">Whether to wait for new changes after catching up, instead of ending the stream.</param>
     /// <param name="isForPromotion">Whether the calling site is catching up in preparation for its forced promotion.</param>
     public async IAsyncEnumerable<PulledItem> ChangesAsync(
         Call call, ByteString name, FeedPosition position, bool follows, bool isForPromotion,
@@ -57,8 +57,8 @@ internal sealed class TableFeeds(
     }
 
     /// <summary>
-    /// Adds the table's current state to a feed item. Call this after reading the item, so that the changes of a staged release are always
-    /// sent together with any abort that this node knew of at that time.
+    /// Adds the table's current state to a feed item. Call this after reading the item, not before. If the item contains a release that
+    /// this node already knows was aborted, the follower then learns of the abort in the same message.
     /// </summary>
     public static PulledItem WithState(FeedItem item, ServedTable table) => new(item, table.Group.Reader.Revision, table.Incarnation)
     {
@@ -74,7 +74,8 @@ internal sealed class TableFeeds(
     {
         Action reauthorize = access.AuthorizeStream(call, Needed(name));
         ServedTable table = Find(name, position.FollowedEpoch);
-        // Read the epoch before the changes. With a later epoch, a relay that merely lags would tell the caller to discard writes.
+        // Read the table's epoch before reading its changes. Otherwise a lagging relay could combine old data with a newer epoch, and
+        // wrongly tell the caller to discard writes.
         SiteEpoch? relayed = leadership.Leads ? null : table.Group.Reader.Epoch;
         return (table, Check);
 
@@ -89,8 +90,8 @@ internal sealed class TableFeeds(
     }
 
     /// <summary>
-    /// If the caller has a newer incarnation of the table (it was recreated), waits until this node has opened all of its site's tables. A
-    /// node that merely lags then fails the check from <see cref="Admit"/>, instead of reporting a divergence.
+    /// Catches up with the catalogue if the caller has a newer incarnation of the table than this node. If this node was merely lagging,
+    /// the check returned by <see cref="Admit"/> then fails, and the caller is not wrongly told that it has diverged.
     /// </summary>
     public async Task CatchUpAsync(Call call, ServedTable table, FeedPosition position)
     {
@@ -118,7 +119,7 @@ internal sealed class TableFeeds(
         await SendAsync(table, isBackup: false, reauthorize, send, cancellationToken);
     }
 
-    /// <summary>Sends a client a backup of a table in the format of Go Regatta, at any site.</summary>
+    /// <summary>Sends a backup of a table to a client, in Go Regatta's format. Works at any site.</summary>
     public async Task BackupAsync(
         Call call, ByteString name, Func<ReadOnlyMemory<byte>, CancellationToken, Task> send, CancellationToken cancellationToken)
     {
@@ -196,7 +197,8 @@ internal sealed class TableFeeds(
     }
 
     /// <summary>
-    /// Stops retaining the changelog for a follower that subscribed after the given revision. Call this once it has caught up.
+    /// Releases the pin that kept the changelog after the given revision from being compacted. Call this once the follower that needed
+    /// those changes has caught up.
     /// </summary>
     public void Unpin(ServedTable table, long revision) => groups.Pins.Release(table.Group.GroupId, revision);
 
@@ -215,7 +217,8 @@ internal sealed class TableFeeds(
         return (FindForPromotion(name), _ => reauthorize());
     }
 
-    // Any site can serve a promotion, even without a quorum, because everything a node has applied was committed at the leader site.
+    // Any site can send its data to a site that is being promoted, even without a quorum. This is safe because a node applies only changes
+    // that the leader site has committed.
     private ServedTable FindForPromotion(ByteString name) =>
         name == CatalogueName && tables.Closed is null ? Catalogue : tables.GetOpen(name);
 

@@ -15,8 +15,8 @@ internal sealed record WatermarkRow(string Table, TableWatermark Watermark, long
 internal sealed record WatermarkRound(ByteString History)
 {
     /// <summary>
-    /// Tables whose watermark times are this close to the median share one timestamp. The rest carry their own, so that a stuck table does
-    /// not make the others look stale.
+    /// Watermarks within this many microseconds of the median time are sent with one shared timestamp. Outliers get their own timestamp, so
+    /// that a stuck table does not make the others look stale.
     /// </summary>
     /// <remarks>The times of healthy tables differ by up to one Raft heartbeat plus one watermark collection.</remarks>
     private const long SpreadUs = 500_000;

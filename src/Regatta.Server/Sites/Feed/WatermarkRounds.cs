@@ -32,8 +32,8 @@ internal sealed class WatermarkRounds(
     private long? _asked;
 
     /// <summary>
-    /// Renews this node's watermarks until it is cancelled, and makes a round right after each renewal. The tables are in the processor's
-    /// cache then, which makes the round cheaper.
+    /// Refreshes this node's watermarks until cancelled. Gathers them for the follower streams right after each refresh, which is cheaper
+    /// because the tables' state is still in the CPU cache.
     /// </summary>
     public Task RunAsync(CancellationToken cancellationToken) => probes.RunAsync(MakeIfWanted, cancellationToken);
 
@@ -44,7 +44,7 @@ internal sealed class WatermarkRounds(
         (long)Math.Floor((timestamp - _origin) * ((double)TimeSpan.MicrosecondsPerSecond / time.TimestampFrequency));
 
     /// <param name="mustBeNew">Whether to gather the watermarks now instead of reusing a recent round.</param>
-    /// <exception cref="ServerException">The node does not serve.</exception>
+    /// <exception cref="ServerException">This node is not serving requests.</exception>
     public async ValueTask<WatermarkRound> CurrentAsync(bool mustBeNew)
     {
         tables.ThrowIfClosed();

@@ -9,9 +9,12 @@ namespace Regatta.Server.Sites.FollowerSite;
 
 /// <summary>
 /// Pauses the replication of all tables while the catalogue is not being replicated. The catalogue holds the access rules, and new data
-/// must not be served under outdated rules. An upstream can come back with a different history at any time, so each new stream waits for a
-/// fresh check of the catalogue. Thread-safe.
+/// must not be served under outdated rules. Thread-safe.
 /// </summary>
+/// <remarks>
+/// Each new stream waits until the catalogue has been checked again, because the upstream site might have a different history after a
+/// reconnect.
+/// </remarks>
 /// <param name="status">Returns the catalogue's replication status on this node, or null if another node pulls the catalogue.</param>
 internal sealed class CatalogueGate(
     Func<PullStatus?> status, TableCatalogue catalogue, SiteLeadership leadership, SiteRpc rpc, ServerOptions options, TimeProvider time,
@@ -27,12 +30,12 @@ internal sealed class CatalogueGate(
 
     private volatile Look _last = new(Reason: "", time.GetTimestamp());
 
-    // The timestamps of the last change in the reason for pausing, and of the last call to Hold that needed a fresh check.
+    // _closed is when the reason for pausing last changed. _asked is when Hold last requested a new check of the catalogue.
     private long _closed = time.GetTimestamp();
     private long _asked = long.MinValue;
 
     /// <summary>
-    /// The error for commands that need new data while replication is paused until an operator intervenes. Otherwise null.
+    /// If replication is paused and needs an operator's attention, the error to return for commands that depend on it. Otherwise null.
     /// </summary>
     public ServerError? Refusal => _last.Reason is { Length: > 0 } reason && !IsNeedless
         ? ServerError.Precondition($"{reason}; `regatta status` shows what to do")

@@ -10,12 +10,12 @@ using Regatta.Tables;
 namespace Regatta.Server.Sites.FollowerSite;
 
 /// <summary>
-/// At a follower site whose leader site runs Go Regatta: polls that site's list of tables, which cannot be replicated, and creates,
-/// replaces and removes tables here. It runs on the Raft leader of this site's catalogue (its own list of tables).
+/// Keeps a follower site's list of tables in sync with a leader site that runs Go Regatta. That site's list cannot be replicated, so this
+/// class polls it, and creates, replaces or removes local tables to match. Runs on the catalogue's Raft leader.
 /// </summary>
 /// <remarks>
-/// Go Regatta has no tombstones, and a node that lags or starts may leave out a table that exists. So a table is removed only when two
-/// lists in a row lack it, and its data is quarantined instead of deleted.
+/// Go Regatta keeps no record of deleted tables, and a node that is lagging or starting can omit a table that exists. So a table is removed
+/// only if it is missing from two consecutive polls, and its data is quarantined rather than deleted.
 /// </remarks>
 internal sealed partial class GoCatalogue(
     TableCatalogue catalogue, IRemoteSites leader, GroupLeaders leaders, ServerOptions options, TimeProvider time,

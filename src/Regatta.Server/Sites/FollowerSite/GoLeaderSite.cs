@@ -29,8 +29,8 @@ internal sealed class GoLeaderSite(
         string table, FeedPosition position, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
         (ServedTable here, IGoNode node) = (Find(table, position.Incarnation), sites.GoNode);
-        // Fail on a shard mismatch only if the peer really runs Go Regatta. Otherwise the puller detects the wrong kind of leader site from
-        // the stream, and stops replicating the table.
+        // Report a shard id mismatch only if the peer really runs Go Regatta. If it does not, open the stream anyway: the puller will
+        // notice that from the responses and stop replicating the table.
         if (await FindOtherShardAsync(node, here, cancellationToken) is { } other && (await TablesAsync(cancellationToken)).History is null)
             throw other;
         await foreach (PulledItem item in node.ChangesAsync(table, position, cancellationToken))
@@ -64,8 +64,10 @@ internal sealed class GoLeaderSite(
         }
     }
 
-    /// <summary>The leader site's content of a table, with every write that it had acknowledged before the call.</summary>
-    /// <exception cref="LeaderSiteException">There is no answer, or the leader site has another table of that name.</exception>
+    /// <summary>
+    /// Fetches a snapshot of a table from the leader site. It includes every write that was acknowledged before the call.
+    /// </summary>
+    /// <exception cref="LeaderSiteException">The leader site does not answer, or its table of that name is a different table.</exception>
     /// <exception cref="InvalidDataException">The snapshot is damaged or incomplete.</exception>
     /// <exception cref="IOException">The snapshot cannot be written to disk.</exception>
     public async Task<ReceivedSnapshot> SnapshotAsync(ServedTable table, CancellationToken cancellationToken)
@@ -87,9 +89,13 @@ internal sealed class GoLeaderSite(
         }
     }
 
-    /// <summary>The leader site's revision of a table, with every write that it had acknowledged before the call.</summary>
+    /// <summary>
+    /// Gets a table's current revision from the leader site. It covers every write that was acknowledged before the call.
+    /// </summary>
     /// <param name="known">A revision that this site has pulled.</param>
-    /// <exception cref="LeaderSiteException">There is no answer, or the table cannot continue from that revision.</exception>
+    /// <exception cref="LeaderSiteException">
+    /// The leader site does not answer, or cannot send the changes after the known revision.
+    /// </exception>
     public async Task<long> RevisionAsync(ServedTable table, long known, CancellationToken cancellationToken)
     {
         await foreach (PulledItem item in PullAsync(table.Name, new FeedPosition(known + 1, table.Incarnation, null), cancellationToken))

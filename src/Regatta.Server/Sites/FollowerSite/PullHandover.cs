@@ -8,19 +8,18 @@ using Regatta.Server.Sites.Members;
 namespace Regatta.Server.Sites.FollowerSite;
 
 /// <summary>
-/// At a follower site: moves a table's Raft leadership from a node that has been unable to reach the leader site for a while to one that
-/// can. Replication then resumes, because the Raft leader is the node that pulls the table's changes.
+/// Transfers a table's Raft leadership within a follower site if the current leader has been unable to reach the leader site for a while,
+/// and another node can. This resumes replication, because only the Raft leader pulls a table's changes.
 /// </summary>
 /// <param name="targets">Returns the tables that are replicated from the leader site.</param>
-/// <param name="status">
-/// Given a Raft group id, returns the status of this node's pulling of that table; null: this node does not pull it.
-/// </param>
+/// <param name="status">Returns a table's replication status by Raft group id, or null if this node does not pull that table.</param>
 internal sealed partial class PullHandover(
     SiteRpc rpc, Func<IEnumerable<PullTarget>> targets, Func<long, PullStatus?> status, TimeProvider time, ILogger<PullHandover> logger)
 {
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
 
-    // Longer than a puller needs to detect a failed node of the leader site and to switch to another one.
+    // How long a node must be cut off before it hands over leadership. This leaves its puller enough time to detect a failed node of the
+    // leader site and switch to another.
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(3);
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(3);
     private static readonly TimeSpan MoveTimeout = TimeSpan.FromSeconds(5);

@@ -9,12 +9,14 @@ using Regatta.Tables;
 
 namespace Regatta.Server.Sites.FollowerSite;
 
-/// <summary>
-/// Fetches snapshots from the leader site. Before fetching the catalogue of a new leader site, it has that site apply this site's
-/// <see cref="Revocations"/>, so that a trusted site never again accepts a token that it knew was revoked. After a crash, the old catalogue
-/// is still in place and the revocations are sent again. It also asks the leader site to jump past this site's revisions (history breaks).
-/// Thread-safe.
-/// </summary>
+/// <summary>Fetches snapshots from the leader site without losing this site's <see cref="Revocations"/>. Thread-safe.</summary>
+/// <remarks>
+/// <para>
+/// Before fetching a new leader site's catalogue, this class sends it the revocations to apply. As a result, a trusted site never again
+/// accepts a token that it knew was revoked. If the node crashes midway, it still has the old catalogue and sends them again.
+/// </para>
+/// <para>It also asks the leader site for history breaks, so that this site's revision numbers are not reused.</para>
+/// </remarks>
 internal sealed partial class RevokingSnapshots(
     LeaderSiteSnapshots snapshots, IRemoteSites sites, SiteLeadership leadership, ServedTables served, AccessControl access,
     ILogger<RevokingSnapshots> logger) : ISnapshotSource
@@ -22,16 +24,16 @@ internal sealed partial class RevokingSnapshots(
     public async Task<InstallCommand> StageAsync(
         ITableGroup group, string table, Incarnation incarnation, long leastRevision, CancellationToken cancellationToken)
     {
-        // Only the catalogue of a new leader site needs the extra steps. The successor in a planned handover skips them too: it discards
-        // nothing, and the former leader site no longer changes rules.
+        // Revocations and history breaks matter only when fetching the catalogue of a new leader site. Also skip them if this site is
+        // taking over in a planned promotion: it discards nothing, and the former leader site no longer changes access rules.
         if (group.GroupId != CatalogueKeys.CatalogueGroup || group.Reader.Epoch >= leadership.Latest
             || leadership.Latest.Site == leadership.Site)
             return await snapshots.StageAsync(group, table, incarnation, leastRevision, cancellationToken);
 
         long read = group.Reader.Revision;
         long repeated = await SendAsync(group.Reader, incarnation.History, cancellationToken);
-        // History breaks are needed only if local changes might be discarded: the snapshot need not be newer than our catalogue, or the
-        // promotion was forced.
+        // Ask for history breaks only if this site might lose changes. That can happen after a forced promotion, or if the caller accepts a
+        // snapshot that is no newer than the local catalogue.
         if (leastRevision <= read || leadership.Latest.IsForced)
             await AskForBreaksAsync(cancellationToken);
         InstallCommand install =
@@ -41,8 +43,9 @@ internal sealed partial class RevokingSnapshots(
     }
 
     /// <summary>
-    /// Asks the leader site for history breaks above this site's revisions. Replacing the catalogue drops the tables that only one of the
-    /// sites has restored or recreated. Their revisions may be the higher ones, and must not be reused.
+    /// Asks the leader site to jump each table's revision past this site's (a history break). If only one of the two sites has restored or
+    /// recreated a table, replacing the catalogue drops the local copy. That copy might have reached higher revisions, which must not be
+    /// reused.
     /// </summary>
     private async Task AskForBreaksAsync(CancellationToken cancellationToken)
     {
@@ -58,7 +61,8 @@ internal sealed partial class RevokingSnapshots(
             }
             catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.NoTable)
             {
-                // If the leader site creates the table later, it starts at a higher, clock-based revision.
+                // Nothing to do. If the leader site creates the table later, its first revision is derived from the clock and so is higher
+                // than ours.
             }
         }
     }
@@ -74,7 +78,8 @@ internal sealed partial class RevokingSnapshots(
         if (reply.Ignored > 0)
             LogIgnored(reply.Ignored);
 
-        // Never replace a catalogue with rules by one without: that would open this site to everybody.
+        // Refuse the leader site's catalogue if it has no access rules and ours does. Installing it would give everyone access to this
+        // site.
         return hasRules && reply.HasNoRules
             ? throw new IOException(
                 "the leader site has no access rules, so this site keeps its own rather than become open to everybody; add rules there "

@@ -41,7 +41,7 @@ internal sealed class SiteFollower
     private readonly TimeProvider _time;
     private readonly ILogger _logger;
 
-    /// <summary>The epoch (the period of one leader site) in which this node can pull changes. Null if the node has no upstream.</summary>
+    /// <summary>The epoch in which this node can pull changes, or null if the node has no upstream.</summary>
     private volatile StrongBox<SiteEpoch?> _followed = new();
 
     private ImmutableArray<Uri> _upstream;
@@ -74,7 +74,7 @@ internal sealed class SiteFollower
     /// <summary>Whether this node knows where to pull changes from.</summary>
     public bool HasUpstream => _followed.Value is not null;
 
-    /// <summary>What the node waits for before it serves its tables; null: nothing.</summary>
+    /// <summary>Describes what the node is waiting for before it can serve its tables. Null if it is not waiting.</summary>
     public string? Waiting
     {
         get
@@ -106,7 +106,7 @@ internal sealed class SiteFollower
         ],
         cancellationToken);
 
-    /// <summary>Status of this node's puller of a table; null: another node pulls it.</summary>
+    /// <summary>Returns a table's replication status on this node, or null if another node pulls the table.</summary>
     public PullStatus? Status(long groupId) => !_catalogue.FollowsGoRegatta ? _puller.Status(groupId)
         : groupId == CatalogueKeys.CatalogueGroup ? _goCatalogue.Status
         : _goPuller.Status(groupId);

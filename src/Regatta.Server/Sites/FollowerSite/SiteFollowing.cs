@@ -84,25 +84,30 @@ internal sealed class SiteFollowing(
     }
 
     /// <summary>
-    /// Repeats an accepted <c>regatta table adopt</c> request, because the request is lost if another node starts to pull the table.
+    /// Resends a <c>regatta table adopt</c> request that was already accepted. The request would otherwise be lost if another node took
+    /// over the table's replication.
     /// </summary>
     /// <exception cref="ServerException">The adoption can no longer complete.</exception>
     public async Task AdoptAgainAsync(ServedTable table, CancellationToken deadline)
     {
         if ((leadership.Leads ? AdoptHere(table) : follower.Gate.Refusal) is { } refusal)
             throw refusal.ToException();
-        // Ignore a refusal here: a new puller refuses to adopt until it has detected the divergence itself.
+        // Ignore a refusal. A node that has just taken over the table's replication refuses until it has detected the divergence itself.
         _ = await AdoptAsync(table, deadline);
     }
 
-    /// <summary>As <see cref="AdoptAsync"/>, if this node pulls the table.</summary>
+    /// <summary>
+    /// Starts replacing a diverged table with the leader site's copy, provided that this node is the one that pulls the table.
+    /// </summary>
+    /// <returns>Null if the adoption has started, otherwise the error.</returns>
     public ServerError? AdoptHere(ServedTable table) => leadership.Leads
         ? new ServerError(ErrorKind.FailedPrecondition, "this is the leader site: there is nothing to adopt; `regatta table adopt` "
             + "replaces a follower site's copy of a table, so run it at that site")
         : follower.Adopt(table.Group.GroupId);
 
     /// <returns>
-    /// The same as <see cref="AdoptAsync"/>. <see cref="ErrorKind.Unavailable"/> means that no node can start the adoption now.
+    /// Null if the adoption has started, otherwise the error. <see cref="ErrorKind.Unavailable"/> means that no node can start it right
+    /// now.
     /// </returns>
     private async Task<ServerError?> TryAdoptAsync(ServedTable table, CancellationToken deadline)
     {

@@ -7,10 +7,12 @@ using Regatta.Server.Sites.Members;
 namespace Regatta.Server.Sites.FollowerSite;
 
 /// <summary>
-/// Determines the revision that the catalogue and each newly fetched table must reach before they can be served (see
-/// <see cref="Arrival"/>). This can be any revision that the leader site has reported, or one at which another node can serve the table.
-/// Thread-safe.
+/// Decides when the initial fetch of a table or of the catalogue is complete, by choosing the revision that it must reach (see
+/// <see cref="Arrival"/>). Thread-safe.
 /// </summary>
+/// <remarks>
+/// Any revision that the leader site has reported will do, and so will a revision at which another node can serve the table.
+/// </remarks>
 internal sealed class TableArrivals(
     ArrivalStore store, ServedTables served, TableCatalogue catalogue, SiteFollower follower, SiteLeadership leadership, SiteRpc rpc,
     TimeProvider time, ILogger<TableArrivals> logger)
@@ -31,8 +33,8 @@ internal sealed class TableArrivals(
     public IEnumerable<ServedTable> Missing => served.Snapshot.Tables.Where(static table => !table.HasArrived);
 
     /// <summary>
-    /// Returns the reasons why a new node is not ready. Once the node has had all tables, later tables are ignored, so that creating one
-    /// large table does not take every site out of its load balancer.
+    /// Returns the reasons why a new node is not ready yet. Once the node has fetched all tables, tables created later do not count.
+    /// Otherwise, creating one large table would take every site out of its load balancer.
     /// </summary>
     public IReadOnlyList<string> Waiting()
     {
@@ -87,13 +89,14 @@ internal sealed class TableArrivals(
             || (!served.HasCatalogue && time.GetElapsedTime(_started) < Grace);
         if (heard.Count > 0)
             return isAwaited ? GraceInterval : Interval;
-        // Keep polling if any table was fetched: an older snapshot can make it unservable again, and no signal announces that.
+        // Keep polling unless this site leads and created all its tables. Installing an older snapshot can make a fetched table incomplete
+        // again, and no signal is raised when that happens.
         bool hasCreatedAll = leadership.Leads && served.Snapshot.Tables.All(static table => table.Arrival.Revision == 0);
         return hasCreatedAll ? Timeout.InfiniteTimeSpan : NextChange.Unsignalled;
     }
 
-    // Returns a revision from which the table is safe to serve. A table that accepts writes here already has all earlier writes. Otherwise
-    // use the leader site's revision, from the puller or from a watermark, which arrives even if another node pulls.
+    // Returns the revision that the table must reach before it is served. If this site accepts writes to the table, it is already complete.
+    // Otherwise it must reach the leader site's revision, which this node learns from replication or from a freshness watermark.
     private long Heard(ServedTable table) => leadership.Accepts(table)
         ? table.Group.Reader.Revision
         : Math.Min(Pulled(table.Group.GroupId), table.Freshness.Latest?.Revision ?? Arrival.Unknown);

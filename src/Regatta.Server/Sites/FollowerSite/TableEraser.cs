@@ -48,7 +48,8 @@ internal sealed partial class TableEraser(
 
     private async Task EraseAsync(ServedTable table, CancellationToken stopping)
     {
-        // Recheck after a read barrier: other nodes might already know that the table is allowed again, or that another site leads.
+        // Check again after a read barrier, because this node might lag. The site might have regained its right to the table, or the leader
+        // site might have changed.
         if (!(await catalogue.Group.ReadBarrierAsync(stopping)).Succeeded
             || !reconciler.IsCurrent || !served.Snapshot.Excluded.Contains(table) || !leadership.IsCurrent(table))
             return;

@@ -11,8 +11,8 @@ namespace Regatta.Server.Sites.FollowerSite;
 internal sealed record UpstreamRoute(NamedSite? Relay, ImmutableArray<Uri> Addresses, int Rank);
 
 /// <summary>
-/// Knows which site is at each address of <c>replication.leader-address</c>, and where the leader site is. Points this node's channels at
-/// the leader site and at the upstream that <c>UpstreamSelector</c> has chosen. Thread-safe.
+/// Keeps this node's connections pointed at the leader site and at the upstream that <c>UpstreamSelector</c> has chosen. To do so, it
+/// tracks the leader site's addresses, and which site answers at each address in <c>replication.leader-address</c>. Thread-safe.
 /// </summary>
 internal sealed class UpstreamRoutes(
     SiteLeadership leadership, TableCatalogue catalogue, EpochGossip gossip, IRemoteSites sites, ServerOptions options)
@@ -31,7 +31,10 @@ internal sealed class UpstreamRoutes(
     /// </summary>
     public bool IsConfigured => !_configured.IsEmpty;
 
-    /// <summary>False while this site leads, takes over, or follows Go Regatta.</summary>
+    /// <summary>
+    /// Whether this node is allowed to pull from a relay. False if no upstream is configured, or if this site leads, is being promoted, or
+    /// follows Go Regatta.
+    /// </summary>
     public bool MayUseRelays => IsConfigured && !catalogue.FollowsGoRegatta && leadership.Latest.Site != leadership.Site;
 
     /// <summary>Whether this node still has to choose an upstream. It pulls nothing until then.</summary>
@@ -40,7 +43,7 @@ internal sealed class UpstreamRoutes(
     /// <summary>Configured addresses that have not answered yet.</summary>
     public IEnumerable<Uri> Unidentified => _configured.Where(address => !_known.ContainsKey(address));
 
-    /// <summary>Id of the site that leads in epoch 0; null: no upstream has named it yet.</summary>
+    /// <summary>The id of the original leader site, or null if no upstream has reported it yet.</summary>
     public Guid? Founder
     {
         get
@@ -65,10 +68,10 @@ internal sealed class UpstreamRoutes(
     }
 
     /// <summary>
-    /// Returns a few nodes of trusted sites to ask which site was the first leader site (<see cref="Founder"/>). Nodes forget this when
-    /// they restart, and the relays might be down or have restarted too. Empty if there is no need to ask, or if no configured address
-    /// belongs to a known site.
+    /// Returns a few trusted nodes that can be asked for the original leader site's id (<see cref="Founder"/>). Asking the relays is not
+    /// enough, because they might be down, or have lost the id in a restart.
     /// </summary>
+    /// <returns>An empty list if there is no need to ask, or if no configured address belongs to a known site.</returns>
     public IEnumerable<Uri> Informants() => Founder is null && leadership.Latest.Number == 0 && MayUseRelays
         && (Relays().Length > 0 || gossip.Known().Any(node => _configured.Contains(new Uri(node.Address))))
         ? gossip.TrustedAddresses().Except(_configured).Shuffle().Take(MostInformants)
@@ -79,7 +82,8 @@ internal sealed class UpstreamRoutes(
     /// </summary>
     public ImmutableArray<Uri> LeaderAddresses()
     {
-        // Include the addresses heard through gossip: if the leader site has moved, the catalogue is outdated until we reach that site.
+        // Include the addresses learned through gossip. If the leader site's addresses have changed, the local catalogue keeps the old ones
+        // until this node reaches that site.
         if (leadership.Current is { Source: { } source } state)
             return [.. gossip.AddressesOf(source).Union(source == state.Latest.Site ? state.ToldAddresses : [])];
         if (_configured.IsEmpty)
@@ -125,8 +129,8 @@ internal sealed class UpstreamRoutes(
         }
     }
 
-    /// <summary>Updates the channels after a change of the epoch or of addresses.</summary>
-    /// <returns>The epoch in which this node can pull now; null: it has no upstream.</returns>
+    /// <summary>Redirects this node's connections after the epoch or a site's addresses have changed.</summary>
+    /// <returns>The epoch that this node can now follow, or null if it has no upstream.</returns>
     public SiteEpoch? Connect()
     {
         lock (_gate)
@@ -143,10 +147,11 @@ internal sealed class UpstreamRoutes(
                 sites.RedirectLeaderSite(leader);
             if (isNew)
                 leadership.ReachDoubted.Raise();
-            // Report this only after the redirect above, because until then calls to the leader site might need the relay.
+            // This event can drop the relay, so report it only after the redirect above. Until then, calls to the leader site might need
+            // the relay.
             leadership.Report(new SiteEvent.Follow(latest, KnowsLeaderSite: !leader.IsEmpty, MayUseRelays));
-            // Without the leader site's addresses, pulling still works through a relay. It also works if this site is the successor in a
-            // planned handover, because it is already connected to the former leader site.
+            // Without the leader site's addresses, this node can still pull in two cases. Either it uses a relay, or its site is taking
+            // over in a planned handover and is already connected to the former leader site.
             if (leader.IsEmpty)
                 return leadership.Upstream.Relay is not null || (latest.Site == leadership.Site && !latest.IsForced) ? latest : null;
             if (MustChoose)

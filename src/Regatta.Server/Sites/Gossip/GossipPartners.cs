@@ -14,15 +14,16 @@ namespace Regatta.Server.Sites.Gossip;
 internal sealed record GossipPartners(
     IEnumerable<Uri> Upstream, IEnumerable<Uri> Peers, IEnumerable<Uri> Near, IEnumerable<Uri> Promotable, IEnumerable<Uri> Others)
 {
-    /// <summary>The partners of a routine round: at most 2.</summary>
+    /// <summary>Picks up to 2 nodes for a routine gossip round.</summary>
     public Uri[] Few() => [.. Upstream.Take(1).Union(Pick(Others.Concat(Peers).Concat(Near), 1))];
 
-    /// <summary>The partners of a round while the leader site may have changed: at most 16.</summary>
+    /// <summary>Picks up to 16 nodes, for a gossip round in which the leader site might have changed.</summary>
     public Uri[] Many() =>
         [.. Pick(Upstream, 2).Union(Pick(Peers, 4)).Union(Pick(Near, 5)).Union(Pick(Promotable, 3)).Union(Pick(Others, 2))];
 
     /// <summary>
-    /// The partners to ask before a leader site accepts writes again: <see cref="Many"/> and up to 16 more, which covers a small fleet.
+    /// Picks the nodes that a leader site asks before it resumes writes: those from <see cref="Many"/>, plus up to 16 more. In a small
+    /// deployment, that is every node.
     /// </summary>
     public Uri[] Most() => [.. Many().Union(Promotable.Shuffle().Union(Others.Shuffle()).Take(16))];
 

@@ -8,11 +8,12 @@ using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Server.Sites.Gossip;
 
-/// <summary>
-/// Decides when this node gossips, and with whom. While all is well it calls two nodes every ten seconds. It calls several every second
-/// while an epoch is new or the leader site is not heard. A leader site calls the sites that have stopped reporting to it, because one of
-/// them may have replaced it, or may not know of it yet. Thread-safe.
-/// </summary>
+/// <summary>Decides when this node gossips, and with which nodes. Thread-safe.</summary>
+/// <remarks>
+/// Normally a node calls two others every ten seconds. Just after a promotion, or while the leader site is silent, it calls several every
+/// second. The leader site calls the sites that have stopped reporting to it, because they might have been promoted, or might not know yet
+/// which site leads.
+/// </remarks>
 internal sealed class GossipRounds(
     LatestReports reports, EpochGossip gossip, SiteLeadership leadership, TableCatalogue catalogue, IRemoteSites sites,
     PromotionRights rights, ServerOptions options, TimeProvider time, ILogger<GossipRounds> logger)
@@ -55,7 +56,7 @@ internal sealed class GossipRounds(
     }
 
     /// <summary>
-    /// Announces a forced promotion again to the sites that have the right to lead, except those that report being followers.
+    /// Repeats the announcement of a forced promotion to all promotable sites, except those that already report that they are followers.
     /// </summary>
     /// <inheritdoc cref="EpochGossip.AnnounceAsync"/>
     public async Task<IEnumerable<string>> AnnounceAgainAsync(CancellationToken cancellationToken)
@@ -107,6 +108,6 @@ internal sealed class GossipRounds(
             others.Where(one => rights.MayLead(one.Node)).Select(static one => one.Url), others.Select(static one => one.Url));
     }
 
-    /// <summary>The parsed addresses of one list of nodes.</summary>
+    /// <summary>Caches the parsed URLs of a list of nodes.</summary>
     private sealed record Addresses(ImmutableArray<SiteNodeRecord> Of, (SiteNodeRecord Node, Uri Url)[] All);
 }

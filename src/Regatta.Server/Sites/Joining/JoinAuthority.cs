@@ -42,7 +42,7 @@ internal sealed class JoinAuthority(CertificateStore sites, CertificateStore? cl
         throw ServerError.Invalid("public_key must be an ECDSA key on the curve P-256").ToException();
     }
 
-    /// <summary>All names in the certificate come from the invitation. The caller chooses only the key.</summary>
+    /// <summary>Issues a certificate to a joining node. The node supplies only the key, and all names come from the invitation.</summary>
     /// <exception cref="ServerException">This node cannot issue certificates.</exception>
     public RedeemResponse Issue(InvitationRecord invitation, PublicKey key) => !UsesTls
         ? new RedeemResponse { Upstream = { invitation.Upstream } }

@@ -6,7 +6,10 @@ using Regatta.Server.Options;
 
 namespace Regatta.Server.Sites.Joining;
 
-/// <summary>A join token as one word: a prefix that secret scanners can find, then the content and a checksum in base64url.</summary>
+/// <summary>
+/// Formats and parses join tokens. A token starts with a fixed prefix that secret scanners can recognize, followed by its content and a
+/// checksum in base64url.
+/// </summary>
 internal static class JoinTokenText
 {
     private const string Prefix = "regatta-join-1.";

@@ -37,7 +37,7 @@ internal sealed class JoinedFiles(string dataDirectory, JoinToken token)
         JoinAuthorities = PathOf("join-ca.crt"),
     };
 
-    /// <summary>Path of the clients' CAs; empty: the leader site has none.</summary>
+    /// <summary>The path of the CA file for client certificates. Empty if the leader site has no such CA.</summary>
     public string ClientAuthorities => File.Exists(ClientsPath) ? ClientsPath : "";
 
     public IEnumerable<Uri> Upstream => File.ReadAllLines(UpstreamPath).Select(static line => new Uri(line));
@@ -57,7 +57,7 @@ internal sealed class JoinedFiles(string dataDirectory, JoinToken token)
 
     public static bool Exist(string dataDirectory) => File.Exists(TokenPath(dataDirectory));
 
-    /// <returns>Null: the node has not joined.</returns>
+    /// <returns>The node's stored files, or null if it has not joined with a token.</returns>
     public static JoinedFiles? Find(string dataDirectory) =>
         Exist(dataDirectory) ? new JoinedFiles(dataDirectory, JoinTokenText.Parse(File.ReadAllText(TokenPath(dataDirectory)))) : null;
 
@@ -87,7 +87,8 @@ internal sealed class JoinedFiles(string dataDirectory, JoinToken token)
     public Validity Validity() => Read(ForSites.Certificate, Joining.Validity.Of);
 
     /// <summary>
-    /// Durably stores the certificates, upstream and token. The private key never changes, so the files match it even after a crash.
+    /// Durably stores the certificates, the upstream addresses and the token. The private key never changes, so a crash partway through
+    /// cannot leave a certificate that does not match it.
     /// </summary>
     public void Store(RedeemResponse reply)
     {

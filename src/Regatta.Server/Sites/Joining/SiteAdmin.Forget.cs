@@ -11,8 +11,8 @@ using AccessRule = Regatta.Server.Access.AccessRule;
 
 namespace Regatta.Server.Sites.Joining;
 
-// Removes a site that is gone for good. An empty placement (the list of tables that the site is allowed) is kept, because an access rule
-// for a wider group would otherwise let the site's certificate back in.
+// Removes a site that is gone for good. The site keeps an empty list of allowed tables. Without that list, its certificate could still get
+// access through a rule for a wider group.
 internal sealed partial class SiteAdmin
 {
     /// <param name="name">The site's name, or its id.</param>
@@ -25,7 +25,8 @@ internal sealed partial class SiteAdmin
                 catalogue.AllSiteNodes().ToLookup(node => node.SiteName == name || node.Site.ToString("N") == name);
             Caller[] gone = [Caller.OfSiteName(name), .. isGone[true].Select(SitePlacements.IdentityOf)];
             Caller[] others = [placements.Own, .. isGone[false].Select(SitePlacements.IdentityOf)];
-            // Revoke only rules that name this site or its nodes. Other groups in its certificates might also cover unknown sites.
+            // Revoke only the rules that name this site or its nodes. Keep the rules for other groups that it belongs to, because sites
+            // that we do not know of might rely on them.
             ImmutableArray<AccessRule> revoked = [.. policy.Rules.Where(rule => (rule.Rights & AccessRights.OfSites) != 0
                 && (rule.Who == AccessRule.GroupPrefix + name || gone.Any(node => node.Name == rule.Who)) && !others.Any(rule.Concerns))];
             TxnOp[] uninvited = [.. policy.Invitations.Revoke(name)];

@@ -4,14 +4,15 @@ using Regatta.Server.Sites.LeaderSite;
 
 namespace Regatta.Server.Sites.Joining;
 
-/// <summary>
-/// Checks every call at the replication port before its method runs. A node that redeems join tokens cannot demand a certificate in the
-/// TLS handshake, so this class demands it for all other methods. Thread-safe.
-/// </summary>
+/// <summary>Checks every call to the replication port before it is handled. Thread-safe.</summary>
+/// <remarks>
+/// A joining node has no certificate yet, so the TLS handshake cannot require one. Instead, this class requires a certificate for every
+/// call except the one that redeems a join token.
+/// </remarks>
 /// <param name="needsCertificate">The option <c>replication.client-cert-auth</c>.</param>
 internal sealed class SiteAdmission(Authorizer access, bool needsCertificate)
 {
-    /// <exception cref="ServerException">The caller may not use the port.</exception>
+    /// <exception cref="ServerException">The caller is not allowed to use the replication port.</exception>
     public void Admit(Call call)
     {
         if (call.Method == TokenRedemption.Method)

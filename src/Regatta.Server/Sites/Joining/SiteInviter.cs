@@ -16,8 +16,8 @@ using InviteRequest = Regatta.Protocol.V1Ext.InviteRequest;
 namespace Regatta.Server.Sites.Joining;
 
 /// <summary>
-/// Creates join tokens. A site's tokens, rights and tables are written in one revision, so a token is never valid without the limits.
-/// Thread-safe.
+/// Creates join tokens. A new site's tokens, rights and allowed tables are written in one transaction, so a token is never valid before the
+/// site's restrictions apply. Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0057.</remarks>
 internal sealed class SiteInviter(
@@ -88,7 +88,7 @@ internal sealed class SiteInviter(
         return request.Tables.Count > 0 ? new Placement(request.Site, [.. request.Tables]).Problem() : null;
     }
 
-    /// <param name="hasReported">A site of that name is in the list of sites.</param>
+    /// <param name="hasReported">Whether a site with the requested name already appears in the list of sites.</param>
     private ServerError? NameObjection(InviteRequest request, AccessPolicy policy, bool hasReported)
     {
         string name = request.Site;
@@ -121,7 +121,8 @@ internal sealed class SiteInviter(
             yield return AccessRecords.Put(new Placement(request.Site, [.. request.Tables]));
         else if (policy.IsForgotten(request.Site))
             yield return TableCatalogue.Delete(AccessRecords.KeyOfPlacement(request.Site));
-        // Add no rule if there are none yet, because the first rule locks everybody else out, or without TLS, where sites have no identity.
+        // Skip the site's access rule in two cases. If there are no rules yet, adding the first would lock everybody else out. Without TLS,
+        // the site has no identity for a rule to name.
         if (policy.IsOpen || !authority.UsesTls)
             yield break;
         AccessRule rule = new(

@@ -25,10 +25,10 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
     private JoinedFiles? _joined;
 
     /// <summary>
-    /// Joins if the options have a new token, and waits for the leader site as long as it takes. A node that has joined needs no other
-    /// site to start, unless its certificate is not valid.
+    /// Redeems the configured join token if it is new, waiting indefinitely for the leader site. A node that has already joined starts
+    /// without contacting another site, as long as its certificate is valid.
     /// </summary>
-    /// <returns>Null: the node was set up without a token.</returns>
+    /// <returns>The node's join files, or null if it was set up without a token.</returns>
     /// <exception cref="JoinException">The token is refused. The node's earlier token and certificate, if any, are unchanged.</exception>
     public async Task<JoinedFiles?> StartAsync(NodeDirectory directory, CancellationToken cancellationToken)
     {
@@ -45,8 +45,10 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
         return _joined = files;
     }
 
-    /// <summary>After <see cref="StartAsync"/>: renews the certificate until it is cancelled.</summary>
-    /// <param name="issuers">Replication URLs of the site that leads now, then of the other sites that may lead.</param>
+    /// <summary>Renews the certificate periodically until cancelled. Call this after <see cref="StartAsync"/>.</summary>
+    /// <param name="issuers">
+    /// Returns the replication URLs of the current leader site, followed by those of the other promotable sites.
+    /// </param>
     /// <param name="changed">Raised when the list of issuers might have changed.</param>
     public Task RenewAsync(Func<IEnumerable<Uri>> issuers, Signal changed, CancellationToken stopping)
     {
@@ -134,7 +136,8 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
     /// <param name="preferred">Nodes to ask before those that the token names.</param>
     private async Task RedeemAsync(JoinedFiles files, IEnumerable<Uri> preferred, CancellationToken cancellationToken)
     {
-        // Do not trust the join CA here: another joined site must never receive the secret, or choose the CAs that this node trusts.
+        // Do not trust the CA that signs the certificates of joined sites. Otherwise such a site could pose as the issuer, receive the
+        // token's secret, and choose the CAs that this node trusts.
         CertificateStore trusted =
             new(new CertificateFiles { Authorities = files.UsesTls ? files.ForSites.Authorities : "" }, time, logger);
         List<ServerError> failures = [];

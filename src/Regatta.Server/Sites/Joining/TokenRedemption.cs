@@ -10,8 +10,9 @@ using Regatta.Server.Sites.LeaderSite;
 namespace Regatta.Server.Sites.Joining;
 
 /// <summary>
-/// Trades a join token for a certificate. The first request binds the token to its key, by compare-and-swap in the catalogue. The same key
-/// may repeat the request at any time: after a lost answer, and to renew the certificate. Thread-safe.
+/// Exchanges a join token for a certificate. The first request binds the token to the caller's public key, using a compare-and-swap in the
+/// catalogue. The holder of that key can repeat the request at any time, to retry after a lost reply or to renew the certificate.
+/// Thread-safe.
 /// </summary>
 internal sealed class TokenRedemption(
     TableCatalogue catalogue, AccessAdmin admin, Authorizer access, JoinAuthority authority, SiteLeadership leadership,

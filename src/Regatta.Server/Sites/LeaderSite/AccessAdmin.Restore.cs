@@ -16,7 +16,7 @@ internal sealed partial class AccessAdmin
 
     /// <summary>Installs rules and tokens in one revision, if the site has no rules.</summary>
     /// <param name="isDryRun">Whether to run only the checks, without changing anything.</param>
-    /// <returns>False: the site has rules, and nothing was changed.</returns>
+    /// <returns>False if the site already has rules, in which case nothing is changed.</returns>
     public async Task<bool> RestoreAsync(Call call, AccessCopy? copy, bool isDryRun)
     {
         access.AuthorizeAccessChange(call, isDryRun ? "the rules of a backup (dry run)" : "the rules of a backup");

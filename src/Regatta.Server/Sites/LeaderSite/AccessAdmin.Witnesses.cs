@@ -5,8 +5,8 @@ using Regatta.Server.Sites.Witnesses;
 
 namespace Regatta.Server.Sites.LeaderSite;
 
-// Refuses rule changes that would make the leader site lose its lease from the witnesses, because without the lease it could not undo them.
-// Rules matter here because only sites with the 'promote' right can cast or receive votes.
+// Refuses access rule changes that would cost the leader site its lease from the witnesses. Only sites with the 'promote' right can cast or
+// receive votes. Without the lease the site could not write, so it could not even undo the change.
 internal sealed partial class AccessAdmin
 {
     private void ThrowIfLeaseIsAtRisk(AccessPolicy before, TxnOp[] changes)

@@ -14,8 +14,8 @@ using AccessChanged = Regatta.Protocol.V1Ext.AccessChanged;
 namespace Regatta.Server.Sites.LeaderSite;
 
 /// <summary>
-/// Serves the administrators' calls that list and change access rules and tokens, which are stored in the catalogue (the site's system
-/// table). A change is refused if it would lock its author out. Changes return the catalogue's revision. Thread-safe.
+/// Lets administrators list and change the access rules and tokens in the catalogue. Refuses any change that would lock the caller out.
+/// Methods that make a change return the catalogue's revision. Thread-safe.
 /// </summary>
 internal sealed partial class AccessAdmin(
     TableCatalogue catalogue, AccessControl control, Authorizer access, SiteLeadership leadership, CallDeadlines deadlines,
@@ -102,7 +102,8 @@ internal sealed partial class AccessAdmin(
     }
 
     /// <summary>
-    /// Reapplies the revocations of a trusted site that is about to discard its own catalogue changes. See <see cref="Revocations"/>.
+    /// Applies the access revocations that were made at another trusted site, so that they survive when that site discards its own
+    /// catalogue changes. See <see cref="Revocations"/>.
     /// </summary>
     public async Task<RevokeResponse> RevokeAgainAsync(Call call, IReadOnlyCollection<Revocation> revocations)
     {
@@ -155,7 +156,8 @@ internal sealed partial class AccessAdmin(
     }
 
     /// <summary>
-    /// Deletes tokens, but never the one that the call carries: an administrator with a new token can delete the former ones.
+    /// Returns operations that delete the matching tokens, except the one that the caller is using. An administrator can therefore use a
+    /// new token to delete their old ones.
     /// </summary>
     private static TxnOp[] Deletions(AccessPolicy policy, Func<string, bool> isOf, Call call)
     {

@@ -16,17 +16,22 @@ using Regatta.Server.Sites.Witnesses;
 namespace Regatta.Server.Sites.LeaderSite;
 
 /// <summary>
-/// Answers the control requests of other sites: the list of tables, freshness watermarks (the revision and time from which staleness is
-/// calculated), which site leads, status reports, and the handover to a new leader site. <c>TableFeeds</c> sends the tables' contents.
-/// Before any method runs, <see cref="Authorizer.AdmitSite"/> has checked that the calling site may follow. Thread-safe.
+/// Answers control requests from other sites. These cover the list of tables, freshness watermarks, which site leads, status reports and
+/// handovers. Table contents are sent by <c>TableFeeds</c> instead. Thread-safe.
 /// </summary>
+/// <remarks>
+/// Before a method runs, <see cref="Authorizer.AdmitSite"/> has checked that the calling site has the <c>follow</c> right.
+/// </remarks>
 internal sealed class FollowerRequests(
     Authorizer access, Sessions sessions, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
     Promotion promotion, SiteInventory inventory, HistoryBreaks breaks, AccessAdmin rules, SitePlacements placements,
     Offers offers, CycleTrace cycles, Voter voter,
     DownstreamReports reports, ProbeMessages messages, CallDeadlines deadlines, TimeProvider time)
 {
-    /// <summary>The <see cref="Call.Method"/> of <see cref="GossipAsync"/>, which checks the right to follow itself.</summary>
+    /// <summary>
+    /// The <see cref="Call.Method"/> of <see cref="GossipAsync"/>. Unlike the other methods, it does its own check of the caller's
+    /// <c>follow</c> right.
+    /// </summary>
     public const string GossipMethod = "Metadata.Meet";
 
     /// <summary>Authorizes any forwarded call, and checks that the forwarding site has the same history of the table.</summary>
@@ -131,7 +136,8 @@ internal sealed class FollowerRequests(
         return await ReadableAsync(async () =>
         {
             ThrowUnlessOwnHistory(request.HistoryId);
-            // A site that has handed over still confirms its existing history breaks, because its successor has no other site to ask.
+            // After a handover this site cannot write, but it must still confirm that a history break exists. The new leader site has no
+            // other site to ask.
             ServedTable table = served.Get(request.Table);
             if (leadership.Role != SiteRole.HandedOver)
                 _ = leadership.Writable(table);

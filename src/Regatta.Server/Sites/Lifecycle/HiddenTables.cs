@@ -12,11 +12,11 @@ using Regatta.Tables.Snapshots;
 
 namespace Regatta.Server.Sites.Lifecycle;
 
-/// <summary>
-/// At the leader site: creates tables that begin with content, for restores, imports, drafts and rings. A new, hidden table is filled; then
-/// one transaction on the catalogue (the site's list of tables) gives it its final name. So a failure changes nothing, and a table that is
-/// being replaced stays usable until that transaction. Thread-safe.
-/// </summary>
+/// <summary>Creates prefilled tables at the leader site, for restores, imports, drafts and rings. Thread-safe.</summary>
+/// <remarks>
+/// A new table stays hidden while it is filled. A single catalogue transaction then gives it its final name. A failure before that point
+/// changes nothing, and a table that is being replaced stays usable until then.
+/// </remarks>
 internal sealed partial class HiddenTables(
     TableCatalogue catalogue, TableReconciler reconciler, TableAdmission admission, IGroupHost groups, ServerOptions options,
     TableRetirement retirement, TimeProvider time, ILogger<HiddenTables> logger)
@@ -31,7 +31,7 @@ internal sealed partial class HiddenTables(
         "the restore was cancelled by a new release plan, a hotfix, a rollback or another restore of this table; nothing was changed: try "
         + "again");
 
-    /// <summary>One restore at a time, so that nodes that lag can still get their snapshots.</summary>
+    /// <summary>Allows only one restore at a time, so that lagging nodes can still fetch the snapshots that they need.</summary>
     private SemaphoreSlim Turn { get; } = new(1);
 
     /// <summary>
@@ -42,11 +42,11 @@ internal sealed partial class HiddenTables(
         async () => await table.ObjectAsync(catalogue.Find(table.Name)) is { } objection ? throw objection.ToException() : table,
         takesOver: table.Name, cancellationToken);
 
-    /// <summary>Completes when the table can be used on this node.</summary>
+    /// <summary>Creates and fills a table, and waits until it is usable on this node.</summary>
     /// <param name="plan">Called after a read barrier. Returns the table to create, or null if there is nothing to do.</param>
-    /// <returns>The number of the table's incarnation; 0: none was created.</returns>
+    /// <returns>The new table's incarnation number, or 0 if no table was created.</returns>
     /// <exception cref="ServerException">
-    /// The creation was refused and nothing was changed, unless the code is UNKNOWN, in which case the table might exist.
+    /// The creation failed. If the code is UNKNOWN, the table might exist anyway. Otherwise nothing was changed.
     /// </exception>
     /// <exception cref="IOException">The site cannot store the table now. Nothing was changed.</exception>
     public async Task<long> CreateAsync(Func<Task<NewTable?>> plan, string? takesOver, CancellationToken cancellationToken)
@@ -57,7 +57,8 @@ internal sealed partial class HiddenTables(
             await BarrierAsync(cancellationToken);
             if (await plan() is not { } table)
                 return 0;
-            // Clean up earlier restores whose start had an unknown outcome, or whose cleanup failed.
+            // Clean up leftovers from earlier restores. They remain if a cleanup failed, or if it was unclear whether a restore had
+            // started.
             await GiveUpFormerAsync(takesOver);
             return await admission.RunAsync(() => RunAsync(table, cancellationToken), cancellationToken);
         }
@@ -185,7 +186,8 @@ internal sealed partial class HiddenTables(
 
     private async Task NameAsync(CatalogueRestore restore, NewTable table, CancellationToken cancellationToken)
     {
-        // An attempt with an unknown outcome can still be applied after a barrier, so no later error may say that nothing was changed.
+        // Count the proposals whose outcome is unknown. They can still be applied, even after a read barrier, so a later error must not
+        // claim that nothing was changed.
         int unknownAttempts = 0;
         long announced = 0;
         try
@@ -208,7 +210,7 @@ internal sealed partial class HiddenTables(
                 {
                     await retirement.AnnounceAsync(present, cancellationToken);
                     announced = present.Number;
-                    // The announcement took time, so repeat the checks above.
+                    // The catalogue might have changed during the call above, so repeat the checks.
                     continue;
                 }
 

@@ -22,7 +22,8 @@ internal sealed partial class TableReconciler
     private bool IsExcluded(ServedTable table) => _placement?.Covers(table.Name) == false;
 
     /// <summary>
-    /// Marks excluded tables as not fetched, so that nothing, not even <c>regatta site recover</c>, takes their remains for a full copy.
+    /// Marks excluded tables as not fetched, so that their leftover data is never mistaken for a full copy, even by <c>regatta site
+    /// recover</c>.
     /// </summary>
     private void Exclude(ServedTable[] tables)
     {

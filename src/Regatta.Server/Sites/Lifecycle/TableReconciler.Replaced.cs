@@ -10,10 +10,10 @@ internal sealed partial class TableReconciler
     private IEnumerable<ServedTable> Replacing => _running.Values.Where(static table => table.Replaced is not null);
 
     /// <summary>
-    /// For each table that is still being fetched, finds the newest fully fetched predecessor to serve instead, even across several
-    /// restores.
+    /// Chooses an old table to serve while a restored table is still being fetched. After several restores in a row, this is the newest one
+    /// that was fully fetched.
     /// </summary>
-    /// <param name="before">The tables that were open before this pass, by group.</param>
+    /// <param name="before">The tables that were open before this pass, by Raft group id.</param>
     private async Task KeepReplacedAsync(CatalogueState state, Dictionary<long, ServedTable> before, CancellationToken cancellationToken)
     {
         foreach (long groupId in host.OnDisk.Where(state.Dropped.Contains).OrderDescending())
@@ -26,7 +26,9 @@ internal sealed partial class TableReconciler
         }
     }
 
-    /// <summary>Opens a replaced table after a restart; null: it cannot be opened, and this pass deletes it.</summary>
+    /// <summary>
+    /// Reopens a replaced table after a restart. Returns null if that is not possible, in which case the current pass deletes the table.
+    /// </summary>
     private async Task<ServedTable?> ReopenAsync(TombstoneRecord tombstone, CancellationToken cancellationToken)
     {
         if (Reached > 0)

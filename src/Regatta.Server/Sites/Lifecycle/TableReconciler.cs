@@ -14,11 +14,14 @@ using Regatta.Tables.Hosting;
 namespace Regatta.Server.Sites.Lifecycle;
 
 /// <summary>
-/// Starts and stops this node's Raft groups so that they match the catalogue (the site's list of tables): at startup, and after every
-/// change of the catalogue. Each pass compares states and does not replay events, so the next pass completes one that a crash interrupted.
-/// Data is only deleted if there is a tombstone for its group. A group on disk that the catalogue does not know is quarantined (moved to a
-/// separate directory) before its number can be given to a new table.
+/// Starts and stops this node's Raft groups to match the tables listed in the catalogue. A pass runs at startup and after every catalogue
+/// change.
 /// </summary>
+/// <remarks>
+/// Each pass compares the actual state with the desired state, so it also finishes any work that a crash interrupted. A group's data is
+/// deleted only if the group has a tombstone. Data of an unknown group is moved to a quarantine directory before a new table can reuse the
+/// group's id.
+/// </remarks>
 internal sealed partial class TableReconciler(
     IGroupHost host, TableCatalogue catalogue, ServerOptions options, ServedTables served, ArrivalStore arrivals,
     SiteLeadership leadership, SitePlacements placements, TimeProvider time, ILogger<TableReconciler> logger)
@@ -44,7 +47,8 @@ internal sealed partial class TableReconciler(
     public long Reached => _reconciled.Reached;
 
     /// <summary>
-    /// Whether the last pass saw the present catalogue. <see cref="Reached"/> cannot tell: a snapshot may lower the revision.
+    /// Whether the catalogue is unchanged since the last pass. Comparing revisions with <see cref="Reached"/> is not enough, because
+    /// installing a snapshot can lower the catalogue's revision.
     /// </summary>
     public bool IsCurrent => _done.Value == catalogue.Place;
 
@@ -73,14 +77,18 @@ internal sealed partial class TableReconciler(
         }
     }
 
-    /// <summary>Waits until a table of the leader site is open here, unless it was deleted or cannot be served.</summary>
+    /// <summary>
+    /// Waits until this node has opened a table that the leader site has created. Also returns if the table was deleted or cannot be
+    /// served.
+    /// </summary>
     /// <param name="number">
     /// The table's incarnation number, which grows when it is recreated. A later incarnation also ends the wait.
     /// </param>
-    /// <exception cref="TableClosedException">The node stops.</exception>
+    /// <exception cref="TableClosedException">The node is stopping.</exception>
     public async Task WaitForTableAsync(ByteString name, long number, CancellationToken cancellationToken)
     {
-        // One wait is not always enough: a restored table gets its name at a later catalogue revision than its Raft group.
+        // Wait in a loop, because a restore takes more than one catalogue revision: it creates the Raft group first, and names the table
+        // later.
         for (long reached = Reached; IsComing(); reached = Reached)
             await WaitAsync(Math.Max(CatalogueKeys.RevisionOf(number), reached + 1), cancellationToken);
 
@@ -99,8 +107,8 @@ internal sealed partial class TableReconciler(
                 // Check explicitly, because the calls below might not throw: the wait returns at once after a change, and a cancelled
                 // barrier returns a failure.
                 cancellationToken.ThrowIfCancellationRequested();
-                // A catalogue that was just replaced by a snapshot may lag. Without a barrier, its newest tables would be quarantined as
-                // unknown.
+                // If a snapshot has just replaced the catalogue, catch up with a read barrier first. The snapshot might not list the newest
+                // tables, and the pass would quarantine them as unknown.
                 if (!await WaitForChangeAsync(cancellationToken)
                     && !(await catalogue.Group.ReadBarrierAsync(cancellationToken)).Succeeded)
                     continue;
@@ -141,8 +149,8 @@ internal sealed partial class TableReconciler(
     }
 
     /// <summary>
-    /// Instead of the first pass, while the site has no majority: serves the tables that this node's disk has. Deletes and creates nothing,
-    /// because the catalogue may lag.
+    /// Serves the tables on this node's disk when the site has no quorum at startup. Unlike a normal pass, it neither creates nor deletes
+    /// tables, because the local catalogue might be outdated.
     /// </summary>
     /// <returns>
     /// False if nothing is served, because the catalogue on disk might lack changes that this node had applied, such as access rules.
@@ -159,10 +167,10 @@ internal sealed partial class TableReconciler(
         return true;
     }
 
-    /// <summary>There will be no further pass: ends all waits.</summary>
+    /// <summary>Fails all waiters. Call this when no more passes will run.</summary>
     public void Close() => _reconciled.Close();
 
-    /// <returns>A state of the catalogue whose tables are all open, or have a fault.</returns>
+    /// <returns>A catalogue state in which every listed table has either been opened or failed to open.</returns>
     private async Task<CatalogueState> OpenListedAsync(CancellationToken cancellationToken)
     {
         while (true)
@@ -193,7 +201,7 @@ internal sealed partial class TableReconciler(
         }
     }
 
-    /// <returns>False: a table was deleted or replaced while it was being opened.</returns>
+    /// <returns>False if a table was deleted or replaced while it was being opened.</returns>
     private async Task<bool> StartMissingAsync(CatalogueState state, bool isServedUncompared, CancellationToken cancellationToken)
     {
         ImmutableArray<CatalogueTable> missing = Openable([.. state.Groups.Where(
@@ -220,7 +228,8 @@ internal sealed partial class TableReconciler(
             }
             catch (Exception e) when (e is InvalidDataException or StorageRefusedException)
             {
-                // A damaged table does not affect the others: calls to it fail with its name. A failing disk, however, stops the node.
+                // Record the error for calls to the damaged table, and keep serving the other tables. Disk failures are not caught here,
+                // and stop the node.
                 _faults[table.Name] =
                     (table.GroupId, new ServerError(ErrorKind.DataLoss, $"table '{table.Name}' cannot be opened: {e.Message}"));
                 LogStartFailed(e, table.Name, table.GroupId);
@@ -237,8 +246,8 @@ internal sealed partial class TableReconciler(
     }
 
     /// <summary>
-    /// Limits the tables to open, so that the node never runs out of open files: it could not write any more. Tables are opened oldest
-    /// first, so a new table never displaces one that is in use.
+    /// Selects the tables that fit within the open-file limit, because a node that runs out of file descriptors cannot write. Older tables
+    /// take priority, so a new table never displaces one that is in use.
     /// </summary>
     private ImmutableArray<CatalogueTable> Openable(ImmutableArray<CatalogueTable> missing)
     {
@@ -258,8 +267,8 @@ internal sealed partial class TableReconciler(
     private async Task<ServedTable> StartAsync(CatalogueTable table, bool isServedUncompared, CancellationToken cancellationToken)
     {
         Incarnation incarnation = new(catalogue.History, table.Number);
-        // Use the final name even while a restore hides the table: the group keeps running afterwards, and labels any discarded writes with
-        // this name.
+        // Use the final name even if the table is still hidden during a restore. The Raft group is not restarted when the restore ends, and
+        // it uses this name to label any writes that it discards.
         GroupSpec spec = new(table.GroupId, table.FinalName, incarnation)
         {
             KeepsHistory = options.HasEtcdPort(table.FinalName),
@@ -288,7 +297,7 @@ internal sealed partial class TableReconciler(
             static fault => KeyValuePair.Create(fault.Key, fault.Value.Reason));
         foreach (CatalogueTable table in state.Tables)
             _running.GetValueOrDefault(table.GroupId)?.IsReadOnly = state.IsReadOnly(table);
-        // Tables that are being restored have groups, but nobody can use them.
+        // Leave out tables that are still being restored. Their Raft groups are running, but clients must not use them yet.
         HashSet<long> named = [.. state.Tables.Select(static table => table.GroupId)];
         ILookup<bool, ServedTable> isExcluded = _running.Values.Where(table => named.Contains(table.Group.GroupId)).ToLookup(IsExcluded);
         Exclude([.. isExcluded[true]]);
@@ -326,7 +335,7 @@ internal sealed partial class TableReconciler(
         return hasDropped;
     }
 
-    // An error here stops the node: a new table could get this group's number and find its data.
+    // A failure to quarantine a group stops the node. Otherwise a new table could reuse the group's id and inherit its data.
     private async Task QuarantineUnknownAsync(CatalogueState state, CancellationToken cancellationToken)
     {
         HashSet<long> known = [CatalogueKeys.CatalogueGroup, .. state.Dropped, .. state.Groups.Select(table => table.GroupId)];

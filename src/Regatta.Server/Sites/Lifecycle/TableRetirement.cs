@@ -10,8 +10,8 @@ using Regatta.Tables.Hosting;
 namespace Regatta.Server.Sites.Lifecycle;
 
 /// <summary>
-/// Writes a retirement marker to a table's Raft log before the table is deleted or replaced. <see cref="ListedGroup"/> relies on that
-/// marker. Thread-safe.
+/// Writes a retirement marker to a table's Raft log before the table is deleted or replaced. The marker tells <see cref="ListedGroup"/> to
+/// check that the table still exists before completing a call. Thread-safe.
 /// </summary>
 internal sealed class TableRetirement(
     IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, SiteRpc site, ServerOptions options, TimeProvider time)
@@ -22,8 +22,8 @@ internal sealed class TableRetirement(
     private static readonly TimeSpan OpenTimeout = TimeSpan.FromSeconds(2);
 
     /// <summary>
-    /// Completes when the table's log has a <see cref="RetireCommand"/>, or when too few nodes can run its group to commit anything.
-    /// All nodes are asked, because the table may be damaged here.
+    /// Commits a <see cref="RetireCommand"/> to the table's log. Also succeeds if so few nodes can open the table that it cannot commit
+    /// anything. The request goes to all nodes, because the local copy might be damaged.
     /// </summary>
     /// <exception cref="ServerException">
     /// The retirement was not confirmed, and the table might still have a quorum. The table stays usable.

@@ -4,8 +4,8 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Sites.Lifecycle;
 
 /// <summary>
-/// Cancels the opening of a table if the table is deleted meanwhile, during one pass of <c>TableReconciler</c>. If this node's disk was
-/// lost, opening a table waits for other nodes, possibly for a long time.
+/// Stops <c>TableReconciler</c> from waiting for a table to open if that table is deleted during the pass. Opening can take a long time
+/// after this node has lost its disk, because it then waits for other nodes.
 /// </summary>
 internal sealed class TableStarts : IAsyncDisposable
 {
@@ -14,10 +14,10 @@ internal sealed class TableStarts : IAsyncDisposable
     private readonly ImmutableDictionary<long, CancellationTokenSource> _deleted;
     private readonly Task _watching;
 
-    /// <param name="catalogue">Watched until disposal.</param>
-    /// <param name="state">The state that the pass works on.</param>
+    /// <param name="catalogue">The catalogue to watch for deletions until this object is disposed.</param>
+    /// <param name="state">The catalogue state that the reconciler's pass is using.</param>
     /// <param name="missing">The tables of <paramref name="state"/> that are about to be opened.</param>
-    /// <param name="cancellationToken">Cancels all starts.</param>
+    /// <param name="cancellationToken">Cancels the opening of all tables.</param>
     public TableStarts(
         TableCatalogue catalogue, CatalogueState state, ImmutableArray<CatalogueTable> missing, CancellationToken cancellationToken)
     {
@@ -47,7 +47,7 @@ internal sealed class TableStarts : IAsyncDisposable
         }
         catch (OperationCanceledException)
         {
-            // Expected: all starts have ended.
+            // This is expected, because the watch was cancelled above.
         }
         finally
         {
@@ -72,7 +72,7 @@ internal sealed class TableStarts : IAsyncDisposable
         }
         catch (Exception e) when (e is not OperationCanceledException)
         {
-            // Deletions would not be noticed any more, so cancel all starts.
+            // The watch has failed, so a deletion would go unnoticed. Cancel the opening of all tables.
             await _over.CancelAsync();
             throw;
         }

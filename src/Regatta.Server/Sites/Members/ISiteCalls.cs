@@ -26,7 +26,9 @@ internal interface ISiteCalls
     /// </summary>
     Task<NodeHashes> ChainAsync(long nodeId, ServedTable table, long revision, CancellationToken deadline);
 
-    /// <summary>Addresses of a node as it reports them; if it does not answer quickly, only those from the configuration.</summary>
+    /// <summary>
+    /// Asks a node for its addresses. If it does not answer quickly, returns only the addresses known from the configuration.
+    /// </summary>
     /// <param name="nodeId">One of <see cref="Members"/>.</param>
     Task<Member> DescribeAsync(long nodeId, CancellationToken deadline);
 
@@ -41,8 +43,8 @@ internal interface ISiteCalls
     /// <param name="nodeId">One of <see cref="Members"/>.</param>
     Task<long> RevisionAtAsync(long nodeId, ServedTable table, DateTimeOffset time, CancellationToken deadline);
 
-    /// <summary>Transfers the leadership of a table's group to a node; any node can call this.</summary>
+    /// <summary>Makes the given node the table's Raft leader. Can be called on any node.</summary>
     /// <param name="nodeId">One of <see cref="Members"/>.</param>
-    /// <returns>Null: the node is the leader. Otherwise the reason why not, and what to do.</returns>
+    /// <returns>Null on success, otherwise an error that says what went wrong and what to do.</returns>
     Task<ServerError?> MoveLeaderAsync(ServedTable table, long nodeId, CancellationToken deadline);
 }

@@ -18,7 +18,7 @@ internal sealed class NodeAddresses(ServerOptions options, ISiteLink site)
         ? options.ApiAdvertiseAddress
         : UrlOf(Api)?.GetLeftPart(UriPartial.Authority) ?? Api.ToString();
 
-    /// <summary>This node's URL for other sites; null: they cannot connect to it, or not yet.</summary>
+    /// <summary>The URL at which other sites reach this node. Null if there is no such URL, or if it is not known yet.</summary>
     public Uri? ForSites { get; set; }
 
     /// <summary>Whether the ports have been bound, so that <see cref="ForSites"/> has its final value.</summary>
@@ -48,7 +48,10 @@ internal sealed class NodeAddresses(ServerOptions options, ISiteLink site)
 
     public void BoundEtcd(string table, ListenAddress address) => Etcd = Etcd.SetItem(table, address);
 
-    /// <summary>The URL for etcd's clients: the host that clients use, and the table's port. Empty: there is none.</summary>
+    /// <summary>
+    /// Returns the URL at which etcd clients reach a table, made of the advertised host and the table's etcd port. Empty if the table has
+    /// no etcd port.
+    /// </summary>
     public string EtcdUrlOf(string table)
     {
         if (Etcd.GetValueOrDefault(table) is not { } address)

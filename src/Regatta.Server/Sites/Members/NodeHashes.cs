@@ -4,15 +4,15 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Server.Sites.Members;
 
-/// <summary>
-/// One node's hashes of a table at one revision, for comparing replicas: of its content, and of all its changes so far (the chain hash).
-/// </summary>
+/// <summary>One node's hashes of a table at one revision, used to compare replicas.</summary>
 /// <param name="Content">The hash of the table's content; null if only the chain hash was requested.</param>
-/// <param name="Chain">The chain hash at the revision.</param>
+/// <param name="Chain">The chain hash, which is a running hash of all changes up to the revision.</param>
 /// <param name="Failure">Why the node could not compute the hashes; null on success.</param>
 internal sealed record NodeHashes(long NodeId, long Revision, TableHash? Content, ChainHash Chain, ServerError? Failure)
 {
-    /// <summary>The node had already applied later revisions: try a newer one.</summary>
+    /// <summary>
+    /// Whether hashing failed because the node was already past the requested revision. If so, retry with a newer revision.
+    /// </summary>
     public bool IsPast => Failure?.Kind == ErrorKind.OutOfRange;
 
     public static NodeHashes Failed(long nodeId, long revision, ServerError failure) => new(nodeId, revision, null, default, failure);

@@ -5,7 +5,7 @@ namespace Regatta.Server.Sites.Members;
 /// <summary>Maps a table's revisions to approximate wall-clock times and back, from the times that this node has recorded.</summary>
 internal static class RevisionTimes
 {
-    /// <summary>The last revision that the table certainly had at a time; 0: not known.</summary>
+    /// <summary>Returns the highest revision that the table is known to have reached by the given time, or 0 if none is known.</summary>
     public static long RevisionAt(ITableReader table, DateTimeOffset time) => table.Times.LastOrDefault(one => one.Time <= time).Revision;
 
     /// <summary>

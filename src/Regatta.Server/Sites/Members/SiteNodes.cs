@@ -25,7 +25,7 @@ internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions optio
 
     public ImmutableArray<long> Members => link.Nodes;
 
-    /// <summary>This node's URL for other sites; empty: it has none.</summary>
+    /// <summary>The URL at which other sites reach this node, or an empty string if there is none.</summary>
     public string ReplicationUrl => addresses.ForSites?.GetLeftPart(UriPartial.Authority) ?? "";
 
     public Task<NodeHashes> HashAsync(long nodeId, ServedTable table, long revision, CancellationToken deadline) =>
@@ -113,7 +113,7 @@ internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions optio
         return (await AskSoonAsync(nodeId, new NodeRequest { EtcdUrl = asked }, deadline))?.EtcdUrl?.Url ?? "";
     }
 
-    /// <returns>Null: there was no answer in time.</returns>
+    /// <returns>The node's answer, or null if it did not answer in time.</returns>
     private Task<NodeResponse?> AskSoonAsync(long nodeId, NodeRequest question, CancellationToken deadline) =>
         rpc.TryAskAsync(nodeId, question, DescribeTimeout, deadline);
 
@@ -127,7 +127,8 @@ internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions optio
         }
         catch (Exception e) when (e is IOException or OperationCanceledException)
         {
-            // Cancel the work on the other node. Requests arrive in order, and if this one is lost, the broken connection cancels the work.
+            // Tell the other node to stop hashing. The cancellation cannot overtake the original request. It needs no retry either, because
+            // a broken connection also stops the hashing.
             if (e is OperationCanceledException)
                 _ = AskSoonAsync(nodeId, new NodeRequest { Withdrawn = question.Id }, CancellationToken.None);
             string why = e is OperationCanceledException ? "it did not answer within the deadline" : e.Message;

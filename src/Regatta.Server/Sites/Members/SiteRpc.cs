@@ -20,7 +20,7 @@ internal sealed class SiteRpc(ISiteLink link, ServerOptions options, TimeProvide
     public async Task<NodeResponse> AskAsync(long node, NodeRequest request, CancellationToken cancellationToken) =>
         NodeResponse.Parser.ParseFrom((await link.AskAsync(node, request.ToByteArray(), cancellationToken)).Span);
 
-    /// <returns>Null: there was no answer within the timeout.</returns>
+    /// <returns>The node's answer, or null if it did not answer within the timeout.</returns>
     /// <exception cref="OperationCanceledException">The caller's deadline has passed.</exception>
     public async Task<NodeResponse?> TryAskAsync(long node, NodeRequest request, TimeSpan timeout, CancellationToken deadline)
     {
@@ -45,7 +45,7 @@ internal sealed class SiteRpc(ISiteLink link, ServerOptions options, TimeProvide
         return [.. answers.Where(static one => one.Answer is not null).Select(static one => (one.Node, one.Answer!))];
     }
 
-    /// <summary>The error in an answer; null: it has none.</summary>
+    /// <summary>Returns the error that a response carries, or null if there is none.</summary>
     public static ServerError? ErrorOf(NodeResponse answer) =>
         answer.Refusal is { } refusal ? new((ErrorKind)refusal.Code, refusal.Message) : null;
 }

@@ -28,7 +28,10 @@ internal sealed class TableAdmission(ISiteCalls site, ServedTables served)
         }
     }
 
-    /// <summary>Why there is no room for this many more tables; null if there is. Reserves nothing.</summary>
+    /// <summary>
+    /// Checks whether the site has room for the given number of additional tables, without reserving it. Returns null if so, otherwise the
+    /// reason.
+    /// </summary>
     public Task<string?> ShortageAsync(int more, CancellationToken cancellationToken) =>
         FindShortageAsync(Volatile.Read(ref _creating) + more, cancellationToken);
 

@@ -5,20 +5,21 @@ using Regatta.Tables;
 namespace Regatta.Server.Sites.Members;
 
 /// <summary>
-/// Makes all nodes of the site hash a table at the same revision, to compare the replicas, even while it is written to; see decision 0009.
-/// A node's failure is reported in its result. Thread-safe.
+/// Compares a table's replicas by having every node hash the table at the same revision. Writes can continue meanwhile. If a node fails,
+/// its result carries the error. Thread-safe. See decision 0009.
 /// </summary>
 internal sealed class TableComparison(ISiteCalls site, TimeProvider time)
 {
     private const int MostTries = 8;
 
-    // How long to wait for a future revision chosen for the comparison, which is never reached if writes stop.
+    // How long to wait for the nodes to reach the target revision. The target can lie in the future, and is never reached if writes stop.
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(2);
 
     /// <summary>
-    /// Compares at the newest revision, or at a slightly later one if nodes apply newer revisions before all have received the request.
+    /// Compares the replicas at the newest revision. If ongoing writes have already moved a node past that revision, retries with a
+    /// slightly later one.
     /// </summary>
-    /// <exception cref="ServerException">There is no leader, or nodes had already applied later revisions at every try.</exception>
+    /// <exception cref="ServerException">The table has no leader, or some node was past the target revision on every attempt.</exception>
     public async Task<NodeHashes[]> AtNewestAsync(ServedTable table, CallDeadline deadline)
     {
         long before = 0;
@@ -27,7 +28,8 @@ internal sealed class TableComparison(ISiteCalls site, TimeProvider time)
         {
             await table.Group.BarrierAsync(deadline);
             long newest = table.Group.Reader.Revision;
-            // If a node was already past the last target, aim ahead by the number of revisions written since, times 2^tries.
+            // If a node had already passed the previous target, aim at a future revision. The margin is the number of revisions written
+            // since the previous attempt, multiplied by 2^tries.
             long margin = isPast ? Math.Max(1, newest - before) << tries : 0;
             before = newest;
             (NodeHashes[] nodes, bool isLate) = await AskAsync(table, newest + margin, Patience, deadline.Token);

@@ -6,8 +6,8 @@ using Regatta.Tables;
 namespace Regatta.Server.Sites.Members;
 
 /// <summary>
-/// Hashes this node's replica of a table, for comparison with other nodes. Only one table is read at a time; waiting calls already hold
-/// their views (read snapshots), because a view of an exact revision cannot be opened later. Thread-safe.
+/// Hashes this node's replica of a table, for comparison with other nodes. Only one table is hashed at a time. A call opens its read
+/// snapshot before it waits for its turn, because a past revision cannot be opened later. Thread-safe.
 /// </summary>
 internal sealed class TableHashing(ServerOptions options)
 {

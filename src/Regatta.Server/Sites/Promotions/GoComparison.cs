@@ -73,11 +73,13 @@ internal sealed class GoComparison(GoLeaderSite leader, TimeProvider time)
     /// <summary>The combined effect of consecutive changes.</summary>
     private sealed class Changes
     {
-        /// <summary>The last value of each written key; null: it was deleted.</summary>
+        /// <summary>The latest value of each written key. A null value means that the key was deleted.</summary>
         private readonly Dictionary<ReadOnlyMemory<byte>, ReadOnlyMemory<byte>?> _written = new(KeyComparer.Instance);
         private readonly List<KeyRange> _deleted = [];
 
-        /// <param name="command">A command of the changelog, which has only effects.</param>
+        /// <param name="command">
+        /// A command from the changelog. It contains only the resulting writes, so there are no conditions to evaluate.
+        /// </param>
         public void Add(TableCommand command)
         {
             if (command is PutCommand single)

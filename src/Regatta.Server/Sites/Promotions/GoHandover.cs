@@ -12,8 +12,8 @@ using Regatta.Server.Sites.Routing;
 namespace Regatta.Server.Sites.Promotions;
 
 /// <summary>
-/// The steps around the promotion of a site that follows Go Regatta, which cannot hand over: compares the tables, holds this site's
-/// writes, and checks that nobody else writes there. They change nothing, and may be interrupted at any time. Thread-safe.
+/// Runs the checks for promoting a site that follows Go Regatta, which has no handover protocol. It compares the tables, pauses this site's
+/// writes, and verifies that nobody else is writing to Go Regatta. These steps change no data, and are safe to interrupt. Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0041. <see cref="GoWrites"/> guarantees that no write through this site is lost.</remarks>
 internal sealed class GoHandover(
@@ -21,7 +21,8 @@ internal sealed class GoHandover(
 {
     private const string NotPromoted = "this site was not promoted";
 
-    // Writes that were forwarded before the hold may still reach the leader site in the first round.
+    // How many times to check that writes have stopped. The first check can still see writes that this site forwarded before it paused
+    // them.
     private const int MostRounds = 3;
 
     /// <summary>How long the leader site must have had no writes before the handover.</summary>
@@ -44,8 +45,13 @@ internal sealed class GoHandover(
         return plan;
     });
 
-    /// <summary>Runs <paramref name="begin"/> when this site has every write of the leader site, and while its own writes wait.</summary>
-    /// <returns>Each table's revision before <paramref name="begin"/>, and the leader site's after it.</returns>
+    /// <summary>
+    /// Pauses this site's writes, waits until it has fully caught up with the leader site, and then calls <paramref name="begin"/>.
+    /// </summary>
+    /// <returns>
+    /// For each table, this site's revision before the call to <paramref name="begin"/>, and the former leader site's revision after that
+    /// call.
+    /// </returns>
     /// <exception cref="ServerException">The sites differ, or others still write to the leader site.</exception>
     public async Task<FollowingResponse> RunAsync(PromoteRequest request, Func<Task> begin, CancellationToken deadline)
     {

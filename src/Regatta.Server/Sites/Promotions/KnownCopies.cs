@@ -26,7 +26,7 @@ internal sealed class KnownCopies(InventoryResponse own, IReadOnlyList<AskedNode
         .SelectMany(static one => one.Answer.Tables.Prepend(one.Answer.Catalogue).Select(state => new KnownCopy(one.Node, state)))
         .ToLookup(static copy => copy.State.Incarnation);
 
-    /// <summary>The newest copy; this node's, unless another one is newer.</summary>
+    /// <summary>Returns the newest copy of a table. In a tie, this node's copy wins.</summary>
     public KnownCopy Best(InventoryTable table) => _byIncarnation[table.Incarnation].MaxBy(static copy => copy.Position)!;
 
     /// <summary>The lowest revision among the fully fetched copies of a table, or null if no node has such a copy.</summary>

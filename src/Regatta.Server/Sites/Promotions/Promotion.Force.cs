@@ -41,7 +41,8 @@ internal sealed partial class Promotion
 
         // Announce before replying, so that a reachable former leader site stops writing before the operator sees success.
         reply.UnconfirmedAddresses.AddRange(await gossip.AnnounceAsync(leading, deadline.Token));
-        // Give up the missing tables. They never enter the new epoch, so after a crash the repeated command still finds them missing.
+        // Remove the missing tables from the catalogue. A crash here is safe: these tables never enter the new epoch, so a retried
+        // promotion finds them missing again.
         foreach (PlannedTable missing in plan.Tables.Where(static table => table.Missing.Length > 0))
         {
             if (catalogue.Find(missing.Name) is { } table
@@ -75,8 +76,8 @@ internal sealed partial class Promotion
     }
 
     /// <summary>
-    /// Whether a site that already leads should start a new epoch for the given revision bump. Its follower sites then discard any writes
-    /// that it lacks, including those to the catalogue.
+    /// Whether <c>--bump-revision</c> should start a new epoch although this site already leads. A new epoch makes the follower sites
+    /// discard all writes that this site lacks, including catalogue changes.
     /// </summary>
     /// <exception cref="ServerException">The bump is too high, or this site lacks the right to lead.</exception>
     private bool Renews(ulong bump)

@@ -20,12 +20,19 @@ using SiteNode = Regatta.Protocol.Replication.SiteNode;
 namespace Regatta.Server.Sites.Promotions;
 
 /// <summary>
-/// Makes a follower site the leader site (<c>regatta site promote</c>). In a planned handover no write is lost: the old leader site writes
-/// a marker that starts the successor's epoch (its period as leader site) into each table, and accepts no writes after it. The successor
-/// accepts writes to a table once it has received the marker. In a forced promotion the successor first catches up with trusted sites that
-/// answer (<see cref="PromotionCatchUp"/>), and then writes the markers itself. It also does when it takes over from Go Regatta
-/// (<see cref="GoHandover"/>).
+/// Makes a follower site the leader site (<c>regatta site promote</c>). Each promotion starts a new epoch, which is recorded by a marker in
+/// every table.
 /// </summary>
+/// <remarks>
+/// <para>
+/// In a planned handover, the old leader site writes the marker as its last write to the table. The new leader site accepts writes once it
+/// has received the marker, so nothing is lost.
+/// </para>
+/// <para>
+/// In a forced promotion, the new leader site catches up from the trusted sites that it can reach (<see cref="PromotionCatchUp"/>), and
+/// then writes the markers itself. It also writes them when it takes over from Go Regatta (<see cref="GoHandover"/>).
+/// </para>
+/// </remarks>
 internal sealed partial class Promotion(
     SiteLeadership leadership, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
     SiteFollowing following, EpochGossip gossip, IRemoteSites sites, Authorizer access, CallDeadlines deadlines, TimeProvider time,
@@ -49,7 +56,7 @@ internal sealed partial class Promotion(
 
     private SemaphoreSlim Turn { get; } = new(1);
 
-    /// <summary>What a forced promotion, or one from Go Regatta, would do. Changes nothing.</summary>
+    /// <summary>Performs a dry run of a forced promotion or of a takeover from Go Regatta, and returns the plan.</summary>
     /// <exception cref="ServerException">This site cannot be promoted.</exception>
     public async Task<PromotionPlan> PlanAsync(Call call, PlanPromotionRequest request)
     {
@@ -175,8 +182,8 @@ internal sealed partial class Promotion(
             time, deadline);
     }
 
-    /// <summary>Whether this site leads all tables, not only the catalogue.</summary>
-    /// <param name="next">Is set up to complete when the result might have changed.</param>
+    /// <summary>Whether this site accepts writes to every table as well as to the catalogue.</summary>
+    /// <param name="next">Collects the signals that the caller should wait for before checking again.</param>
     private bool LeadsAll(NextChange next)
     {
         next.Of(leadership.Changed, reconciler.Passed);
@@ -255,9 +262,12 @@ internal sealed partial class Promotion(
     }
 
     /// <summary>
-    /// Whether a table is not ready for a handover, because its replication is interrupted or it is still in an earlier leader site's
-    /// epoch. Such a table might have writes to discard. That needs a history break, which no site can make during a handover.
+    /// Whether a table is not ready for a handover, because its replication is interrupted or it has not caught up with the last promotion.
     /// </summary>
+    /// <remarks>
+    /// Such a table might hold writes that must be discarded. Discarding them requires a history break, and no site can make one during a
+    /// handover.
+    /// </remarks>
     private bool Lags(FollowedTable table) =>
         table.Following.State is not (Following.Types.State.Following or Following.Types.State.CatchingUp)
             || table.Following.Reason.Length > 0 || catalogue.Epoch != leadership.Latest
@@ -269,8 +279,8 @@ internal sealed partial class Promotion(
         // A recovered site that never had followers needs no address for them.
         if (!gossip.HasAddress && !(leadership.Role == SiteRole.Recovered && catalogue.SiteNodes().IsEmpty))
             throw NoAddress.ToException();
-        // Skip the rights check for a leader site that was recovered or has suspended writes: nobody can grant it rights until it writes
-        // again.
+        // Do not require the 'promote' right of a leader site that was recovered or has suspended writes. Granting the right is itself a
+        // write, so the site would be stuck.
         if (leadership.Current is not ({ Role: SiteRole.Recovered } or { Leads: true, Doubt: not null }))
             gossip.ThrowUnlessMayLead();
     }
@@ -308,7 +318,7 @@ internal sealed partial class Promotion(
             catch (LeaderSiteException e)
                 when (e.Failure == LeaderSiteFailure.Unreachable && (attempt < nodes || time.GetElapsedTime(started) < Settling))
             {
-                // The call may have gone to a former leader site. Try again when this node may have found the new one.
+                // The call might have gone to a former leader site. Give this node time to find the current one, and then retry.
                 await Task.Delay(RetryDelay, time, deadline.Token);
             }
             catch (LeaderSiteException e)
@@ -326,7 +336,8 @@ internal sealed partial class Promotion(
         {
             deadline.ThrowIfCancellationRequested();
             FollowedTable? row = before.Tables.FirstOrDefault(row => row.Name == table.Name);
-            // The row is null if this site was already leading. The start of its epoch might then be compacted, and the table is omitted.
+            // If this site was already leading, there is no row, so search from revision 0. Omit the table if the start of the epoch has
+            // been compacted out of the changelog.
             if (LastBefore(catalogue.Epoch, table, (long)(row?.Revision ?? 0)) is { } last)
                 reply.Tables.Add(new PromotedTable
                 {

@@ -14,8 +14,8 @@ using Regatta.Tables.Hosting;
 namespace Regatta.Server.Sites.Promotions;
 
 /// <summary>
-/// The steps before a forced promotion: asks all other sites what they have, and pulls what this site lacks. That is ordinary replication
-/// from another source, so it may be interrupted and repeated at any time. Thread-safe.
+/// Catches this site up before a forced promotion. It asks all other sites for their revisions, and pulls any changes that are missing
+/// here. It uses ordinary replication, so it is safe to interrupt and repeat. Thread-safe.
 /// </summary>
 internal sealed partial class PromotionCatchUp(
     SiteInventory inventory, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, ArrivalStore arrivals,
@@ -122,8 +122,8 @@ internal sealed partial class PromotionCatchUp(
         Dictionary<string, PlannedTable> now = plan.Tables.ToDictionary(static table => table.Name);
         foreach (PlannedTable planned in request.Planned.Where(static table => table.Missing.Length == 0))
         {
-            // Skip tables that are no longer listed. Either a newer catalogue has deleted them, or the catalogue is older than planned,
-            // which the check of its own row detects.
+            // It is safe to skip a planned table that is no longer listed. Either it was deleted, or the catalogue is older than planned.
+            // This loop catches the second case, because the plan includes the catalogue's revision.
             if (now.TryGetValue(planned.Name, out PlannedTable? table)
                 && (table.BestRevision < planned.BestRevision || table.Missing.Length > 0))
             {
@@ -142,8 +142,8 @@ internal sealed partial class PromotionCatchUp(
         LogCatchingUp(name, group.Reader.Revision, best.Position.Revision, node.Site);
         IRemoteSites source = sites.SourceAt(node.Address);
         using LeaderSiteSnapshots snapshots = new(groups, source, leadership, options);
-        // Never replace this site's catalogue with a snapshot from a later epoch. That could lose revocations of access, and there is no
-        // leader site to reapply them.
+        // Never replace this site's catalogue with a snapshot from a later epoch. Access that was revoked here could come back, and no
+        // leader site is available to revoke it again.
         bool keepsOwn = group.GroupId == CatalogueKeys.CatalogueGroup && group.Reader.Revision > 0
             && group.Reader.Epoch < best.Position.Epoch;
         Signal interrupted = new();
@@ -181,7 +181,8 @@ internal sealed partial class PromotionCatchUp(
 
                 if (status.State == PullState.Fenced)
                 {
-                    // A retry cannot help. Suggest skipping all these sites, because they usually have the same history.
+                    // The histories have diverged, so a retry cannot help. Suggest skipping the other sites too, because they usually share
+                    // the conflicting history.
                     throw ServerError.Precondition(
                         $"site {node.Site} and this site have conflicting writes in '{name}': one of the two sites was restored from "
                         + "older copies; "

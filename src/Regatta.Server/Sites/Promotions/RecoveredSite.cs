@@ -3,8 +3,8 @@ using Microsoft.Extensions.Logging;
 namespace Regatta.Server.Sites.Promotions;
 
 /// <summary>
-/// Completes <c>regatta site recover</c> of a leader site when its node starts: promotes the site by force, unless another site was
-/// promoted meanwhile. The epoch in the catalogue records that this is done, so a crash at any point only repeats it.
+/// Finishes the recovery of a leader site when its node starts after <c>regatta site recover</c>. It promotes the site by force, unless
+/// another site was promoted in the meantime. If the node crashes before the new epoch is in the catalogue, the next startup tries again.
 /// </summary>
 internal sealed partial class RecoveredSite(
     SiteLeadership leadership, Promotion promotion, TimeProvider time, ILogger<RecoveredSite> logger)

@@ -45,7 +45,10 @@ internal sealed class SiteInventory(
         return reply;
     }
 
-    /// <summary>This node's inventory, with what the other nodes of this site have heard of the leader site's revisions.</summary>
+    /// <summary>
+    /// Lists this node's tables and revisions. Each entry also has the leader site's highest revision that any node of this site has heard
+    /// of.
+    /// </summary>
     public async Task<InventoryResponse> OwnAsync(CancellationToken cancellationToken)
     {
         Dictionary<string, ulong> heard = (await following.AllAsync(cancellationToken)).Tables
@@ -56,14 +59,16 @@ internal sealed class SiteInventory(
         return own;
     }
 
-    /// <summary>Asks all known nodes of other sites, except for those that were asked before.</summary>
+    /// <summary>Requests the table revisions of every known node of other sites that has not been asked yet.</summary>
     /// <param name="skipped">Names of sites whose answers do not count.</param>
-    /// <exception cref="ServerException">A trusted site refuses this one, and so would not follow it.</exception>
+    /// <exception cref="ServerException">
+    /// A trusted site denies this site access, so it would not follow this site after a promotion.
+    /// </exception>
     public async Task<AskedNode[]> AskAsync(IEnumerable<AskedNode> before, IList<string> skipped, CancellationToken cancellationToken)
     {
         SiteTrust trust = Trust();
-        // Skip an address as our own only if a trusted node registered it. Otherwise an untrusted site could hide another site by
-        // registering that site's address under our id.
+        // Do not ask this site's own addresses, but count an address as ours only if a trusted node registered it. Otherwise an attacker
+        // could hide another site by registering that site's address under our site id.
         ILookup<bool, SiteNodeRecord> isOwn = catalogue.SiteNodes().ToLookup(node => node.Site == leadership.Site);
         IEnumerable<Uri> own = isOwn[true].Where(rights.MayLead).Select(static node => new Uri(node.Address));
         IEnumerable<(Uri Address, string Site)> nodes = isOwn[false].OrderByDescending(rights.MayLead)
@@ -142,7 +147,7 @@ internal sealed class SiteInventory(
 
     private InventoryTable Row(string name, long number, ITableGroup group, bool hasArrived)
     {
-        // Read the epoch first: a later epoch with an earlier revision would describe a state that never existed.
+        // Read the epoch before the revision. In the opposite order, a concurrent change could pair a new epoch with an old revision.
         Core.SiteEpoch epoch = group.Reader.Epoch;
         return new InventoryTable
         {

@@ -23,9 +23,10 @@ internal sealed class SiteTrust(ITableView catalogue, bool hasTls, IReadOnlyColl
         [.. CatalogueState.Read(catalogue).Tables.Select(static table => (table.Name, table.Number))];
 
     /// <summary>
-    /// Returns the name of the untrusted site at an address. The name is taken from its certificate, so it cannot pose as another site.
+    /// Returns the name of the untrusted site at an address. The name comes from the site's certificate, so the site cannot pose as
+    /// another.
     /// </summary>
-    /// <returns>Null: the site at this address is trusted.</returns>
+    /// <returns>Null if the site at the address is trusted.</returns>
     public string? UntrustedName(Uri address)
     {
         if (_policy.IsOpen || upstreams.Contains(address))
@@ -46,8 +47,8 @@ internal sealed class SiteTrust(ITableView catalogue, bool hasTls, IReadOnlyColl
         if (node.Answer is not { } answer)
             return node;
         SiteNodeRecord? record = At(node.Address);
-        // If any site is limited to some tables, distrust unregistered addresses. One might belong to a limited site that was forgotten, or
-        // that has registered a different address.
+        // If any site is restricted to certain tables, do not trust unregistered addresses. Such an address might belong to a restricted
+        // site that has been removed, or that registered under another address.
         if (record is null && !_policy.Placements.IsEmpty)
             return node with { Answer = null, Problem = $"it is not trusted, because no site has registered {node.Address.Authority}" };
         if (record is not null && LimitOf(record) is { } limit)
@@ -58,7 +59,8 @@ internal sealed class SiteTrust(ITableView catalogue, bool hasTls, IReadOnlyColl
     }
 
     /// <summary>
-    /// Returns the most privileged node registered at an address. A site can falsely register another's address, but cannot answer there.
+    /// Returns the node registered at an address, or the most privileged one if there are several. A site gains nothing by registering
+    /// another site's address, because it cannot answer calls to that address.
     /// </summary>
     private SiteNodeRecord? At(Uri address) => _certified[address].MaxBy(node => (MayLead(node), LimitOf(node) is null));
 
@@ -67,7 +69,8 @@ internal sealed class SiteTrust(ITableView catalogue, bool hasTls, IReadOnlyColl
     private Placement? LimitOf(SiteNodeRecord node) => _policy.LimitOf(SitePlacements.IdentityOf(node));
 
     /// <summary>
-    /// Reduces a limited site's answer to its own tables. It could otherwise offer a catalogue that lifts its limit, or forge other tables.
+    /// Filters a restricted site's answer down to the tables that the site is allowed to have. Otherwise the site could supply forged
+    /// tables, or a catalogue that lifts its restriction.
     /// </summary>
     private InventoryResponse Within(Placement limit, InventoryResponse answer) => new()
     {

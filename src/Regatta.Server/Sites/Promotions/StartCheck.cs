@@ -16,11 +16,13 @@ using HealthRequest = Regatta.Protocol.V1Ext.HealthRequest;
 namespace Regatta.Server.Sites.Promotions;
 
 /// <summary>
-/// When a node of the leader site starts, asks the promotable sites whether one of them was promoted in the meantime, and then clears
-/// <see cref="SiteState.Doubt"/>. A site that does not answer blocks writes for <c>replication.start-wait</c>. A site that objects blocks
-/// them, even across restarts, until it stops objecting or the operator overrides it. Thread-safe.
+/// Checks, when a node of the leader site starts, that no other site was promoted while it was down. Writes are blocked until the check
+/// clears <see cref="SiteState.Doubt"/>. Thread-safe.
 /// </summary>
-/// <remarks>See docs/design/decisions/0062.</remarks>
+/// <remarks>
+/// The node asks the promotable sites, and waits up to <c>replication.start-wait</c> for their answers. If a site objects, writes stay
+/// blocked, even across restarts, until it stops objecting or the operator overrides it. See docs/design/decisions/0062.
+/// </remarks>
 internal sealed partial class StartCheck(
     SiteLeadership leadership, EpochGossip gossip, PromotionRights rights, TableCatalogue catalogue, ServedTables served,
     HistoryBreaks breaks, IRemoteSites sites, SiteRpc rpc, LatestReports reports, ServerOptions options, TimeProvider time,
@@ -115,7 +117,8 @@ internal sealed partial class StartCheck(
 
         if (doubt is null)
         {
-            // If another site is ahead, this one has lost writes and must skip their revisions. A recovered site fetches them instead.
+            // If another site is ahead, this site has lost writes. Make history breaks, so that their revisions are not reused. This does
+            // not apply after `regatta site recover`, where the site fetches the lost writes instead.
             if (leadership.Leads && answers.Values.Any(static answer => answer.IsAhead))
             {
                 LogOldDisks();
@@ -197,11 +200,12 @@ internal sealed partial class StartCheck(
         }
         catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)
         {
-            // A leader site need not have the 'follow' right, and without it cannot read other sites' revisions. Assume none is ahead.
+            // Reading another site's revisions requires the 'follow' right, which a leader site does not always have. Assume that the other
+            // site is not ahead.
             return false;
         }
 
-        // Compare the catalogue only if it records no recovery. After one, new tables already start above any lost revisions.
+        // Skip the catalogue if it already records a recovery, because new tables then start above any lost revisions anyway.
         if (theirs.Catalogue is { } listed && catalogue.RecoveryRevision == 0 && await LacksAsync(catalogue.Group, listed))
             return true;
         foreach (InventoryTable row in theirs.Tables)

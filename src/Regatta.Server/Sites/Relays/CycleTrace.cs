@@ -4,7 +4,10 @@ using Regatta.Server.Sites.Members;
 
 namespace Regatta.Server.Sites.Relays;
 
-/// <summary>Finds out whether a relay gets its data from this site: rule 7 of docs/design/decisions/0054. Thread-safe.</summary>
+/// <summary>
+/// Detects replication cycles, by checking whether a relay gets its data from this site, directly or indirectly. Thread-safe. See rule 7 in
+/// docs/design/decisions/0054.
+/// </summary>
 internal sealed class CycleTrace(
     SiteLeadership leadership, EpochGossip gossip, IRemoteSites sites, SiteRpc rpc, RoundTrips links, TimeProvider time)
 {
@@ -15,7 +18,7 @@ internal sealed class CycleTrace(
     private volatile Uri? _intent;
 
     /// <summary>Switches the upstream to a relay's node, unless that would create a replication cycle. Calls must not overlap.</summary>
-    /// <returns>As <see cref="FindAsync"/>.</returns>
+    /// <returns>Null if the upstream was switched, otherwise a description of the cycle.</returns>
     public async Task<string?> TryMoveAsync(Uri node, Action move, CancellationToken cancellationToken)
     {
         _intent = node;
@@ -57,7 +60,8 @@ internal sealed class CycleTrace(
     /// <summary>Sends a trace to this node's relay, and to the one that it is about to use.</summary>
     public Task<TraceResponse> ContinueAsync(TraceRequest request, CancellationToken cancellationToken)
     {
-        // Read the intended upstream before the current one: the intent is cleared only after the move, so neither is missed.
+        // Read _intent before the current upstream. It is cleared only after a switch completes, so this order cannot miss the new upstream
+        // during a concurrent switch.
         Uri?[] next = [_intent, leadership.Upstream.Relay is null ? null : sites.UpstreamNode];
         return FirstCycleAsync(token => next.OfType<Uri>().Distinct().Select(node => AskAsync(node, request, token)), cancellationToken);
     }

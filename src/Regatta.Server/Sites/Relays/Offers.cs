@@ -13,7 +13,10 @@ using Regatta.Server.Sites.Staleness;
 
 namespace Regatta.Server.Sites.Relays;
 
-/// <summary>Tells other sites what this node could send as their upstream, and asks them the same. Thread-safe.</summary>
+/// <summary>
+/// Exchanges offers with other sites. An offer lists the tables that a node could supply as an upstream, and how stale they are.
+/// Thread-safe.
+/// </summary>
 internal sealed class Offers(
     Authorizer access, RelayGate gate, UpstreamRoutes routes, ServedTables served, Freshness freshness, SiteLeadership leadership,
     SiteFollower follower, TableCatalogue catalogue, EpochGossip gossip, IRemoteSites sites, RoundTrips trips, ServerOptions options,
@@ -21,7 +24,9 @@ internal sealed class Offers(
 {
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(1);
 
-    /// <summary>Differences in staleness below this are normal between the levels of a healthy relay tree.</summary>
+    /// <summary>
+    /// The smallest difference in staleness that matters. Smaller differences are normal along a healthy chain of relays.
+    /// </summary>
     public TimeSpan Margin { get; } = TimeSpan.FromSeconds(Math.Max(2, 10 * options.ReplicationProbeInterval.TotalSeconds));
 
     private IEnumerable<ServedTable> All => served.Snapshot.Tables.Prepend(gate.Catalogue);
@@ -102,7 +107,8 @@ internal sealed class Offers(
     }
 
     /// <summary>
-    /// Whether a table is healthy enough to offer. A relay needs a Raft leader: without one it gets watermarks, but applies no changes.
+    /// Whether a table is healthy enough to offer to other sites. At a relay, the table must have a Raft leader. Without one it applies no
+    /// changes, even though it still receives freshness watermarks.
     /// </summary>
     private bool Works(ServedTable table) =>
         table.Group is { Withheld: null, Fault: null } && (table.Group.LeaderNodeId != 0 || leadership.Leads);

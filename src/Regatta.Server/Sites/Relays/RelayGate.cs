@@ -24,8 +24,8 @@ internal sealed class RelayGate(
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
 
     /// <summary>
-    /// Maps a table's group id to the revision at which any node of this site found it fenced (diverged from the upstream). An entry
-    /// remains even if the connection to the upstream is lost.
+    /// The tables that a node of this site has found to diverge from the upstream. Maps each table's group id to its revision at that time.
+    /// Entries are kept even if the upstream becomes unreachable.
     /// </summary>
     private volatile ImmutableDictionary<long, long> _fencedAt = ImmutableDictionary<long, long>.Empty;
 
@@ -48,11 +48,11 @@ internal sealed class RelayGate(
         return RelayRules.Refusal(own, latest, followed, leadership.Role == SiteRole.HandedOver);
     }
 
-    /// <summary>
-    /// Whether this relay would tell the caller to replace its table with a snapshot that is unverified, because the relay's copy has
-    /// matched no watermark of the leader site since startup. That copy might have diverged before the restart, and the caller cannot
-    /// detect this in a snapshot.
-    /// </summary>
+    /// <summary>Whether the answer would make the caller replace its table with an unverified snapshot from this relay.</summary>
+    /// <remarks>
+    /// After a restart, the relay's copy is unverified until it matches a watermark from the leader site. The copy might have diverged
+    /// before the restart, and the caller cannot tell that from a snapshot.
+    /// </remarks>
     public bool IsUnconfirmed(ServedTable table, FeedItem answer, FeedPosition caller) =>
         answer is FeedItem.UseSnapshot && caller.Next > 1 && table != Catalogue && leadership.Role != SiteRole.HandedOver
         && !table.Freshness.HasMatched;

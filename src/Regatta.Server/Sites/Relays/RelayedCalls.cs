@@ -6,8 +6,8 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Sites.Relays;
 
 /// <summary>
-/// Decides whether this node passes on the call of a site that cannot reach the leader site. The leader site checks the client's rights,
-/// and the rights and tables of every site on the way. Thread-safe.
+/// Decides whether this node forwards a call for a site that cannot reach the leader site directly. The leader site then authorizes the
+/// client, and checks the rights and allowed tables of every site that the call passed through. Thread-safe.
 /// </summary>
 internal sealed class RelayedCalls(Authorizer access, SiteLeadership leadership, TableCatalogue catalogue, ServedTables served)
 {

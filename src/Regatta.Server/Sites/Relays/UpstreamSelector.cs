@@ -65,7 +65,8 @@ internal sealed partial class UpstreamSelector(
             : leadership.Upstream.Relay is null ? relays.Length
             : Array.FindIndex(relays, route => route.Addresses[0] == sites.UpstreamNode);
         UpstreamOffer own = offers.Own();
-        // Require a table besides the catalogue, which has no watermarks and so cannot reveal a failed upstream.
+        // Count > 1 requires at least one table besides the catalogue. The catalogue has no freshness watermarks, so it cannot show whether
+        // the upstream works.
         bool isWell = current >= 0 && own.Staleness.Count > 1 && Worst(own, own) <= _fresh + probes.Slack && !offers.IsInterrupted();
         if (isWell && all.All(route => route.Rank >= all[current].Rank))
             return Rest(LookInterval);
@@ -79,8 +80,8 @@ internal sealed partial class UpstreamSelector(
     }
 
     /// <summary>
-    /// When following a relay: checks whether the leader site is directly reachable, so that clients do not wait on a firewall that drops
-    /// packets.
+    /// Checks whether a node that follows a relay can also reach the leader site directly. If not, calls go through the relay, so that they
+    /// do not hang at a firewall that drops packets.
     /// </summary>
     private async Task<TimeSpan> CheckReachAsync(CancellationToken cancellationToken)
     {

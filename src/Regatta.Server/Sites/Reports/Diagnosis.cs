@@ -27,7 +27,7 @@ internal static class Diagnosis
         bool lacksMajority = own.Findings.Any(static one => one.Kind == Kind.NoMajority);
         bool isRefused = own.Stalest.Any(static one => one is { Name: LeaderSiteTables.Catalogue, Following.State: State.Refused });
         bool isInterrupted = own.Findings.Any(static one => one.Kind == Kind.LeaderSiteUnreachable);
-        // Reports of other follower sites come by way of the leader site.
+        // The reports of other follower sites arrive through the leader site, so they stop when it is unreachable.
         bool lacksLeaderSite = !own.Leads && (isPartial || !others.Any(static site => site.Leads && !IsSilent(site)) || isInterrupted);
         // Detect that no site leads. Sites can end up following each other, without any error, after the leader site was rebuilt or was
         // recovered from a disk that predates its promotion.

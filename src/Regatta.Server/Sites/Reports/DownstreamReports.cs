@@ -8,10 +8,11 @@ using Regatta.Server.Calls;
 
 namespace Regatta.Server.Sites.Reports;
 
-/// <summary>
-/// Receives the health reports of downstream sites, and answers their queries about other sites. Table positions and release feedback
-/// derive from a table's content, so they are exchanged with a site only for the tables that it is allowed to have. Thread-safe.
-/// </summary>
+/// <summary>Receives health reports from downstream sites, and answers their queries about other sites. Thread-safe.</summary>
+/// <remarks>
+/// The table positions and release feedback in a report are derived from table contents. A site can therefore send and receive them only
+/// for tables that it is allowed to have.
+/// </remarks>
 internal sealed class DownstreamReports(
     LatestReports latest, SiteReports reports, PeerReports peers, UpstreamReports upstream, TablePositions positions,
     SiteLeadership leadership, Authorizer access, SitePlacements placements, RelayConsents consents)
@@ -31,14 +32,14 @@ internal sealed class DownstreamReports(
     public ReportReceipt Take(Call call, ReportBatch batch)
     {
         ReportDelta delta = batch.Delta ?? throw new InvalidDataException("the batch has no reports");
-        // Accept reports only for sites that the caller is entitled to speak for. A forged report could block the staged release of another
-        // table, and a forged renewal could let it advance.
+        // Accept reports only for sites that the caller is allowed to represent. Staged releases depend on these reports: forging one could
+        // block a release, and falsely renewing one could let a release advance.
         Func<Guid, string, bool> isBelow = placements.SitesBelow(call);
         Retain(delta.Reports, report => report.CalculateSize() <= MostReportBytes && MayReplace(report.Id) && IsBelow(report));
         Retain(delta.Renewals, renewal => MayReplace(renewal.Site));
         Retain(delta.Reports, report => consents.Allows(call, report));
-        // Ignore a renewal if the stored report does not authorize the caller to relay it. The caller then resends the full report, which
-        // might carry that consent.
+        // A renewal only refreshes a stored report. Ignore it unless that report allows the caller to relay it. The caller then sends the
+        // full report, which might include the missing permission.
         HashSet<ByteString> unproven = [.. delta.Renewals.Select(static renewal => renewal.Site)
             .Where(site => latest.Find(site) is { } known && !consents.Allows(call, known.Report))];
         Retain(delta.Renewals, renewal => !unproven.Contains(renewal.Site));

@@ -6,7 +6,7 @@ using Regatta.Server.Sites.Staleness;
 
 namespace Regatta.Server.Sites.Reports;
 
-/// <summary>A report as it arrived. Do not change the message: it is shared.</summary>
+/// <summary>A site's health report and the time at which it was made. The report is shared, so do not modify it.</summary>
 /// <param name="Made">A lower bound on the time at which the report was made, on the clock of <see cref="LatestReports.Now"/>.</param>
 /// <param name="GoesUp">Whether to forward the report to the upstream. True if this node made it, or got it from a downstream site.</param>
 internal sealed record DatedReport(SiteReport Report, TimeSpan Made, bool GoesUp)
@@ -17,8 +17,8 @@ internal sealed record DatedReport(SiteReport Report, TimeSpan Made, bool GoesUp
 }
 
 /// <summary>
-/// Keeps the latest report of each site, in memory. A report is dated no later than it was made, so its age, and every figure that includes
-/// the age, is an upper bound. Times are on the clock of <see cref="Now"/>. Thread-safe.
+/// Keeps each site's latest health report in memory. A report's age can be overestimated but never underestimated, so values derived from
+/// it are upper bounds. All times use the clock of <see cref="Now"/>. Thread-safe.
 /// </summary>
 internal sealed class LatestReports(TimeProvider time)
 {
@@ -49,7 +49,10 @@ internal sealed class LatestReports(TimeProvider time)
 
     public bool IsSilent(Guid site) => !_known.BySite.TryGetValue(site, out DatedReport? report) || !IsRecent(report);
 
-    /// <summary>The reports of a site, of its upstream, and so on to the leader site, as far as they are known.</summary>
+    /// <summary>
+    /// Returns the reports along the chain of upstreams from the given site to the leader site. Stops at the first site whose report is
+    /// missing.
+    /// </summary>
     public List<DatedReport> PathFrom(ByteString site)
     {
         List<DatedReport> path = [];
@@ -61,16 +64,14 @@ internal sealed class LatestReports(TimeProvider time)
     /// <summary>Keeps a report that this node has made of its site.</summary>
     public void AddOwn(SiteReport report, TimeSpan made) => Add(report, made, goesUp: true, isOwn: true);
 
-    /// <summary>Keeps the reports that this node asked for, unless it has newer ones.</summary>
-    /// <param name="asked">
-    /// When the request was sent. Counting ages from the reply's arrival would make a report look younger with every hop.
-    /// </param>
+    /// <summary>Stores the reports from a reply to this node's query, unless it already has newer ones.</summary>
+    /// <param name="asked">When the query was sent. Ages are counted from this time, so that they include the time in transit.</param>
     /// <exception cref="InvalidDataException">A site's id is malformed.</exception>
     public void AddAnswers(ReportDelta? delta, TimeSpan asked) => Add(delta, asked, goesUp: false);
 
-    /// <summary>Keeps the reports that a downstream site sent unasked, unless this node has newer ones.</summary>
+    /// <summary>Stores the reports that a downstream site has pushed, unless this node already has newer ones.</summary>
     /// <param name="timeout">
-    /// The sender's call timeout. It is assumed as the time in transit if the batch has no timestamp on this node's clock.
+    /// The sender's call timeout. If the batch has no timestamp from this node's clock, it is assumed to have been in transit this long.
     /// </param>
     /// <returns>
     /// The ids of the sites whose reports must be resent in full, because this node lacks the version that their delta refers to.

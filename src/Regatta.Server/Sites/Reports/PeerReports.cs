@@ -11,8 +11,8 @@ namespace Regatta.Server.Sites.Reports;
 internal sealed class PeerReports(
     LatestReports latest, TablePositions positions, SiteLeadership leadership, SiteRpc rpc, TimeProvider time, ILogger<PeerReports> logger)
 {
-    // Reports are copied from the other nodes every this many rounds. That is often enough for the sites that report to a failed node to
-    // switch to another one before they count as silent.
+    // The number of rounds between fetches of all recent reports from the other nodes. If a node fails, the copies must be fresh enough
+    // that the sites that reported to it can switch nodes before they count as silent.
     private const int RoundsPerCopy = 4;
 
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
@@ -45,8 +45,8 @@ internal sealed class PeerReports(
     };
 
     /// <summary>
-    /// Fetches all recent reports every few rounds. The rounds in between fetch only those of the sites between here and the leader site,
-    /// which are passed on to downstream sites and show whether the leader site is alive.
+    /// Fetches reports from the other nodes of this site. Every few rounds, it fetches all recent reports. Otherwise it fetches only the
+    /// reports on the path to the leader site, which show downstream sites whether the leader site is alive.
     /// </summary>
     private Task RoundAsync(CancellationToken stopping) =>
         _rounds++ % RoundsPerCopy == 0 ? AskAsync(new() { Scope = Scope.Recent }, stopping)

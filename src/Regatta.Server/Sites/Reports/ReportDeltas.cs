@@ -5,8 +5,8 @@ using Regatta.Server.Sites.Staleness;
 namespace Regatta.Server.Sites.Reports;
 
 /// <summary>
-/// Encodes health reports as deltas. Reports with the same edition (content version) differ only in the fields of a
-/// <see cref="ReportRenewal"/>, so a receiver that already has the edition is sent only those fields. Pure.
+/// Encodes health reports as deltas. Each version of a report's content is called an edition. A receiver that already has the current
+/// edition gets only a short <see cref="ReportRenewal"/>, with the few fields that change within an edition. All methods are pure.
 /// </summary>
 internal static class ReportDeltas
 {
@@ -14,7 +14,8 @@ internal static class ReportDeltas
     private const int MostLateTables = 10;
 
     /// <summary>
-    /// Encodes the reports as of <paramref name="now"/>. Those whose edition (content version) the receiver has become short renewals.
+    /// Encodes the reports with their ages as of <paramref name="now"/>. If the receiver already has the same version of a report, only a
+    /// short update is encoded.
     /// </summary>
     public static ReportDelta Of(IEnumerable<DatedReport> reports, IEnumerable<ulong> editions, TimeSpan now)
     {

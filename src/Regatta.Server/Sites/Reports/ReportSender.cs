@@ -20,7 +20,8 @@ internal sealed class ReportSender(LatestReports latest, Func<ReportBatch, Cance
     private const int BatchBytes = 128 << 10;
     private const int MostBatches = 32;
 
-    // How often a report is resent in full. A receiver stores it without the tables that it is not allowed to have, and those can change.
+    // How often an unchanged report is resent in full. The receiver's copy is filtered by table permissions, so it becomes outdated when
+    // those permissions change.
     private static readonly TimeSpan EditionLifetime = TimeSpan.FromMinutes(1);
 
     private readonly Dictionary<ByteString, DatedReport> _delivered = [];
@@ -32,7 +33,9 @@ internal sealed class ReportSender(LatestReports latest, Func<ReportBatch, Cance
     /// <summary>The id of the site that receives the reports, updated from each reply. Empty if unknown.</summary>
     public ByteString Upstream { get; set; } = ByteString.Empty;
 
-    /// <summary>Completes a report of this site, and keeps it for <see cref="SendAsync"/>. Do not change it afterwards.</summary>
+    /// <summary>
+    /// Fills in the remaining fields of this site's report, and queues it for <see cref="SendAsync"/>. Do not modify the report afterwards.
+    /// </summary>
     /// <param name="made">When the report was made, on the clock of <see cref="LatestReports.Now"/>.</param>
     public void AddOwn(SiteReport report, TimeSpan made)
     {
@@ -43,7 +46,7 @@ internal sealed class ReportSender(LatestReports latest, Func<ReportBatch, Cance
     }
 
     /// <summary>Sends the reports that the upstream lacks. If sending throws, the next call sends the undelivered reports again.</summary>
-    /// <returns>The last receipt; null: there was nothing to send.</returns>
+    /// <returns>The upstream's receipt for the last batch, or null if there was nothing to send.</returns>
     public async Task<ReportReceipt?> SendAsync(CancellationToken cancellationToken)
     {
         foreach (ByteString evicted in _delivered.Keys.Where(site => latest.Find(site) is null))
@@ -96,8 +99,8 @@ internal sealed class ReportSender(LatestReports latest, Func<ReportBatch, Cance
             _delivered.Remove(site);
         if (receipt.Answered is { } answered)
         {
-            // A different upstream node has answered, so resend everything. It lacks the last reports of silent sites, and could only
-            // estimate the age of the others.
+            // If a different upstream node has answered, resend all reports. That node lacks the reports of sites that have gone silent,
+            // and had to estimate the ages of the reports that it just received.
             if (answered.Clock != _clock.Reading?.Clock)
                 _delivered.Clear();
             (_clock, Upstream) = ((answered, latest.Now), receipt.Site);

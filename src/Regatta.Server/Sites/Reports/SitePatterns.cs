@@ -5,8 +5,8 @@ using Presence = Regatta.Protocol.V1Ext.RevisionAtSite.Types.Presence;
 namespace Regatta.Server.Sites.Reports;
 
 /// <summary>
-/// Selects sites by names, or by prefixes followed by *. An empty list selects all. A check of no site would always succeed, so a pattern
-/// that matches none is an error. Pure.
+/// Selects sites by pattern. A pattern is a site name, or a prefix followed by <c>*</c>. An empty list selects all sites. A pattern that
+/// matches nothing is an error, because a check would otherwise pass without checking any site. All methods are pure.
 /// </summary>
 internal static class SitePatterns
 {

@@ -23,7 +23,10 @@ internal sealed class TablePositions(ServedTables served, LatestReports latest, 
 
     public bool AreWanted => WantedAnywhere().Any();
 
-    /// <summary>Notes that a client has asked about tables: at this node, at another one of this site, or downstream.</summary>
+    /// <summary>
+    /// Records that a client wants the positions of these tables. The client can be connected to any node of this site or of a downstream
+    /// site.
+    /// </summary>
     public void Want(params IEnumerable<string> tables)
     {
         foreach (string table in tables.Take(MostTables).Where(table => served.Snapshot.Find(table) is not null))
@@ -36,8 +39,8 @@ internal sealed class TablePositions(ServedTables served, LatestReports latest, 
     }
 
     /// <summary>
-    /// The tables that clients are asking about right now. They are passed up to the leader site, whose report asks all sites for their
-    /// positions.
+    /// Returns the tables that clients are asking about right now. The names are sent to the leader site, which then asks all sites to
+    /// report their positions in these tables.
     /// </summary>
     public IEnumerable<string> JustWanted() =>
         _askedAt.Where(one => time.GetElapsedTime(one.Value) < JustNow).Select(static one => one.Key);

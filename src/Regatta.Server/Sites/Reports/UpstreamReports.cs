@@ -25,7 +25,8 @@ internal sealed class UpstreamReports(
     private long _completeUntilTicks;
 
     /// <summary>
-    /// Whether no full list of sites has come from the leader site recently. If so, sites can be missing or wrongly appear silent.
+    /// Whether the list of sites might be incomplete, because no full list has arrived from the leader site recently. Sites can then also
+    /// wrongly appear silent.
     /// </summary>
     public bool IsPartial => !IsTop && latest.Now.Ticks >= Volatile.Read(ref _completeUntilTicks);
 

@@ -12,7 +12,10 @@ namespace Regatta.Server.Sites.Routing;
 /// </summary>
 internal sealed class CatchUp(ServedTables tables, TableReconciler reconciler, TimeProvider time)
 {
-    /// <summary>Waits for the table and the revision of a header. Also completes if the table is deleted or closed meanwhile.</summary>
+    /// <summary>
+    /// Waits until this node's copy of the table has reached the revision in the reply header. Also returns if the table is deleted or
+    /// closed in the meantime.
+    /// </summary>
     public async Task WaitAsync(ByteString name, ReplyHeader header, CancellationToken cancellationToken)
     {
         try

@@ -7,10 +7,13 @@ using Regatta.Server.Sites.Lifecycle;
 namespace Regatta.Server.Sites.Routing;
 
 /// <summary>
-/// At the leader site: refuses a forwarded write if the follower site's copy of the table has diverged, as happens after the leader site
-/// was restored from an older backup. The check is exact while the changelog reaches back to the follower site's revision. If it does not,
-/// the follower site will catch up from a snapshot, which contains the write.
+/// Makes the leader site refuse a forwarded write if the follower site's copy of the table has diverged. This happens after the leader site
+/// is restored from an older backup.
 /// </summary>
+/// <remarks>
+/// The check is exact only if the changelog still has the follower site's revision. A site that lags further will catch up from a snapshot,
+/// so it receives the write in any case.
+/// </remarks>
 internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler reconciler, SiteLeadership leadership)
 {
     private const string RolledBack = "the leader site was restored from an older backup";
@@ -46,7 +49,7 @@ internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler 
         ServedTable table = leadership.Writable(tables.Get(name));
         if (table.Incarnation.Number >= incarnation)
             return table;
-        // This node may not know the newer table yet.
+        // The follower site has a newer incarnation of the table. This node might just be lagging, so catch up and look again.
         await reconciler.CatchUpAsync(deadline);
         return leadership.Writable(tables.Get(name));
     }

@@ -7,11 +7,13 @@ using Regatta.Server.Sites.Lifecycle;
 
 namespace Regatta.Server.Sites.Routing;
 
-/// <summary>Forwards writes to a leader site that runs Go Regatta, also while this site takes over from it. Thread-safe.</summary>
+/// <summary>
+/// Forwards writes to a leader site that runs Go Regatta, and keeps them safe while this site is being promoted. Thread-safe.
+/// </summary>
 /// <remarks>
-/// Go Regatta cannot be told to stop accepting writes, so a write is acknowledged only after it has been replicated to this site. A
-/// promotion ends each table's replication with a history break (a jump in the revision). If the jump skips a forwarded write, that write
-/// never reached this site and is executed again here.
+/// Go Regatta cannot be told to stop accepting writes, so a write is acknowledged only after it has been replicated back to this site. A
+/// promotion ends replication with a history break. If the break skips a forwarded write's revision, that write never arrived, and this
+/// site executes it again.
 /// </remarks>
 internal sealed class GoWrites(
     IForwarder leaderSite, Sessions sessions, ServedTables tables, TableCatalogue catalogue, TableReconciler reconciler, TimeProvider time)
@@ -26,10 +28,12 @@ internal sealed class GoWrites(
     /// </summary>
     public void Hold(bool holds) => Volatile.Write(ref _heldSince, holds ? time.GetTimestamp() : 0);
 
-    /// <exception cref="ServerException">With <see cref="ErrorKind.NotLeaderSite"/> the write has to be routed again.</exception>
+    /// <exception cref="ServerException">
+    /// The write failed. If the error is <see cref="ErrorKind.NotLeaderSite"/>, the caller must route the write again.
+    /// </exception>
     public async Task<WriteResult> ForwardAsync(ForwardedCall call, TableCommand command, CallDeadline deadline)
     {
-        // Go Regatta allows names that no table can have here, so the write could never be read.
+        // Go Regatta allows table names that are invalid here. Refuse writes to such tables, because this site could never read them back.
         if (TableName.Problem(call.Table.ToStringUtf8()) is { } problem)
             throw ServerError.NotFound(
                 $"this site does not replicate a table of that name, which is not valid here: {problem}; write to the leader site directly")
@@ -62,7 +66,7 @@ internal sealed class GoWrites(
     private async Task<bool> IsKeptAsync(ByteString name, ReplyHeader header, CancellationToken deadline)
     {
         ServedTable? table;
-        // A new table is created here after the next listing of the leader site's tables.
+        // If the table is new, wait for it. This site creates it the next time that it lists the leader site's tables.
         for (long reached = reconciler.Reached; (table = tables.Find(name)) is null || table.GoShard < header.GroupId;)
         {
             await reconciler.WaitAsync(reached + 1, deadline);
@@ -79,8 +83,8 @@ internal sealed class GoWrites(
         HistoryBreak jump = table.Group.Reader.Break;
         if (jump.Earlier > 0)
             throw new ServerException(ErrorKind.Unknown, $"this site was promoted meanwhile: {Failures.FateUnknown}");
-        // A transaction that ran no operation reports revision 0. Repeat it after a promotion, because its compares might have seen writes
-        // that this site lacks.
+        // Revision 0 means that a transaction ran no operations. If this site was promoted meanwhile, the transaction must run again,
+        // because its conditions might have depended on writes that never arrived here.
         return header.Revision > 0 ? !jump.Skips(header.Revision) : catalogue.FollowsGoRegatta;
     }
 }

@@ -7,20 +7,22 @@ namespace Regatta.Server.Sites.Routing;
 /// <summary>A client's call that a follower site forwards, with the context that the leader site needs to check it.</summary>
 /// <param name="Client">The original call at this site. Its session is updated if the leader site has recreated the table.</param>
 /// <param name="History">
-/// The history id: identifies the data set that this site replicates. A leader site with a different id refuses the call before it has any
-/// effect.
+/// The id of the data set that this site replicates. A leader site with a different id refuses the call before it has any effect.
 /// </param>
 /// <param name="Caller">
 /// The client's identity. The leader site checks it against its own access rules, which may be newer than this site's.
 /// </param>
-/// <param name="State">This site's position in the table's history, to detect divergence; null: unknown, or no check is needed.</param>
+/// <param name="State">
+/// This site's position in the table's history, used to detect divergence. Null if it is unknown or no check is needed.
+/// </param>
 internal sealed record ForwardedCall(Call Client, ByteString Table, Guid History, Caller Caller, FollowedState? State)
 {
     /// <summary>The leader site runs Go Regatta.</summary>
     public bool IsToGoRegatta { get; init; }
 
     /// <summary>
-    /// Whether to skip session checks, because the call does not read or write the table that the session has seen under this name.
+    /// Whether to skip the session checks. Set for calls, such as table administration, that do not read or write the data that the session
+    /// tracks.
     /// </summary>
     public bool IgnoresSession { get; init; }
 
@@ -30,10 +32,15 @@ internal sealed record ForwardedCall(Call Client, ByteString Table, Guid History
     /// </summary>
     public long SeenRevision { get; init; }
 
-    /// <summary>The client's token, for a leader site that has the option <c>tables.token</c>; null: send none.</summary>
+    /// <summary>
+    /// The client's token, which the leader site checks against its <c>tables.token</c> option. If null, no token is sent.
+    /// </summary>
     public string? TablesToken { get; init; }
 
-    /// <summary>Refuses to send Go Regatta a compare of a version or revision, which it would evaluate as "the key exists".</summary>
+    /// <summary>
+    /// Throws if a transaction for Go Regatta compares a key's version or revision. Go Regatta would misread such a condition as "the key
+    /// exists".
+    /// </summary>
     /// <param name="txn">The transaction, or null if the call is not a transaction.</param>
     /// <exception cref="ServerException">The leader site would misread the transaction.</exception>
     public ForwardedCall CheckCompares(TxnCommand? txn) =>
@@ -55,7 +62,7 @@ internal interface IForwarder
     /// <summary>A read with <see cref="ReadConsistency.Global"/>.</summary>
     Task<ReadResult> ReadAsync(ForwardedCall call, Query query, long minRevision, CallDeadline deadline);
 
-    /// <summary>As <see cref="ReadAsync"/>, for all pages.</summary>
+    /// <summary>Like <see cref="ReadAsync"/>, but streams every page of the result.</summary>
     Task<ReadOrigin> IterateAsync(ForwardedCall call, Query.Paged query, long minRevision, Func<ReadResult, CancellationToken, Task> send);
 
     Task<LeaseRenewals> RenewLeasesAsync(ForwardedCall call, IReadOnlyList<long> ids, CallDeadline deadline);

@@ -54,7 +54,8 @@ internal sealed class Router(
     }
 
     /// <summary>
-    /// Looks again for a table that this node lacks. Another node, or the former leader site, may have confirmed its creation already.
+    /// Catches up with the catalogue, and retries the lookup of a table that was not found. A client might have just created the table
+    /// through another node, or at the former leader site.
     /// </summary>
     /// <returns>Null if this site does not serve the table.</returns>
     public async Task<ServedTable?> FindNewAsync(ByteString table, CallDeadline deadline)
@@ -66,14 +67,14 @@ internal sealed class Router(
     }
 
     /// <summary>Prepares a call for <see cref="IForwarder"/>.</summary>
-    /// <param name="comparesHistory">The leader site must refuse the call if it never had this site's state of the table.</param>
+    /// <param name="comparesHistory">Whether the leader site should refuse the call if this site's copy of the table has diverged.</param>
     public ForwardedCall Prepare(Call call, ByteString table, bool comparesHistory = true)
     {
         tables.ThrowIfClosed();
         tables.ThrowIfExcluded(table);
         FollowedState? state = null;
         bool isToGo = catalogue.FollowsGoRegatta;
-        // This site may have been promoted since the call was routed, and still has the address of Go Regatta.
+        // Check the role again. If this site was promoted after the call was routed, forwarding could still send the call to Go Regatta.
         if (leadership.Leads)
             throw ServerError.NotLeaderSite.ToException();
         if (comparesHistory && !isToGo && tables.Find(table) is { } here)
@@ -82,12 +83,15 @@ internal sealed class Router(
         return new ForwardedCall(call, table, catalogue.History, caller, state) { IsToGoRegatta = isToGo };
     }
 
-    /// <summary>As <see cref="Prepare"/>, for a call that administers the table. The leader site checks its own tables.token.</summary>
+    /// <summary>
+    /// Like <see cref="Prepare"/>, but for table administration. If there are no access rules, it includes the client's token, which the
+    /// leader site checks against its <c>tables.token</c> option.
+    /// </summary>
     public ForwardedCall PrepareAdmin(Call call, ByteString table, bool comparesHistory) =>
         Prepare(call, table, comparesHistory) with { IgnoresSession = true, TablesToken = access.HasRules ? null : call.BearerToken };
 
     /// <summary>
-    /// Waits before a retry: at a new leader site until the table has entered the new epoch, otherwise for a short delay.
+    /// Waits before a retry, normally for a short delay. A newly promoted site waits instead until the table has entered the new epoch.
     /// </summary>
     private Task PauseAsync(ByteString name, CallDeadline deadline)
     {

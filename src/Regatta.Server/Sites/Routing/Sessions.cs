@@ -11,21 +11,25 @@ using Regatta.Tables;
 namespace Regatta.Server.Sites.Routing;
 
 /// <summary>
-/// Gives client sessions read-your-writes and monotonic reads: a read waits for the revision in the session's token, and each reply
-/// advances the token. A call is refused, and given a new token, if the table was recreated, a recovery has discarded the session's
-/// revision, or that revision is from another ring (rollout stage). Thread-safe.
+/// Gives client sessions read-your-writes and monotonic reads. A read waits for the revision in the session token, and each reply advances
+/// the token. Thread-safe.
 /// </summary>
-/// <remarks>These are G3, G4 and G7 in docs/reference/guarantees.md.</remarks>
+/// <remarks>
+/// A call fails and returns a new token if the table was recreated, or if the session's revision was discarded in a recovery or belongs to
+/// another ring. See G3, G4 and G7 in docs/reference/guarantees.md.
+/// </remarks>
 internal sealed class Sessions(
     ServedTables tables, TableReconciler reconciler, TableCatalogue catalogue, RingAlias alias, CallDeadlines deadlines, TimeProvider time)
 {
     private readonly Guid _history = catalogue.History;
 
-    /// <summary>Waits until this node knows the incarnation of the table that the call's session has seen.</summary>
-    /// <returns>The revision that the session has seen of the table; 0: none, or the call has no session.</returns>
+    /// <summary>Waits until this node has the table incarnation that the session token refers to.</summary>
+    /// <returns>The table's revision in the session token, or 0 if the token has none or the call has no session.</returns>
     public ValueTask<long> BeginAsync(Call call, ByteString name) => call.Session is { } session ? SeenAsync(call, session, name) : default;
 
-    /// <summary>Refuses a call from a site that follows another history, whether or not the table exists here.</summary>
+    /// <summary>
+    /// Refuses a call from a site that belongs to another deployment, as shown by its history id. The table does not have to exist here.
+    /// </summary>
     public void ThrowIfOtherHistory(Call call, ByteString name)
     {
         if (!call.IsFromSite || call.Session is not { } session || session.OtherHistory(_history, name.Span) is not { } other)
@@ -36,10 +40,15 @@ internal sealed class Sessions(
             + "replication.leader-address, and whether the leader site was recreated").ToException();
     }
 
-    /// <summary>The revision in the call's session, whichever incarnation it belongs to; 0: none.</summary>
+    /// <summary>
+    /// Returns the table's revision in the session token, or 0 if there is none. Does not check whether the table has been recreated since.
+    /// </summary>
     public long Claimed(Call call, ByteString name) => call.Session?.Find(_history, name.Span)?.Revision ?? 0;
 
-    /// <summary>Whether a table that a restore has replaced may still serve this session, which must have seen nothing newer.</summary>
+    /// <summary>
+    /// Whether the session can still read from the old copy of a table that a restore has replaced. It can only if it has seen nothing
+    /// newer than that copy.
+    /// </summary>
     public bool Allows(Call call, ByteString name, ServedTable replaced) => call.Session is not { } session
         || (session.Find(_history, name.Span) is { } seen
             ? seen.Number == replaced.Incarnation.Number && session.FindLowest(_history, name.Span) is null
@@ -54,7 +63,7 @@ internal sealed class Sessions(
             call.Session = session.With(name.Span, new SeenTable(_history, incarnation.Number, header.Revision));
     }
 
-    /// <summary>The incarnation of the table that a reply shows; null: the table was deleted meanwhile.</summary>
+    /// <summary>Returns the incarnation of the table that produced a reply, or null if the table has since been deleted.</summary>
     public Incarnation? IncarnationOf(ByteString name, in ReplyHeader header)
     {
         // A reply from Go Regatta has its shard id instead of our group id, so take the incarnation from the local table in that case.
@@ -78,7 +87,8 @@ internal sealed class Sessions(
     }
 
     /// <summary>
-    /// Checks each revision that a read depends on: an earlier one may have been discarded although a later one is valid.
+    /// Throws if a recovery has discarded any revision that the read depends on. Checking only the highest is not enough, because it can be
+    /// valid while a lower one was discarded.
     /// </summary>
     public void ThrowIfGivenUp(Call call, ByteString name, in Recency read)
     {
@@ -139,7 +149,10 @@ internal sealed class Sessions(
         return found?.Revision ?? 0;
     }
 
-    /// <summary>Refuses merged tokens with a history break between them, because the earlier ones may have seen lost writes.</summary>
+    /// <summary>
+    /// Checks a session that was merged from several tokens. Refuses it if a history break lies between their revisions, because the older
+    /// tokens might refer to lost writes.
+    /// </summary>
     private async Task CheckJoinedAsync(Call call, ByteString name, ServedTable table, long lowest, SeenTable seen)
     {
         ITableGroup group = alias.Serving(table).Group;
@@ -152,8 +165,8 @@ internal sealed class Sessions(
     }
 
     /// <summary>
-    /// Shrinks a merged session token by dropping a table's lowest seen revision, if this node can already tell that no recovery lies
-    /// between the lowest and the highest one.
+    /// Shortens a merged session token if possible. Such a token keeps both the lowest and the highest revision seen for a table. The
+    /// lowest can be dropped once this node knows that no recovery happened between the two.
     /// </summary>
     private SessionToken WithoutNeedlessNote(SessionToken session, ServedTable table)
     {
@@ -169,8 +182,8 @@ internal sealed class Sessions(
         table.Revision >= highest && table.Break is var latest && lowest >= (highest < latest.Revision ? latest.Earlier : latest.Revision);
 
     /// <summary>
-    /// Whether the session has seen an older incarnation of the table at a higher revision than the local table has. This means that a
-    /// recovery has brought the older incarnation back.
+    /// Whether a recovery has brought back an older incarnation of the table. The sign is that the session has seen an older incarnation
+    /// than the local one, but at a higher revision.
     /// </summary>
     private static bool IsUndone(ServedTable? table, in SeenTable seen) => table is { First: > 0 } && table.Incarnation.Number > seen.Number
         && seen.Revision > Math.Max(table.First, table.Group.Reader.Revision);
@@ -216,7 +229,8 @@ internal sealed class Sessions(
     private void ThrowIfGivenUp(Call call, ByteString name, ServedTable table, long revision)
     {
         RingChoice? choice = alias.Resolve(table);
-        // A staged table is checked against the client's ring (rollout stage). Skip that if this node lacks or cannot identify the ring.
+        // For a staged table, the revision is checked against the client's ring. Skip the check if this node does not have that ring's
+        // data, or cannot tell which ring the client uses.
         if (choice is not null && (call.IsFromSite || choice.Awaits(revision)))
             return;
         ITableReader reader = (choice?.Source ?? table).Group.Reader;

@@ -6,11 +6,11 @@ using Regatta.Tables;
 
 namespace Regatta.Server.Sites.Staleness;
 
-/// <summary>
-/// Waits until this node's state is as recent as a read requires, and reports its staleness. Staleness is the age of the table's freshness
-/// watermark (a time before which all committed writes are visible here). A watermark that is too old for a read is renewed: at the leader
-/// site by a read barrier, at a follower site by asking the leader site. Thread-safe.
-/// </summary>
+/// <summary>Makes reads wait until this node's data is fresh enough, and reports their staleness. Thread-safe.</summary>
+/// <remarks>
+/// Each table has a freshness watermark: all writes committed before that time are visible here. Staleness is the watermark's age. If it is
+/// too old for a read, the leader site renews it with a read barrier, and a follower site asks the leader site for a new one.
+/// </remarks>
 /// <param name="accepts">Whether this site accepts writes to the given table. If it does, no other site has newer writes.</param>
 /// <param name="probe">Returns the client that asks the leader site for watermarks; null while this site is the leader site.</param>
 /// <param name="isKnown">Returns false while the leader site runs Go Regatta, which reports no staleness.</param>
@@ -25,7 +25,7 @@ internal sealed class Freshness(
 
     private bool _isInDemand;
 
-    /// <summary>False: the staleness is unknown, because the leader site runs Go Regatta.</summary>
+    /// <summary>Whether staleness can be measured. False while the leader site runs Go Regatta.</summary>
     public bool IsKnown => isKnown();
 
     /// <summary>
@@ -51,13 +51,14 @@ internal sealed class Freshness(
         Math.Max(0, (staleness.Ticks + TimeSpan.TicksPerMillisecond - 1) / TimeSpan.TicksPerMillisecond);
 
     /// <summary>
-    /// Upper bound of the table's staleness on this node; null: unknown. Reads, metrics, readiness and the site's status report this value.
+    /// Returns an upper bound on the table's staleness on this node, or null if it is unknown. This is the value shown in reads, metrics,
+    /// readiness checks and the site's status.
     /// </summary>
     public TimeSpan? Staleness(ServedTable table) => Age(TimestampOf(table));
 
     /// <summary>
-    /// Upper bound of the staleness of a state that was read after the watermark <paramref name="timestamp"/>; null: unknown, or an older
-    /// snapshot has replaced the table meanwhile.
+    /// Returns an upper bound on the staleness of a read, given the watermark <paramref name="timestamp"/> taken before that read. Returns
+    /// null if the staleness is unknown, or if an older snapshot has since replaced the table.
     /// </summary>
     public TimeSpan? StalenessSince(long timestamp, ServedTable table)
     {
@@ -65,7 +66,10 @@ internal sealed class Freshness(
         return TimestampOf(table) < timestamp ? null : Age(timestamp);
     }
 
-    /// <summary>As <see cref="Staleness"/>, as of a read barrier that has just succeeded.</summary>
+    /// <summary>
+    /// Like <see cref="Staleness"/>, but for use right after a successful read barrier. Returns zero if this site accepts writes to the
+    /// table.
+    /// </summary>
     public TimeSpan? StalenessAtBarrier(ServedTable table) => accepts(table) ? TimeSpan.Zero : Staleness(table);
 
     /// <summary>Whether the table's current state meets a bound in milliseconds.</summary>
@@ -76,8 +80,8 @@ internal sealed class Freshness(
     }
 
     /// <summary>
-    /// Waits for the required freshness, reads, and checks the bound again: the process may have been paused in between. If the bound is no
-    /// longer met, repeats both.
+    /// Waits until the table is fresh enough, and then runs the read. Starts over if the result is too stale by then, which can happen if
+    /// the process was paused.
     /// </summary>
     /// <exception cref="ServerException">The required freshness was not reached before the deadline.</exception>
     public async ValueTask<(T Answer, TimeSpan? Staleness)> ReadAsync<T>(
@@ -94,13 +98,15 @@ internal sealed class Freshness(
         }
     }
 
-    /// <summary>Whether a state that was read after the watermark <paramref name="timestamp"/> meets the bound of a call.</summary>
-    /// <param name="arrived">When the call arrived. A state with everything committed before that meets any bound.</param>
+    /// <summary>
+    /// Whether a read meets the call's staleness limit, given the watermark <paramref name="timestamp"/> taken before that read.
+    /// </summary>
+    /// <param name="arrived">When the call arrived. A read that sees all writes committed before this time meets any limit.</param>
     public static bool IsWithin(in Recency recency, long arrived, long timestamp, TimeSpan? staleness) => recency.MaxStalenessMs == 0
         || (timestamp >= arrived && staleness is not null)
         || staleness?.TotalMilliseconds <= recency.MaxStalenessMs;
 
-    /// <returns>A timestamp: reads from now on contain everything committed before it.</returns>
+    /// <returns>The table's watermark timestamp. From now on, reads see every write that was committed before that time.</returns>
     /// <exception cref="ServerException">The required freshness was not reached before the deadline.</exception>
     public async ValueTask<long> WaitAsync(Recency recency, ServedTable table, CallDeadline deadline)
     {
@@ -117,8 +123,8 @@ internal sealed class Freshness(
     }
 
     /// <summary>
-    /// Returns the time of the table's watermark, or Unknown if the table might not have caught up with a forced promotion yet. Its
-    /// watermarks would then come from the replaced leader site, which knew nothing of its successor's writes.
+    /// Returns the timestamp of the table's watermark. Returns Unknown if the table might not have caught up with a forced promotion,
+    /// because a watermark from the old leader site says nothing about writes at the new one.
     /// </summary>
     private long TimestampOf(ServedTable table)
     {
@@ -139,8 +145,8 @@ internal sealed class Freshness(
     }
 
     /// <summary>
-    /// Waits until the bound on staleness is met. A bound below the round trip time could never be met by the clock alone. So a state that
-    /// contains everything committed before the call arrived is fresh enough for any bound.
+    /// Waits until the table meets the staleness limit. A table that has all writes committed before the call arrived meets any limit.
+    /// Without this rule, a limit shorter than the round-trip time could never be met.
     /// </summary>
     private async ValueTask StalenessAsync(ulong most, ServedTable table, CallDeadline deadline)
     {
@@ -182,8 +188,8 @@ internal sealed class Freshness(
     {
         try
         {
-            // Wait in steps, stopping at each revision at which staged releases could be turned on for the table. From then on, the awaited
-            // revision might belong to one of its rings instead of the table itself.
+            // The table might become a staged table during the wait, and the awaited revision might then belong to one of its rings. So
+            // wait in steps, and check again at each revision where that could happen.
             for (long step = 0; step < revision;)
             {
                 step = Math.Max(step, group.Reader.Revision);

@@ -6,8 +6,8 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Sites.Staleness;
 
 /// <summary>
-/// Periodically renews the freshness watermarks of this node's tables (the revision and time from which staleness is calculated): at the
-/// leader site by asking the tables' Raft leaders, at a follower site by asking the leader site. Thread-safe.
+/// Periodically renews the freshness watermarks from which this node calculates each table's staleness. A node of the leader site asks the
+/// tables' Raft leaders, and a node of a follower site asks the leader site. Thread-safe.
 /// </summary>
 internal sealed class FreshnessProbes(
     SiteLeadership leadership, WatermarkCollector collector, LeaderSiteProbe leader, ProbeMessages messages, ServerOptions options,
@@ -36,7 +36,8 @@ internal sealed class FreshnessProbes(
         options.ReplicationProbeInterval, time, logger, cancellationToken);
 
     /// <summary>
-    /// The watermarks for other nodes of this site: at the leader site those of the tables that this node leads, at a follower site all.
+    /// Returns the watermarks to share with the other nodes of this site. A node of a follower site shares all of them. A node of the
+    /// leader site shares only those of the tables for which it is the Raft leader.
     /// </summary>
     public async Task<ProbeResponse> KnownAsync()
     {

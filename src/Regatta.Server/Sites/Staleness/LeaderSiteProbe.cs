@@ -30,9 +30,10 @@ internal sealed class LeaderSiteProbe(
             await ProbeAsync(new ProbeRequest(), Timeout.InfiniteTimeSpan, token) is null ? node : null;
     }
 
-    /// <summary>Gets a new watermark of one table: the leader site runs a read barrier for this request.</summary>
+    /// <summary>Requests a new watermark for one table. The leader site runs a read barrier to produce it.</summary>
     /// <returns>
-    /// Null: the watermark was received; this node may not have applied its revision yet. Otherwise the reason, as a clause.
+    /// Null on success, otherwise a reason to include in an error message. Success does not mean that this node has reached the watermark's
+    /// revision yet.
     /// </returns>
     /// <exception cref="OperationCanceledException">The deadline passed.</exception>
     public Task<string?> TableAsync(ServedTable table, CancellationToken deadline) =>

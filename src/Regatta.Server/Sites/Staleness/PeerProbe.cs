@@ -12,8 +12,8 @@ internal sealed class PeerProbe(SiteRpc rpc, ProbeMessages messages, TimeProvide
 {
     private static readonly NodeRequest Request = new() { Probe = new ProbeRequest() };
 
-    /// <summary>Applies the watermarks of the nodes that answer in time. Without an answer the watermarks stay as they are.</summary>
-    /// <param name="isAsked">Selects among the ids of the other nodes.</param>
+    /// <summary>Asks the other nodes for their watermarks, and applies the answers that arrive in time.</summary>
+    /// <param name="isAsked">Given a node's id, returns whether to ask that node.</param>
     public Task ProbeAllAsync(Func<long, bool> isAsked, TimeSpan timeout, CancellationToken cancellationToken) =>
         Task.WhenAll(rpc.Others.Where(isAsked).Select(node => ProbeAsync(node, timeout, cancellationToken)));
 
@@ -27,7 +27,7 @@ internal sealed class PeerProbe(SiteRpc rpc, ProbeMessages messages, TimeProvide
         }
         catch (Exception e) when (e is IOException or OperationCanceledException)
         {
-            // The answer is malformed, or this node stops.
+            // The answer is malformed, or this node is stopping. Keep the current watermarks.
         }
     }
 }

@@ -20,9 +20,10 @@ internal sealed class ProbeMessages(ServedTables tables, Guid history, TimeProvi
 
     private readonly ByteString _history = CommandMessages.Id(history);
 
-    /// <summary>The watermarks of all tables of this node.</summary>
+    /// <summary>Returns the watermarks of all tables on this node.</summary>
     /// <param name="received">
-    /// Timestamp when the request was received. The requester counts the age from sending it, which is earlier, so the bound stays safe.
+    /// When the request was received. Ages are measured at this time. The requester counts them from when it sent the request, so it can
+    /// only overestimate the staleness.
     /// </param>
     public ProbeResponse Known(long received) => Known(received, static _ => true);
 

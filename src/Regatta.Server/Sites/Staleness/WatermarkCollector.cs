@@ -7,9 +7,8 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Sites.Staleness;
 
 /// <summary>
-/// At the leader site: collects the tables' freshness watermarks (the revision and time from which staleness is calculated). Where this
-/// node is the Raft leader, they follow from heartbeats; for other tables it asks their leaders. Concurrent requests share one collection.
-/// Thread-safe.
+/// Collects the leader site's freshness watermarks, from which staleness is calculated. If this node is a table's Raft leader, it derives
+/// the watermark from heartbeats. Otherwise it asks the table's leader. Concurrent callers share the work. Thread-safe.
 /// </summary>
 internal sealed class WatermarkCollector(ServedTables tables, SiteLeadership leadership, PeerProbe peers, TimeProvider time)
 {

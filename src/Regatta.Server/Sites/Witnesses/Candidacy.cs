@@ -7,29 +7,30 @@ using Kind = Regatta.Protocol.Replication.VoteRequest.Types.Kind;
 
 namespace Regatta.Server.Sites.Witnesses;
 
-/// <summary>
-/// Obtains the witnesses' votes for a forced promotion. This site first reserves the lease, which stops the old leader site's writes, then
-/// catches up, and finally asks the witnesses to promise its new epoch. Only the promise is durable, so if this site fails earlier, the old
-/// leader site resumes. Thread-safe.
-/// </summary>
+/// <summary>Obtains the witnesses' votes for a forced promotion. Thread-safe.</summary>
+/// <remarks>
+/// First this site reserves the witnesses' lease, which stops the old leader site from writing. Then it catches up. Finally it asks the
+/// witnesses to promise that they will reject epochs older than its new one. Only that promise is durable, so the old leader site resumes
+/// if this site fails before the last step.
+/// </remarks>
 internal sealed partial class Candidacy(
     SiteLease lease, LeaseRenewal renewal, SiteLeadership leadership, Polls polls, ILogger<Candidacy> logger)
 {
     private const string NotPromoted = "this site was not promoted";
 
-    // How long to wait for the witnesses. Covers the expiry of a failed candidate's reservation, and then of a lease that the leader site
-    // might have acquired in between.
+    // How long to wait for the witnesses' votes. In the worst case, a failed candidate's reservation must expire first, followed by a lease
+    // that the leader site acquired in the meantime.
     public static readonly TimeSpan Patience = 3 * VoterState.Hold;
 
-    /// <summary>The names of the witnesses in this node's catalogue; empty: there are none.</summary>
+    /// <summary>The names of the witness sites in this node's catalogue, if any.</summary>
     public IEnumerable<string> Witnesses => lease.Witnesses?.AllNames() ?? [];
 
     /// <inheritdoc cref="LeaseRenewal.IsOutranked"/>
     public bool IsOutranked => renewal.IsOutranked;
 
     /// <summary>
-    /// Replaces <see cref="WinAsync"/> for a promotion without witnesses. Returns the epoch, and a catalogue write that removes all
-    /// witnesses.
+    /// Used instead of <see cref="WinAsync"/> when a promotion bypasses the witnesses. Returns the epoch, and a catalogue write that
+    /// removes all witnesses.
     /// </summary>
     public static (SiteEpoch, PutCommand[]) Dismiss(SiteEpoch epoch) => Beginning(epoch, new WitnessSet());
 
@@ -38,16 +39,16 @@ internal sealed partial class Candidacy(
     public Task CanvassAsync(CancellationToken cancellationToken) => QueryAsync(cancellationToken);
 
     /// <summary>
-    /// Wins the witnesses' votes for a new epoch. On return, no other site has held the lease since the catch-up began, and none can get it
-    /// for an earlier epoch.
+    /// Obtains the witnesses' votes for a new epoch. Success guarantees that no other site has held the lease since this site began to
+    /// catch up, and that no site can get a lease for an earlier epoch.
     /// </summary>
     /// <param name="isOrdered">
     /// Whether an operator requested the promotion. If not, this site yields to any other promotion that it has missed.
     /// </param>
     /// <param name="catchUp">Fetches the leader site's last writes. Not called if there are no witnesses.</param>
     /// <param name="epochAbove">Chooses the epoch, given a number that it must exceed.</param>
-    /// <returns>The epoch, and what to write to the catalogue in the same step.</returns>
-    /// <exception cref="ServerException">No majority agrees.</exception>
+    /// <returns>The new epoch, and the catalogue writes to commit together with it.</returns>
+    /// <exception cref="ServerException">This site did not get a majority of the votes.</exception>
     public async Task<(SiteEpoch, PutCommand[])> WinAsync(
         bool isOrdered, Func<Task> catchUp, Func<long, SiteEpoch> epochAbove, CancellationToken cancellationToken)
     {

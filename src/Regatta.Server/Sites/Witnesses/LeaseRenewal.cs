@@ -8,7 +8,8 @@ using Kind = Regatta.Protocol.Replication.VoteRequest.Types.Kind;
 namespace Regatta.Server.Sites.Witnesses;
 
 /// <summary>
-/// Renews this node's <see cref="SiteLease"/> while its site leads, and passes it on after a handover. Idle without witnesses. Thread-safe.
+/// Renews this node's <see cref="SiteLease"/> while its site leads, and transfers the lease to the new leader site after a handover. Does
+/// nothing if there are no witnesses. Thread-safe.
 /// </summary>
 internal sealed partial class LeaseRenewal(
     SiteLease lease, SiteLeadership leadership, TableCatalogue catalogue, Polls polls, TimeProvider time, ILogger<LeaseRenewal> logger)

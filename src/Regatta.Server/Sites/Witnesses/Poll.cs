@@ -41,8 +41,8 @@ internal sealed class Poll : IAsyncDisposable
     public Signal Changed { get; } = new();
 
     /// <summary>
-    /// The current quorum, or null if none has granted the request within <see cref="SiteLease.Duration"/>. <c>Since</c> is the timestamp
-    /// from which a quorum has held without interruption. <c>Asked</c> is when its oldest vote was requested.
+    /// The timestamps of the current quorum, or null if no quorum has granted the request within the last <see cref="SiteLease.Duration"/>.
+    /// The request has had a quorum continuously from <c>Since</c> on. <c>Asked</c> is when the quorum's oldest vote was requested.
     /// </summary>
     public (long Since, long Asked)? Quorum
     {
@@ -73,7 +73,7 @@ internal sealed class Poll : IAsyncDisposable
         }
     }
 
-    /// <summary>The latest epoch that a voter has promised, even one that has fallen silent since.</summary>
+    /// <summary>The highest epoch that any voter has promised, including voters that no longer respond.</summary>
     public SiteEpoch Promised
     {
         get
@@ -136,7 +136,7 @@ internal sealed class Poll : IAsyncDisposable
         from site in Request.Set.AllNames() let problem = ProblemOf(site) where problem.Length > 0 select $"{site}: {problem}";
 
     /// <summary>Waits until a condition on this poll holds.</summary>
-    /// <returns>False: the time is up.</returns>
+    /// <returns>True if the condition holds, or false if the wait timed out.</returns>
     public async Task<bool> UntilAsync(Func<bool> holds, TimeSpan longest, CancellationToken cancellationToken)
     {
         using TimeLimit limit = new(longest, _time, cancellationToken);

@@ -6,20 +6,24 @@ using Kind = Regatta.Protocol.Replication.VoteRequest.Types.Kind;
 namespace Regatta.Server.Sites.Witnesses;
 
 /// <summary>
-/// The rules by which a node of a witness site votes. It lends its lease to one site at a time, and never for an epoch below the one that
-/// it has promised. Immutable, without I/O or clock. The names are those of <c>tla/Witnesses.tla</c>.
+/// The voting state machine of a witness node. A voter grants its lease to one site at a time, and never for an epoch below the one that it
+/// has promised. The state is immutable, does no I/O, and reads no clock. Names follow the model in <c>tla/Witnesses.tla</c>.
 /// </summary>
 /// <param name="Promised">The highest epoch that this voter has promised. It refuses requests for lower ones. Stored on disk.</param>
 /// <param name="Set">The newest set of witnesses received with a request for a promise. Stored on disk.</param>
 internal sealed record VoterState(SiteEpoch Promised, WitnessSet Set)
 {
-    /// <summary>How long a voter honours a grant. The margin allows clock rates to differ by 8 %.</summary>
+    /// <summary>
+    /// How long a voter honours a lease that it has granted. This is slightly longer than the holder uses the lease, so their clock rates
+    /// can differ by up to 8%.
+    /// </summary>
     public static readonly TimeSpan Hold = SiteLease.Duration + TimeSpan.FromMilliseconds(500);
 
     private const string Waits = "it is waiting for an earlier lease to end";
 
     /// <summary>
-    /// The site that holds this voter's lease, and the expiry as time since the node started. A null site means that the holder is unknown.
+    /// The site that holds this voter's lease, or null if unknown, and when the lease expires. The time is measured from the node's
+    /// startup.
     /// </summary>
     private (Guid? Site, TimeSpan Until) Holder { get; init; }
 
@@ -63,7 +67,8 @@ internal sealed record VoterState(SiteEpoch Promised, WitnessSet Set)
 
     private (VoterState, string?) Promise(Guid site, SiteEpoch epoch, WitnessSet set, TimeSpan now)
     {
-        // Keep the candidate's reservation until its epoch has started. After that, rivals are refused for their outdated witness set.
+        // Keep the candidate's reservation until its epoch has started. After that the reservation is unnecessary, because rival candidates
+        // have an outdated witness set and are refused anyway.
         bool hasBegun = CommandMessages.Read(set.Epoch) == epoch && !set.Equals(Set);
         VoterState next = this with { Promised = epoch, Set = set, Candidate = hasBegun ? default : Candidate };
         if (!IsFreeFor(site, now))

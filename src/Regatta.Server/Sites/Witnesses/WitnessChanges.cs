@@ -9,10 +9,13 @@ using Regatta.Tables;
 namespace Regatta.Server.Sites.Witnesses;
 
 /// <summary>
-/// Changes the set of witnesses in two steps, like Raft's joint consensus: an intermediate set needs majorities of both the old and the new
-/// sites. The operator starts a change of sites, and this class starts one when a site's nodes or disks have changed. This class completes
-/// both kinds. Thread-safe.
+/// Changes the set of witnesses in two steps, like Raft's joint consensus. Between the steps, a vote needs majorities of both the old and
+/// the new set. Thread-safe.
 /// </summary>
+/// <remarks>
+/// The operator starts a change to add or remove sites. A change also starts automatically when a witness site's nodes or disks have
+/// changed. Either way, this class performs the second step.
+/// </remarks>
 internal sealed partial class WitnessChanges(
     SiteLease lease, LeaseRenewal renewal, SiteLeadership leadership, TableCatalogue catalogue, ServerOptions options, TimeProvider time,
     ILogger<WitnessChanges> logger)
@@ -34,8 +37,8 @@ internal sealed partial class WitnessChanges(
         ProposeAsync(present, new WitnessSet { Sites = { sites }, Former = { present.Set.Sites }, IsChanging = true }, cancellationToken);
 
     /// <summary>
-    /// Returns the next witness set with a higher version than the present one. Versions are based on the clock, so that a site restored
-    /// from older disks does not reuse one.
+    /// Stamps a new witness set with the current epoch and a higher version than the present set. Versions are based on the clock, so that
+    /// a site restored from older disks does not reuse a version.
     /// </summary>
     public WitnessSet After(WitnessSet present, WitnessSet next) => new(next)
     {
@@ -71,8 +74,8 @@ internal sealed partial class WitnessChanges(
         string[] unaware = [.. poll.Nodes.Select(static node => node.Name).Distinct().Where(site => !Knows(poll.AnswersOf(site)))];
         return unaware.Length > 0 ? $"{string.Join(", ", unaware)} to learn of the witnesses" : null;
 
-        // At another site, one node that knows the set is enough, because a promotion begins with a read barrier. At this site all nodes
-        // must know it, because they write without one.
+        // At another site, it is enough that one node knows the witness set, because a promotion there starts with a read barrier on the
+        // catalogue. At this site, every node must know the set, because writes use no such barrier.
         bool Knows(VoteResponse[] site) => site is [var any, ..]
             && site.Count(node => node.CatalogueVersion == poll.Request.Set.Version)
                 >= (CommandMessages.Id(any.Node.Site) == leadership.Site ? any.SiteNodes.Count : 1);
