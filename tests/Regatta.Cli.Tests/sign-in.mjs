@@ -195,6 +195,18 @@ const steps = {
     await enter(page, 'alice')
     await see(page, 'promoted')
   },
+
+  async 'an administrator who signs in can rebuild a site from a backup, and other users cannot'() {
+    await asRoot(us, "access grant oidc:alice '*' admin").succeeds()
+    await asRoot(us, 'backup create backups').succeeds()
+    await us.node.kill()
+    await startNode({ ...eu, name: 'rebuilt' }, 'leader')
+    await Promise.all([['carol', 'alice'], ['dave', 'dave']].map(([user, name]) => confirm(regatta(user, eu, 'login'), name).then(run => run.succeeds())))
+    await regatta('dave', eu, 'backup restore backups --yes').fails(/you are not an administrator/)
+    await regatta('carol', eu, 'backup restore backups --yes').succeeds()
+    await regatta('carol', eu, 'kv get promoted').succeeds(/yes/)
+    await regatta('dave', eu, 'table list').fails(/no access rule names you/)
+  },
 }
 
 for (const [name, step] of Object.entries(steps)) {

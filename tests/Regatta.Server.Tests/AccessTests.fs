@@ -132,9 +132,11 @@ let private validity =
             [ ruleAt "a/" "bob" "t@draft" Right.Write, "valid: bob t@draft write with the prefix a/."
               rule "bob" "t*" (Right.Admin ||| Right.OfReleases), "valid: bob t* admin,release,hotfix,reject."
               rule "bob" "*" Right.Follow, "valid: "
-              rule "" "t" Right.Read, "who must be"
-              rule "group:" "t" Right.Read, "who must be"
-              rule "a\nb" "t" Right.Read, "who must be"
+              rule "" "t" Right.Read, "must name an identity"
+              rule "oidc:*" "t" Right.Read, "wildcards"
+              rule "group:oidc:ops" "*" Right.Promote, "rights of sites"
+              rule "group:" "t" Right.Read, "must name an identity"
+              rule "a\nb" "t" Right.Read, "must name an identity"
               rule "bob" "t?" Right.Read, "tables must be"
               rule "bob" "t" Right.None, "must allow"
               rule "bob" "t@canary" Right.Read, "cannot name a ring"
@@ -191,4 +193,5 @@ let private reservedNames =
         Expect.equal (List.map isAccepted [ "CN=bob, O=ops"; "CN=oidc:bob"; "CN=bob, O=oidc:ops" ]) [ true; false; false ] "accepted"
     }
 
-let tests = testList "access" [ reservedNames; decisions; strangers; lockOut; advice; placements; limits; commands; validity; prefixes ]
+let tests =
+    testList "access" [ reservedNames; decisions; strangers; lockOut; advice; placements; limits; commands; validity; prefixes ]

@@ -77,7 +77,8 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
     /// </summary>
     public Caller AdmitSignedIn(Caller user)
     {
-        if (!user.IsKnown || Rules.Any(rule => (rule.Rights & ~AccessRights.OfSites) != 0 && rule.Concerns(user)))
+        // Without rules everybody has access, and the user needs an identity to add or restore the first rules.
+        if (!user.IsKnown || IsOpen || Rules.Any(rule => (rule.Rights & ~AccessRights.OfSites) != 0 && rule.Concerns(user)))
             return user;
         const int MostShown = 10;
         string groups = string.Join(", ", user.Groups.Take(MostShown).Select(static group => AccessRule.GroupPrefix + group));

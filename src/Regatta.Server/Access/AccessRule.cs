@@ -56,7 +56,13 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
     public string? Problem()
     {
         if (Who.Length == 0 || Who == GroupPrefix || Who.Any(char.IsControl))
-            return "who must be the name of an identity, group:NAME, or * for everybody";
+            return "a rule must name an identity, group:NAME, or * for everybody";
+        bool isForSignIn = Who.StartsWith(Caller.IssuerPrefix, StringComparison.Ordinal)
+            || Who.StartsWith(GroupPrefix + Caller.IssuerPrefix, StringComparison.Ordinal);
+        if (isForSignIn && Who.EndsWith('*'))
+            return "names of users and groups cannot have wildcards: name one user or group";
+        if (isForSignIn && (Rights & AccessRights.OfSites) != 0)
+            return "follow, forward and promote are rights of sites, and cannot be granted to users who sign in";
         string table = StagedName.TableOf(Tables);
         if (StagedName.IsRing(Tables))
             return "a rule cannot name a ring: name its table, which covers all rings and the draft";

@@ -49,7 +49,7 @@ internal sealed class QuotaAdmin(
             throw Negative.ToException();
         if (rate.Who.Length is 0 or > LongestName || rate.Who.Any(char.IsControl)
             || rate.Who.StartsWith(AccessRule.GroupPrefix, StringComparison.Ordinal))
-            throw ServerError.Invalid("who must be the name of an identity, or * for the default rate").ToException();
+            throw ServerError.Invalid("a write rate applies to one identity, not to a group; give its name, or * for all").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         return await ChangeAsync(QuotaRecords.Change(rate), deadline);
     }
