@@ -88,7 +88,11 @@ let private separate =
             let! _ = user["deploy"].Start false
             let! status = user["oncall"].Hotfix("kill/mine", "1")
             let steps = [ for entry in Seq.tail status.Log -> entry.Author, entry.Message ]
-            Expect.equal steps [ "deploy", "for a reason"; "oncall", "for a reason" ] "the log at the leader site"
+            let hidden = "(hidden: requires the right to read the whole table)"
+            Expect.equal steps [ "deploy", hidden; "oncall", "for a reason" ] "the log for a caller who reads only a prefix"
+            Expect.equal (Seq.last status.Releases).Message hidden "the message of somebody else's release"
+            let! full = user["root"].Abort()
+            Expect.equal full.Log[1].Message "for a reason" "the log for a caller who reads the whole table"
         })
 
 let private secrets =

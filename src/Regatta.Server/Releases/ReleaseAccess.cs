@@ -66,11 +66,16 @@ internal sealed class ReleaseAccess(Authorizer access)
             texts.Add(Hidden);
         }
 
-        // Rejection reasons can quote values. Hide them in the evidence, and in the log entries of automatic steps, which repeat them.
+        // An application's reason for rejecting a release can quote a value.
         foreach (Evidence evidence in shown.Judgement?.Evidence.Where(static one => one.Kind == Evidence.Types.Kind.Applications) ?? [])
             evidence.Detail = Hidden;
-        foreach (ReleaseEvent entry in shown.Log.Where(static one => one is { HasAuthor: false, Message.Length: > 0 }))
+        // A message can describe any key of the table, so callers see only their own.
+        string caller = NameOf(call);
+        bool IsOwn(string author) => author.Length > 0 && author == caller;
+        foreach (ReleaseEvent entry in shown.Log.Where(one => one.Message.Length > 0 && !IsOwn(one.Author)))
             entry.Message = Hidden;
+        foreach (Release release in shown.Releases.Where(one => one.Message.Length > 0 && !IsOwn(one.Author)))
+            release.Message = Hidden;
         return shown;
     }
 }
