@@ -147,4 +147,11 @@ let private spared =
         shell.Fails(ExitCode.Usage, "export --dir ~/out --prune -y", "matches an ignore rule, and is in the way")
         Expect.equal (shell.Files "out") files "the files")
 
-let all = testList "regatta diff and export" [ paths; roundTrip; exportAgain; spared; text; revisions ]
+let private leased =
+    oneSite "export leaves out leased keys with a warning, and import refuses to start past the end of the file" (fun shell ->
+        List.iter shell.Do [ "kv put a 1"; "kv put lock theirs --ttl 1h" ]
+        shell.Write [ "keys.jsonl", "" ]
+        Expect.stringContains (shell.Run "export ~/keys.jsonl").Errors "ignoring 1 key with a lease" "the warning"
+        shell.Fails(ExitCode.Usage, "import ~/keys.jsonl --from-line 2", "the input ends at line 1"))
+
+let all = testList "regatta diff and export" [ paths; roundTrip; exportAgain; spared; leased; text; revisions ]

@@ -34,7 +34,7 @@ let private errors =
 
                   Expect.equal
                       table.Errors
-                      "regatta: table not found\n  see `regatta table list`, or create a table with `regatta table create NAME` and select it with -t\n"
+                      "regatta: table not found\n  see `regatta table list`, or create a table with `regatta table create NAME`; commands on keys select it with -t\n"
                       "no such table"
 
                   site.State.Fault <- fun _ _ -> refuseWith StatusCode.FailedPrecondition "key length exceeded max allowed value"

@@ -39,7 +39,7 @@ let private following =
             let before = [ "-|lease expired|1|delete b"; "-|-|1|put b"; "-|first|1|put a" ]
             do! expectLog edge "default --limit 2" "for older revisions, add --to-revision 1" before[..1]
             do! runAll edge.Run [ "site promote --force --yes"; "kv put c 1" ]
-            let jump = "-|the leader site is edge from here on; revisions jump from 3 after a restore or a forced promotion|0|-"
+            let jump = "-|the leader site is edge from here on; revisions jump from 3 (restore, forced promotion or release remove)|0|-"
             do! expectLog edge "default" "" ("-|-|1|put c" :: jump :: before)
             do! expectLog edge "default --to-revision 1000" "" before
             do! expectLog edge "default --prefix a" "" [ jump; before[2] ]
@@ -88,7 +88,7 @@ let private bounded =
             do! runAll node.Run [ "table purge default --through 2 --yes"; $"backup create {backup}"; "kv put lost 1" ]
             do! node.Run $"backup restore {backup} --replace --yes" |> succeeds
             let ending = "the log ends here: this node's changelog has no revisions before 3"
-            let expected = [ "-|revisions jump from 3 after a restore or a forced promotion|0|-"; "-|-|1|put kept" ]
+            let expected = [ "-|revisions jump from 3 (restore, forced promotion or release remove)|0|-"; "-|-|1|put kept" ]
             do! expectLog node "default" ending expected
 
             let large = V1.PutRequest(Table = bytes "default", Key = bytes "large", Value = bytes (String('x', 1_000_000)))

@@ -100,6 +100,8 @@ let private undo =
             for table in [ "default"; "default@draft"; "default@world" ] do
                 let! deletion = node.Run $"table delete {table} --yes"
                 Expect.stringContains deletion.Errors "run `regatta release remove default` first" table
+                let! dryRun = node.Run $"table delete {table} --dry-run"
+                Expect.stringContains dryRun.Errors "uses staged releases" $"a dry run for {table}"
 
             do! node.Complete()
             do! node.Init(planOf [ "early", [ "lab" ]; "world", [] ])

@@ -32,6 +32,9 @@ internal sealed class RecordReader(Stream input, long fromLine, bool skipMalform
     /// <summary>The first malformed line, or the first 100 if malformed lines are skipped.</summary>
     public IReadOnlyList<LineError> Errors => _errors;
 
+    /// <summary>The number of lines read so far, including skipped ones.</summary>
+    public long Lines => _line;
+
     public long Malformed { get; private set; }
 
     /// <summary>Yields records until the input ends. Stops at the first malformed line, unless <c>skipMalformed</c> is set.</summary>

@@ -11,6 +11,9 @@ namespace Regatta.Cli.Commands;
 /// <param name="IsDenied">True if the caller has no permission to read the keys.</param>
 internal sealed record KeyCount(string Text, bool IsDenied)
 {
+    /// <summary>Whether the keys could be counted.</summary>
+    public bool IsKnown { get; private init; }
+
     /// <summary>
     /// Counts the keys. A failed read yields "unknown" instead of an error, so that a damaged table can still be replaced and a write-only
     /// client can still delete.
@@ -29,7 +32,7 @@ internal sealed record KeyCount(string Text, bool IsDenied)
         try
         {
             RangeResponse reply = await run.Client.Kv.RangeAsync(request, token);
-            return new($"{Of(reply.Count)} at revision {reply.Header.Revision}", IsDenied: false);
+            return new($"{Of(reply.Count)} at revision {reply.Header.Revision}", IsDenied: false) { IsKnown = true };
         }
         catch (RegattaException e) when (e.Status != StatusCode.NotFound)
         {

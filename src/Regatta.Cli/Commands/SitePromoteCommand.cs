@@ -79,6 +79,12 @@ internal static class SitePromoteCommand
             PromoteResponse reply = await PromoteAsync(client, request, token);
             await run.PrintRowsAsync(
                 Columns, reply.Tables.Select(static object?[] (table) => [table.Name, table.Revision, table.FormerLeaderRevision]));
+            if (request.Force)
+            {
+                await run.Context.Error.WriteLineAsync(
+                    "the former leader site's revisions are the last known ones; any writes that it accepted after them are lost");
+            }
+
             await run.Context.Error.WriteLineAsync($"{site} is now the leader site");
             WarnOfUnconfirmed(run, reply.UnconfirmedAddresses);
             PromotedTable[] lacking = [.. reply.Tables.Where(static table => table.Revision < table.FormerLeaderRevision)];

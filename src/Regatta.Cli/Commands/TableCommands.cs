@@ -41,6 +41,14 @@ internal static class TableCommands
             string table = run.Get(name);
             string? id = await FindIdAsync();
             KeyCount keys = await KeyCount.ReadAsync(run, table, KeySelection.All, token);
+            // The server refuses to delete a staged table unless it is damaged, so a dry run must not promise the deletion.
+            string staged = table.Split('@')[0];
+            if (confirmation.IsDryRun(run) && keys.IsKnown && await run.IsStagedAsync(staged, token))
+            {
+                throw new CommandException(
+                    ExitCode.Failed, $"table '{staged}' uses staged releases", $"run `regatta release remove {staged}` first");
+            }
+
             string[] plan = [$"delete table {table}, which has {keys}, at every site", "only a backup can bring it back"];
             if (!await confirmation.ConfirmAsync(run, plan, table, token))
                 return;

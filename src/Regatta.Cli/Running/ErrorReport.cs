@@ -62,7 +62,7 @@ internal static class ErrorReport
     private static string HintOf(RegattaException e) => e switch
     {
         { Reason: ErrorReasons.TableNotFound } =>
-            "see `regatta table list`, or create a table with `regatta table create NAME` and select it with -t",
+            "see `regatta table list`, or create a table with `regatta table create NAME`; commands on keys select it with -t",
         _ when NoNodeAnswers(e) => "start a node with `regatta dev`, or use --endpoints with the address of a running one",
         { Kind: FailureKind.Unreachable, Status: StatusCode.Unavailable } => "try again, or run `regatta status` to see what is wrong",
         { Kind: FailureKind.TimedOut } => "allow more time with --timeout, or try again",

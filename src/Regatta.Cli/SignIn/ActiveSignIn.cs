@@ -47,6 +47,10 @@ internal sealed class ActiveSignIn : IAsyncDisposable
 
     private bool IsDue(SavedSignIn saved) => Now >= saved.RenewAt || Now >= saved.Expiry;
 
+    /// <summary>When to retry a failed renewal. The delay shrinks as the token's expiry approaches.</summary>
+    private DateTimeOffset NextAttempt(SavedSignIn saved) =>
+        Now + ((saved.Expiry - Now) / 2 is var half && half > TimeSpan.Zero && half < RetryDelay ? half : RetryDelay);
+
     private async Task KeepRenewingAsync(CancellationToken ending)
     {
         try
@@ -66,7 +70,7 @@ internal sealed class ActiveSignIn : IAsyncDisposable
 
     private async Task TryRenewAsync(CancellationToken cancellationToken)
     {
-        _saved = _saved with { RenewAt = Now + RetryDelay };
+        _saved = _saved with { RenewAt = NextAttempt(_saved) };
         try
         {
             await RenewAsync(cancellationToken);
@@ -91,7 +95,7 @@ internal sealed class ActiveSignIn : IAsyncDisposable
         {
             // Postpone the next renewal before contacting the issuer. Otherwise, if the issuer is down, every later command would wait for
             // it too.
-            all[index] = due with { RenewAt = Now + RetryDelay };
+            all[index] = due with { RenewAt = NextAttempt(due) };
             file.Write(all);
             using IssuerClient issuer = IssuerClient.Create();
             // This request must not be cancelled, because its reply may contain the only valid refresh token.

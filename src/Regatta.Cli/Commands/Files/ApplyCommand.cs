@@ -70,7 +70,7 @@ internal static class ApplyCommand
                 bool hasChanges = plan.Changes.Length > 0;
                 // The server rejects direct writes to a staged table, but an empty plan sends no write, so check here. Reporting "no
                 // changes" would be misleading, because the plan saw only the version released to this site.
-                if (!hasChanges && run.Table == staged.Name && await staged.IsStagedAsync(token))
+                if (!hasChanges && run.Table == staged.Name && await run.IsStagedAsync(run.Table, token))
                     throw new CommandException(
                         ExitCode.Failed,
                         $"table {run.Table} is staged: the files match the version released to this site, but other sites may have a "

@@ -18,12 +18,12 @@ internal static class ExportCommand
             Arity = ArgumentArity.ZeroOrOne,
         };
         ValueOption<string?> directory = new("--dir", "DIR",
-            "Write one file per key instead, for `regatta apply`. Ignores keys with a lease. Asks for confirmation before it overwrites "
-                + "or deletes a file.");
+            "Write one file per key instead, for `regatta apply`. Asks for confirmation before it overwrites or deletes a file.");
         Flag prune = new("--prune", "With --dir: also delete the files that have no key. Ignored files, such as .git, are kept.");
         Flag escaped = BytesArgument.MakeEscapedOption();
         Command command = new("export",
-            "Write the keys and values of one revision as JSON lines, which `regatta import` reads. Identical tables give identical files.")
+            "Write the keys and values of one revision as JSON lines, which `regatta import` reads. Identical tables give identical files. "
+                + "Ignores keys with a lease.")
         {
             file, directory, prune, escaped,
         };

@@ -16,6 +16,8 @@ internal static class RecordExport
     {
         Dump dump = new(run.Client, request);
         await (path == "-" ? dump.WriteAsync(run.Context.Output, token) : ToFileAsync(dump, path, run.Context, token));
+        if (dump.Leased > 0)
+            run.Warn($"ignoring {KeyCount.Of(dump.Leased)} with a lease");
         await run.Context.Error.WriteLineAsync(string.Create(CultureInfo.InvariantCulture,
             $"exported {dump.Records} records of table {run.Table} at revision {dump.Revision}"));
     }
@@ -38,6 +40,9 @@ internal static class RecordExport
 
         public long Records => Interlocked.Read(ref _records);
 
+        /// <summary>The number of keys that were skipped because they have a lease. Once imported, they would never expire.</summary>
+        public long Leased { get; private set; }
+
         public ulong Revision { get; private set; }
 
         public async Task WriteAsync(Stream target, CancellationToken token)
@@ -46,7 +51,8 @@ internal static class RecordExport
             await foreach (RangeResponse page in client.Kv.IterateAsync(request, token))
             {
                 Revision = page.Header?.Revision ?? 0;
-                foreach (KeyValue pair in page.Kvs)
+                Leased += page.Kvs.Count(static pair => pair.Lease != 0);
+                foreach (KeyValue pair in page.Kvs.Where(static pair => pair.Lease == 0))
                 {
                     KeyValueJson.Write(output, pair, withValue: true, withRevisions: false);
                     output.WriteRaw("\n"u8, newLine: false);

@@ -47,20 +47,6 @@ internal sealed class StagedTable(Invocation run, string name)
     public Task<ReleaseStatus> StatusAsync(CancellationToken token) =>
         run.Client.Releases.StatusAsync(new ReleaseStatusRequest { Table = name }, token);
 
-    /// <summary>Whether the table uses staged releases. Also false if the caller has no permission to find out.</summary>
-    public async Task<bool> IsStagedAsync(CancellationToken token)
-    {
-        try
-        {
-            await StatusAsync(token);
-            return true;
-        }
-        catch (RegattaException e) when (e.Kind == FailureKind.Refused)
-        {
-            return false;
-        }
-    }
-
     /// <exception cref="CommandException">A release is in progress.</exception>
     public async Task<ReleaseStatus> RequireIdleAsync(CancellationToken token)
     {

@@ -78,7 +78,10 @@ internal sealed class LogPages(TableCatalogue catalogue, ReadScheduler scheduler
     private TableLogEntry Entry(RevisionSummary found, IReadOnlyList<RevisionTime> times) => new()
     {
         Revision = (ulong)found.Revision,
-        TimeMs = found.Origin?.Time ?? RevisionTimes.TimeOf(found.Revision, times, oldest: 0)?.ToUnixTimeMilliseconds() ?? 0,
+        // Do not estimate the time of a restore or promotion: nodes often restart around one, which makes the estimate far too late.
+        TimeMs = found.Origin?.Time ?? (Explain(found).Any()
+            ? 0
+            : RevisionTimes.TimeOf(found.Revision, times, oldest: 0)?.ToUnixTimeMilliseconds() ?? 0),
         Author = found.Origin?.Author ?? "",
         Message = found.Origin?.Message ?? string.Join("; ", Explain(found)),
         Keys = { found.Keys.Select(static one => new ChangedKey { Key = ByteString.CopyFrom(one.Key.Span), IsDeleted = one.IsDeleted }) },
@@ -90,6 +93,10 @@ internal sealed class LogPages(TableCatalogue catalogue, ReadScheduler scheduler
         if (found.Epoch.Number > 0)
             yield return $"the leader site is {catalogue.NameOf(found.Epoch.Site)} from here on";
         if (found.BreakAfter is { } previous)
-            yield return previous == 0 ? "the table begins here" : $"revisions jump from {previous} after a restore or a forced promotion";
+        {
+            yield return previous == 0
+                ? "the table begins here"
+                : $"revisions jump from {previous} (restore, forced promotion or release remove)";
+        }
     }
 }
