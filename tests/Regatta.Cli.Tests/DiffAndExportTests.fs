@@ -62,7 +62,7 @@ let private roundTrip =
         Expect.equal (shell.Files "up/up/synced") (shell.Files "up/up/exported") "the synced files"
         Expect.hasLength (shell.Files "up/up/exported") hostileNames.Length "one file per key"
         Expect.hasLength (shell.Files "up") (2 * hostileNames.Length) "no file elsewhere"
-        Expect.stringContains (shell.Output(1, "diff --to-table copy -o jsonl")) """{"change":"delete","key":"\\xff"}""" "JSON"
+        Expect.stringContains (shell.Output(1, "diff --to-table copy -o jsonl")) """{"change":"delete","key_b64":"/w=="}""" "JSON"
         shell.Do "apply ~/up/up/exported -t copy -y --no-validate"
         Expect.equal (shell.Output(0, "export -t copy")) (shell.Output(0, "export")) "the copy"
 

@@ -207,6 +207,36 @@ let private surplusOfRestored =
                     })
         })
 
+let private surplusOfPurged =
+    drill "surplus writes keep their bytes, and those of purged revisions are listed with a warning" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! follower = fleet.Follower leader
+            let! shared = leader.Put("shared", "kept")
+            do! follower.Reaches shared
+            do! follower.Stop()
+            do! runAll leader.Run [ @"kv put \xfe \xff --escaped"; "kv put password secret"; "kv del password"; "kv put later 1" ]
+            let! _ = leader.Run $"table purge default --through {shared + 3L} --yes --wait-timeout 1ms"
+
+            do!
+                until "the history is purged" (fun () ->
+                    task {
+                        let! history = leader.Run "kv history password"
+                        return not (history.Output.Contains "secret")
+                    })
+
+            do! leader.Stop()
+            follower.Launch()
+            do! untilPrints "kept" (fun () -> follower.Run "kv get shared")
+            do! promoteByForce follower ""
+            leader.Launch()
+            do! untilPrints "later" (fun () -> leader.Run "site surplus")
+            let! surplus = leader.Run "site surplus -o jsonl"
+            Expect.stringContains surplus.Output "\"key_b64\":\"/g==\",\"change\":\"put\",\"value_b64\":\"/w==\"" "the purged revision"
+            Expect.isFalse (surplus.Output.Contains "secret" || surplus.Output.Contains "shared") surplus.Output
+            Expect.stringContains surplus.Errors "table default: the list may be incomplete" "the warning"
+        })
+
 let private library =
     simulated "the client library starts a new session after a history break, and tells the application" (fun fleet ->
         task {
@@ -509,5 +539,6 @@ let tests =
           Tier.medium recoveredUnnoticed
           Tier.medium unsetClock
           forcedPromotion
+          surplusOfPurged
           Tier.medium surplusOfRestored
           yield! List.map Tier.medium [ restore; library; twoLeaders; restoredUnnoticed; copied; waiter; fencing; planned ] ]

@@ -90,8 +90,12 @@ internal sealed class SiteService(
     public override async Task Surplus(
         SurplusRequest request, IServerStreamWriter<SurplusResponse> responseStream, ServerCallContext context)
     {
-        await foreach ((string table, WatchEvent[] writes) in maintenance.SurplusAsync(GrpcCall.Of(context), request.Table))
-            await responseStream.WriteAsync(new() { Writes = { writes.Select(write => Write(table, write)) } }, context.CancellationToken);
+        await foreach (var (table, writes, isIncomplete) in maintenance.SurplusAsync(GrpcCall.Of(context), request.Table))
+        {
+            SurplusResponse page = new() { IncompleteTable = isIncomplete ? table : "" };
+            page.Writes.AddRange(writes.Select(write => Write(table, write)));
+            await responseStream.WriteAsync(page, context.CancellationToken);
+        }
     }
 
     private static SurplusWrite Write(string table, WatchEvent write)

@@ -102,7 +102,7 @@ internal static class AccessCommands
         {
             ListAccessResponse reply = await run.Client.Access.ListAsync(token);
             await run.PrintRowsAsync(["who", "tables", "prefix", "rights"], reply.Rules.Select(
-                static rule => (object[])[rule.Who, rule.Tables, rule.Prefix.ToStringUtf8(), Rights(rule)]));
+                static rule => (object[])[rule.Who, rule.Tables, rule.Prefix, Rights(rule)]));
         });
     }
 

@@ -30,15 +30,26 @@ internal static class SiteSurplusCommand
         {
             OutputFormat format = run.Format(OutputFormat.Table);
             List<object?[]> rows = [];
+            SortedSet<string> incomplete = new(StringComparer.Ordinal);
             await foreach (SurplusResponse page in run.Client.Site.SurplusAsync(run.Get(table), token))
+            {
                 rows.AddRange(page.Writes.Select(write => Row(write, format)));
+                if (page.IncompleteTable.Length > 0)
+                    incomplete.Add(page.IncompleteTable);
+            }
+
             await run.PrintRowsAsync(Columns, rows);
+            foreach (string name in incomplete)
+            {
+                run.Warn($"table {name}: the list may be incomplete, because the oldest discarded revisions were compacted or purged",
+                    "their deletions and overwritten values are missing; the last value of every remaining key is listed");
+            }
         });
     }
 
     private static object?[] Row(SurplusWrite write, OutputFormat format) =>
     [
-        write.Table, write.Revision, write.Key.ToStringUtf8(), write.HasValue ? "put" : "delete",
-        write.HasValue ? Records.ValueText(write.Value, format) : null,
+        write.Table, write.Revision, write.Key, write.HasValue ? "put" : "delete",
+        write.HasValue ? Records.ValueCell(write.Value, format) : null,
     ];
 }

@@ -112,7 +112,7 @@ internal static class TableRevertCommand
         OutputFormat format = run.Format(OutputFormat.Table);
         return run.PrintRowsAsync(["key", "now", "then"], differences.Select(one => (object?[])
         [
-            (one.Now ?? one.Then).Key.ToStringUtf8(), Records.ValueText(one.Now?.Value, format), Records.ValueText(one.Then?.Value, format),
+            (one.Now ?? one.Then).Key, Records.ValueCell(one.Now?.Value, format), Records.ValueCell(one.Then?.Value, format),
         ]));
     }
 }

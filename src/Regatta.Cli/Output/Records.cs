@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Globalization;
 using System.Text;
 using System.Text.Encodings.Web;
@@ -63,11 +64,15 @@ internal static class Records
         }
     }
 
-    /// <summary>Formats a key's value for an output row. Long values are truncated in the table format.</summary>
-    public static string? ValueText(ByteString? value, OutputFormat format)
+    /// <summary>Returns the cell for a key's value. Long values are truncated in the table format.</summary>
+    public static ByteString? ValueCell(ByteString? value, OutputFormat format)
     {
-        string? text = value?.ToStringUtf8();
-        return format == OutputFormat.Table && text?.Length > ShownValue ? text[..ShownValue] + "..." : text;
+        if (format != OutputFormat.Table || value is not { Length: > ShownValue })
+            return value;
+        ReadOnlySpan<byte> shown = value.Span[..ShownValue];
+        if (Rune.DecodeLastFromUtf8(shown, out _, out int partial) == OperationStatus.NeedMoreData)
+            shown = shown[..^partial];
+        return ByteString.CopyFrom((ReadOnlySpan<byte>)[.. shown, .. "..."u8]);
     }
 
     public static string TimeText(DateTimeOffset time) =>
@@ -85,6 +90,12 @@ internal static class Records
         writer.WriteStartObject();
         foreach ((string name, object? value) in fields)
         {
+            if (value is ByteString bytes && !Utf8.IsValid(bytes.Span))
+            {
+                writer.WriteBase64String(name + "_b64", bytes.Span);
+                continue;
+            }
+
             writer.WritePropertyName(name);
             WriteValue(writer, value);
         }

@@ -10,6 +10,35 @@ public static class SurplusChanges
 {
     private const int PageBytes = 256 << 10;
 
+    /// <summary>Returns the first revision, from <paramref name="first"/> on, that has not been compacted out of the changelog.</summary>
+    public static long FirstKept(ITableReader table, long first)
+    {
+        ArgumentNullException.ThrowIfNull(table);
+        return table.OpenChanges(first, ChangeParts.RemovedKeys).Read(PageBytes) is ChangelogRead.Compacted gone ? gone.Oldest : first;
+    }
+
+    /// <summary>
+    /// Reads the keys whose latest put lies in an inclusive range of revisions, in key order. These puts are all that is left of revisions
+    /// that have been compacted.
+    /// </summary>
+    public static IEnumerable<WatchEvent> ReadLiveKeys(ITableReader table, long first, long last)
+    {
+        ArgumentNullException.ThrowIfNull(table);
+        if (last < first)
+            yield break;
+        using ITableView view = table.OpenView();
+        using ITableCursor keys = view.Scan(KeyRange.From(default));
+        while (keys.MoveNext())
+        {
+            (long created, long modified, long version) = keys.Header;
+            if (modified >= first && modified <= last)
+            {
+                WatchedRevision revision = new(modified, Before: null, Chain: default);
+                yield return new WatchEvent(revision, Position: 0, keys.Key.ToArray(), keys.Value.ToArray(), created, version, Replaced: 0);
+            }
+        }
+    }
+
     /// <summary>Reads the changes in an inclusive range of revisions. Skips revisions that were compacted.</summary>
     public static IEnumerable<WatchEvent> Read(ITableReader table, long first, long last)
     {

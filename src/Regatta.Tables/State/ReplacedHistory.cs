@@ -76,7 +76,17 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
         bool isProven = former.ReadChain(same).Found && next.ReadChain(same).Found;
         return isProven && same == last
             ? null
-            : new ReplacedHistory(table, isProven ? same + 1 : former.ReadChain(last).Oldest, last, 0, now) { Epoch = next.Epoch.Number };
+            : new ReplacedHistory(table, isProven ? same + 1 : FirstInDoubt(former, next), last, 0, now) { Epoch = next.Epoch.Number };
+    }
+
+    /// <summary>Estimates the first lost revision if the changelogs no longer reach back to where the two copies diverged.</summary>
+    private static long FirstInDoubt(ITableReader former, ITableReader next)
+    {
+        long oldest = former.ReadChain(former.Revision).Oldest;
+        if (next.Break == former.Break)
+            return oldest;
+        // A table remembers where only its latest history break began. After several breaks, any revision might have been lost.
+        return next.Break.Earlier == former.Break.Revision ? Math.Min(oldest, next.Break.Previous + 1) : 1;
     }
 
     /// <summary>

@@ -42,7 +42,7 @@ internal static class KvHistoryCommand
         change.TimeMs > 0 ? Records.TimeText(DateTimeOffset.FromUnixTimeMilliseconds(change.TimeMs)) : null,
         change.Author.Length > 0 ? change.Author : null,
         change.Kv is null ? "delete" : "put",
-        Records.ValueText(change.Kv?.Value, format),
+        Records.ValueCell(change.Kv?.Value, format),
         change.Message.Length > 0 ? change.Message : null,
     ];
 }

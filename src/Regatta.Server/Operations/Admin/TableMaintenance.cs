@@ -171,12 +171,14 @@ internal sealed class TableMaintenance(
 
     /// <summary>Returns, in pages, the writes that this node discarded because the newly promoted leader site did not have them.</summary>
     /// <param name="name">The table's name, or empty for all tables.</param>
-    public async IAsyncEnumerable<(string Table, WatchEvent[] Writes)> SurplusAsync(Call call, string name)
+    /// <returns>A page has <c>IsIncomplete</c> set if compaction has removed some of its table's discarded changes.</returns>
+    public async IAsyncEnumerable<(string Table, WatchEvent[] Writes, bool IsIncomplete)> SurplusAsync(Call call, string name)
     {
         Action reauthorize = access.AuthorizeStream(call, RequiredAccess.ReadAll(name.Length > 0 ? name : AccessRule.AllTables));
         IEnumerable<ReplacedState> found = groups.Replaced
             .Where(static state => state.History.Epoch > 0)
-            .Where(state => name.Length == 0 || state.History.Table == name || state.GroupId == CatalogueKeys.CatalogueGroup)
+            .Where(state => name.Length == 0 || state.History.Table == name || StagedName.TableOf(state.History.Table) == name
+                || state.GroupId == CatalogueKeys.CatalogueGroup)
             .OrderBy(static state => state.History.Table, StringComparer.Ordinal)
             .ThenBy(static state => state.History.FirstRevision);
         await Turn.WaitAsync(call.Cancellation);
@@ -185,14 +187,17 @@ internal sealed class TableMaintenance(
             foreach (ReplacedState state in found)
             {
                 using IDisposable open = groups.OpenReplaced(state, out ITableReader table);
-                IEnumerable<WatchEvent> changes = SurplusChanges.Read(table, state.History.FirstRevision, state.History.LastRevision);
+                (long first, long last) = (state.History.FirstRevision, state.History.LastRevision);
+                long kept = SurplusChanges.FirstKept(table, first);
+                IEnumerable<WatchEvent> changes =
+                    SurplusChanges.ReadLiveKeys(table, first, kept - 1).Concat(SurplusChanges.Read(table, kept, last));
                 bool isCatalogue = state.GroupId == CatalogueKeys.CatalogueGroup;
                 if (isCatalogue)
                     changes = CatalogueSurplus.Describe(table, changes, name, access.Allows(call, RequiredAccess.SiteAdmin));
-                foreach (WatchEvent[] writes in changes.Chunk(WritesPerPage))
+                foreach (WatchEvent[] writes in changes.Chunk(WritesPerPage).DefaultIfEmpty([]))
                 {
                     reauthorize();
-                    yield return (isCatalogue ? LeaderSiteTables.Catalogue : state.History.Table, writes);
+                    yield return (isCatalogue ? LeaderSiteTables.Catalogue : state.History.Table, writes, kept > first);
                 }
             }
         }
