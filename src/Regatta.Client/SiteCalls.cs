@@ -19,7 +19,7 @@ public sealed class SiteCalls
     public Task<MoveLeaderResponse> MoveLeaderAsync(string table, ulong nodeId, CancellationToken token)
     {
         MoveLeaderRequest request = new() { Table = ByteString.CopyFromUtf8(table), NodeId = nodeId };
-        return _runner.ReadAsync((invoker, options) => new Site.SiteClient(invoker).MoveLeaderAsync(request, options), token);
+        return _runner.WriteAsync((invoker, options) => new Site.SiteClient(invoker).MoveLeaderAsync(request, options), token);
     }
 
     /// <summary>Gets a table's hashes from every node of the site.</summary>
@@ -37,7 +37,7 @@ public sealed class SiteCalls
     public Task<AdoptResponse> AdoptAsync(string table, CancellationToken token)
     {
         AdoptRequest request = new() { Table = ByteString.CopyFromUtf8(table), Wait = true };
-        return _runner.ReadAsync((invoker, options) => new Site.SiteClient(invoker).AdoptAsync(request, options), token);
+        return _runner.WriteAsync((invoker, options) => new Site.SiteClient(invoker).AdoptAsync(request, options), token);
     }
 
     /// <summary>Makes a follower site the leader site. Completes when it accepts writes to all tables.</summary>
@@ -57,7 +57,7 @@ public sealed class SiteCalls
     /// <summary>Adds a node to the site, changes a node's address, or removes a node.</summary>
     /// <param name="address">The HOST:PORT at which peers reach the node, or empty to remove the node.</param>
     public Task<ChangeNodeResponse> ChangeNodeAsync(ulong nodeId, string address, CancellationToken token) =>
-        _runner.ReadAsync(
+        _runner.WriteAsync(
             (invoker, options) => new Site.SiteClient(invoker).ChangeNodeAsync(new() { NodeId = nodeId, Address = address }, options),
             token);
 

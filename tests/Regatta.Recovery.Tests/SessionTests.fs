@@ -31,6 +31,14 @@ let private fails (reason: string) (running: Task<Outcome>) =
         Expect.notEqual outcome.Code 0 "the exit code"
     }
 
+let private deletions =
+    partitioned "the plan of a deletion does not count the keys of a site that is cut off" (fun _ _ follower ->
+        task {
+            for command in [ "table delete other"; "kv del --all -t other" ] do
+                let! plan = follower.Run $"{command} --dry-run"
+                Expect.stringContains (plan.Output + plan.Errors) "an unknown number of keys" command
+        })
+
 let private reverts =
     partitioned "a revert advances its session, and is refused if that has seen a lost write" (fun fleet leader follower ->
         task {
@@ -258,4 +266,4 @@ let private recreated =
             do! watching
         })
 
-let tests = testList "sessions" [ reverts; merged; lostTable; newTable; bothBounds; manyMerged; fenced; undone; recreated ]
+let tests = testList "sessions" [ deletions; reverts; merged; lostTable; newTable; bothBounds; manyMerged; fenced; undone; recreated ]

@@ -160,7 +160,8 @@ internal static class BackupRestoreCommand
             plan.Add($"first install the access rules and tokens of backup {rules.Id}: this site has no rules");
         foreach (Step step in steps)
             plan.Add(step.Replaces
-                ? $"replace table {step.Name}, which has {await KeyCount.ReadAsync(run, step.Name, KeySelection.All, token)}, "
+                ? $"replace table {step.Name}, which has "
+                    + $"{await KeyCount.ReadAsync(run, step.Name, KeySelection.All, Protocol.V1.Consistency.Site, token)}, "
                     + $"by the backup's revision {step.Table.Revision}, at every site"
                 : $"create table {step.Name} from the backup's revision {step.Table.Revision}");
         if (steps.Any(static step => step.Replaces))

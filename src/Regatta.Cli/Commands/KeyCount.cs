@@ -19,7 +19,8 @@ internal sealed record KeyCount(string Text, bool IsDenied)
     /// client can still delete.
     /// </summary>
     /// <exception cref="RegattaException">The table does not exist.</exception>
-    public static async Task<KeyCount> ReadAsync(Invocation run, string table, KeySelection keys, CancellationToken token)
+    public static async Task<KeyCount> ReadAsync(
+        Invocation run, string table, KeySelection keys, Consistency consistency, CancellationToken token)
     {
         RangeRequest request = new()
         {
@@ -28,6 +29,7 @@ internal sealed record KeyCount(string Text, bool IsDenied)
             RangeEnd = keys.RangeEnd,
             CountOnly = true,
             Linearizable = true,
+            Consistency = consistency,
         };
         try
         {

@@ -112,8 +112,8 @@ internal static class SitePromoteCommand
         }
         catch (RegattaException e) when (e.Kind is FailureKind.TimedOut or FailureKind.Unreachable)
         {
-            const string Hint = "the promotion may have begun, and writes wait until it ends: repeat the command, or see `regatta status`";
-            throw new RegattaException(e.Kind, e.Status, e.Message, Hint, e.InnerException);
+            throw new CommandException(ExitCode.OutcomeUnknown, e.Message,
+                "the promotion may have begun, and writes wait until it ends: repeat the command, or see `regatta status`");
         }
     }
 

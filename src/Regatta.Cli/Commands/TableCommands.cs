@@ -40,7 +40,7 @@ internal static class TableCommands
         {
             string table = run.Get(name);
             string? id = await FindIdAsync();
-            KeyCount keys = await KeyCount.ReadAsync(run, table, KeySelection.All, token);
+            KeyCount keys = await KeyCount.ReadAsync(run, table, KeySelection.All, Consistency.Global, token);
             // The server refuses to delete a staged table unless it is damaged, so a dry run must not promise the deletion.
             string staged = table.Split('@')[0];
             if (confirmation.IsDryRun(run) && keys.IsKnown && await run.IsStagedAsync(staged, token))
@@ -101,7 +101,7 @@ internal static class TableCommands
 
     private static async Task<string[]> AdoptPlanAsync(Invocation run, string table, CancellationToken token)
     {
-        KeyCount here = await KeyCount.ReadAsync(run, table, KeySelection.All, token);
+        KeyCount here = await KeyCount.ReadAsync(run, table, KeySelection.All, Consistency.Site, token);
         FollowedTable? followed = (await run.Client.Site.FollowingAsync(token)).Tables.FirstOrDefault(one => one.Name == table);
         string there = followed is { Following.LeaderRevision: > 0 and var revision } ? $", last seen at revision {revision}" : "";
         return

@@ -26,7 +26,7 @@ internal static class KvDelCommand
             KeySelection keys = selection.Select(run);
             await sites.CheckAsync(run, token);
             KeyCount? planned = !keys.RangeEnd.IsEmpty || confirmation.IsDryRun(run)
-                ? await KeyCount.ReadAsync(run, run.Table, keys, token)
+                ? await KeyCount.ReadAsync(run, run.Table, keys, Consistency.Global, token)
                 : null;
             if (planned is not null
                 && !await confirmation.ConfirmAsync(run, [$"delete from table {run.Table}: {planned}"], run.Table, token))
