@@ -36,7 +36,9 @@ type Witnesses(fleet: Fleet, oracle: Oracle) =
             fleet.World.Applied.Add(fun (struct (_, entry)) ->
                 epochs.TryAdd((entry.Table.Name, entry.Store.Applied.Revision), entry.Store.Applied.Epoch) |> ignore)
 
-            let! named = name 1
+            // A distant site can agree with the others some seconds before it has registered. The error then advises a second try.
+            let! first = name 1
+            let! named = if first.Errors.Contains "has not registered" then name 1 else Task.FromResult first
             if named.Code <> 0 then journal.Finds("witnesses", named.Errors)
             guarded <- Some { Began = history.Now; Ended = System.Int64.MaxValue }
         }

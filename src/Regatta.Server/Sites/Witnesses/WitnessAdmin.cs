@@ -149,7 +149,8 @@ internal sealed class WitnessAdmin(
         {
             throw Refusal(catalogue.AllSiteNodes().Any(node => node.Name == unfit)
                 ? $"site '{unfit}' cannot be a witness: that needs the right 'promote', and an address (replication.address)"
-                : $"there is no site '{unfit}': use a name from `regatta site list`, or the ID if the site has no name");
+                : $"there is no site '{unfit}', or it is new and has not registered its address yet: check its name or ID in "
+                    + "`regatta site list`, and try again");
         }
 
         if (!named.Any(node => node.Site == leadership.Site))
