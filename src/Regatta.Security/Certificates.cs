@@ -155,7 +155,8 @@ public sealed class Certificates
         chain.ChainPolicy.ExtraStore.AddRange(_own?.IntermediateCertificates.ToArray() ?? []);
         return _own is not null && chain.Build(_own.TargetCertificate)
             ? chain.ChainElements[^1].Certificate.RawData
-            : throw new CertificateException("its own certificate must be valid, and signed by a CA that it trusts for other sites");
+            : throw new CertificateException(
+                "this node's certificate must be valid, and signed by one of the CAs that it trusts for replication");
     }
 
     internal bool Trusts(byte[] authorityKey) => _authorityKeys?.Any(key => key.AsSpan().SequenceEqual(authorityKey)) ?? true;

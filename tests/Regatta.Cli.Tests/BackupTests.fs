@@ -62,7 +62,7 @@ let private roundTrip =
                 Expect.hasLength (listed.Split('\n', StringSplitOptions.RemoveEmptyEntries)) 4 "two tables in each of two backups"
 
                 let restore more = [ "backup"; "restore"; place; "--backup"; first ] @ more
-                do! refused regatta "table default exists, and nothing was changed" (restore [ "--tables"; "default" ])
+                do! refused regatta "table default, because it already exists" (restore [ "--tables"; "default" ])
                 do! refused regatta "has no table other" (restore [ "--tables"; "other" ])
                 let! _ = ok regatta (restore [ "--tables"; "default"; "--as"; "copy" ])
                 let! _ = ok regatta (restore [ "--tables"; "empty"; "--as"; "empty-too" ])

@@ -42,7 +42,7 @@ let private certificates =
                 let before = File.ReadAllText(path "alice.crt")
                 let! again = create [ "--clients"; "carol,alice" ]
                 Expect.equal again.Code ExitCode.Usage "alice has one"
-                Expect.stringContains again.Errors $"""{path "alice.crt"} exists, and nothing was created""" "the reason"
+                Expect.stringContains again.Errors $"""{path "alice.crt"} already exists, so no certificates were created""" "the reason"
                 Expect.equal (File.ReadAllText(path "alice.crt"), File.Exists(path "carol.crt")) (before, false) "what is there"
             }))
 

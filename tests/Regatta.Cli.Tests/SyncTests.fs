@@ -132,7 +132,7 @@ let private ownership =
             sync.Await "synced"
             shell.Fails(ExitCode.Failed, "sync ~/out", "only one `regatta sync`"))
 
-        shell.Fails(ExitCode.Usage, "sync ~/out --prefix typo/", "is synced from table default, not from typo/")
+        shell.Fails(ExitCode.Usage, "sync ~/out --prefix typo/", "was set up to sync from table default, not from typo/")
         shell.Write [ "out/notes", "mine"; "out/a", "edited" ]
         List.iter shell.Do [ "sync ~/out --once"; "kv put notes theirs"; "kv put a 2" ]
         shell.Fails(ExitCode.Failed, "sync ~/out --once", "notes was not created by sync")

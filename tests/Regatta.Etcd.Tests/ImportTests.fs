@@ -400,7 +400,7 @@ let private mistakes =
                     at ports (fun scene ->
                         put scene.Etcd "a" "first" |> ignore
                         put scene.Ours "own" "" |> ignore
-                        scene.Refuses("migrate start default --restart", "has keys, and nothing was changed")
+                        scene.Refuses("migrate start default --restart", "already has keys, so nothing was imported")
                         scene.Refuses("migrate finish default", "there is no import into table default")
                         put scene.Ours "own" "still writable" |> ignore
                         scene.Must "table delete default --yes" |> ignore

@@ -56,7 +56,7 @@ let private limited =
         task {
             let! home = fleet.Leader(named "home")
             do! runAll home.Run [ "table create eu-a"; "kv put secret 1"; "limit set site-tables eu-* eu-*,global-* --yes" ]
-            do! home.Run "limit set site-tables * eu-* --yes" |> refusedWith "matches the leader site"
+            do! home.Run "limit set site-tables * eu-* --yes" |> refusedWith "also apply to the leader site"
             let! edge = fleet.Follower(home, named "eu-1")
             do! edge.Run "kv put -t eu-a key value" |> succeeds
             let! listed = edge.Run "limit list site-tables" |> output

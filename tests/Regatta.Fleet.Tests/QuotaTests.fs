@@ -118,8 +118,8 @@ let private rates =
             let large = "kv put large " + String('v', 4000)
 
             do! run follower [ asApp large ]
-            do! refused leader (asApp "kv put k v") "'app' is above its write rate"
-            do! refused follower (asApp "lease grant 1h") "'app' is above its write rate"
+            do! refused leader (asApp "kv put k v") "'app' has exceeded its write rate"
+            do! refused follower (asApp "lease grant 1h") "'app' has exceeded its write rate"
             do! run follower [ asApp "kv del large"; asRoot large; asRoot large; large ]
             do! otherApisRefuse follower "etcdserver: too many requests" 429
 

@@ -50,7 +50,7 @@ let private calls =
                 let! _ = V1.KV.KVClient(port.Current.Invoker).PutAsync(V1.PutRequest(Table = bytes "default", Key = bytes "a"), circling)
                 failtest "a ninth relay has passed the call on"
             with :? RpcException as e ->
-                Expect.stringContains e.Status.Detail "has passed 8 relays" "the error"
+                Expect.stringContains e.Status.Detail "forwarded through 8 relays" "the error"
         })
 
 let private rights =

@@ -164,7 +164,7 @@ let private sessions =
           Plain
           "the session's token is full"
           StatusCode.FailedPrecondition
-          "the session has seen ... tables, and its token is full; start a new session, or use one session per task"
+          "the session has seen ... tables, and its token cannot track any more; start a new session, or use one session per task"
           (inSession [ "regatta-session", full ] read)
       row
           "any call of KV"

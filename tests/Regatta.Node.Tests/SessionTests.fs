@@ -295,7 +295,7 @@ let private sites =
 
                       Expect.equal
                           (status.StatusCode, status.Detail)
-                          (StatusCode.InvalidArgument, "regatta-forward must be true, or left out")
+                          (StatusCode.InvalidArgument, "the header regatta-forward must be true, or left out")
                           "bad input"
                   }))
 

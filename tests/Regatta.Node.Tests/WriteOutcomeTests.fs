@@ -130,7 +130,7 @@ let private severalSteps =
 
       for first, words, expected in
           [ GroupFailure.NoLeader, "could not be added to the catalogue", Some "not-applied"
-            GroupFailure.Unknown, "was restored is unknown", None ] do
+            GroupFailure.Unknown, "may or may not have been restored", None ] do
           Nodes.test $"of a restore depends on all attempts to name the table (the first: {first})" (fun () ->
               Nodes.using [] (fun node ->
                   task {

@@ -128,7 +128,7 @@ let private oversized =
             use body = new System.Net.Http.StringContent(string put, System.Text.Encoding.UTF8, "application/json")
             use! reply = http.PostAsync($"{node.Rest}/regatta.v1.KV/Put", body)
             let! text = reply.Content.ReadAsStringAsync()
-            Expect.stringContains text "the request has more than" "the refusal"
+            Expect.stringContains text "the request is larger than" "the refusal"
         })
 
 let tests = testList "keys" [ history; reverting; Tier.medium load; Tier.medium oversized ]

@@ -53,7 +53,7 @@ internal sealed class EtcdWatchClient(
 
     private ServerError TooLarge =>
         new(ErrorKind.ResourceExhausted,
-            $"one revision has more than {MostBytes >> 20} MiB of events; set fragment, unset prev_kv, "
+            $"one revision has more than {MostBytes >> 20} MiB of events; set the watch's fragment option, unset prev_kv, "
                 + "or start the watch at a later revision");
 
     private static readonly ByteString Zero = ByteString.CopyFrom(0);

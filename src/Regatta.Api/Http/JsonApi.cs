@@ -174,7 +174,7 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
             IMessage request = protocol.Parser.Parse(json.IsEmpty ? "{}" : WithExactIntegers(json.Span), type);
             return request.CalculateSize() <= maxRequestBytes
                 ? (T)request
-                : throw new ServerError(ErrorKind.RequestTooLarge, $"the request has more than {maxRequestBytes} bytes").ToRpcException();
+                : throw new ServerError(ErrorKind.RequestTooLarge, $"the request is larger than {maxRequestBytes} bytes").ToRpcException();
         }
         catch (Exception e) when (e is InvalidProtocolBufferException or InvalidJsonException or JsonException or FormatException)
         {

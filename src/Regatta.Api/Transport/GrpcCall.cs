@@ -73,7 +73,8 @@ internal sealed class GrpcCall : Call
     public override FollowedState? FollowedState => SiteMetadata.ReadState(Headers);
 
     public override bool AllowsForwarding => Headers.TryGetValue(SiteMetadata.Forward, out StringValues value)
-        && (value is ["true"] ? true : throw ServerError.Invalid($"{SiteMetadata.Forward} must be true, or left out").ToException());
+        && (value is ["true"] ? true : throw ServerError.Invalid($"the header {SiteMetadata.Forward} must be true, "
+            + "or left out").ToException());
 
     public override string Message => Validation.Message(Uri.UnescapeDataString(Headers[SiteMetadata.Message].ToString()));
 

@@ -66,7 +66,8 @@ internal static class SiteMetadata
     public static IEnumerable<Caller> ReadSites(IHeaderDictionary headers) => ReadText(headers, SitesName) switch
     {
         null => [],
-        { Length: > MostSitesLength } => throw ServerError.Invalid($"{SitesName} is too long").ToException(),
+        { Length: > MostSitesLength } => throw ServerError.Invalid(
+            $"the header {SitesName}, which lists the sites that forwarded this call, is too long").ToException(),
         var text => text.Split('\n').SkipLast(1).Select(Parse),
     };
 

@@ -13,7 +13,8 @@ namespace Regatta.Api.V1;
 internal sealed class MaintenanceService(TableFeeds feeds, TableRestores restores, OpenStreams streams, TimeProvider time)
     : Maintenance.MaintenanceBase
 {
-    private static readonly ServerError InfoFirst = ServerError.Invalid("the first message must contain info, and each later one a chunk");
+    private static readonly ServerError InfoFirst = ServerError.Invalid(
+        "the first message of a restore must set the field info, and each later one the field chunk");
 
     public override Task Backup(BackupRequest request, IServerStreamWriter<SnapshotChunk> responseStream, ServerCallContext context)
     {

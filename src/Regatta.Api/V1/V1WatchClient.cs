@@ -27,7 +27,8 @@ internal sealed class V1WatchClient(IAsyncStreamReader<WatchRequest> requests, I
             { Create: { } create } => Command(create),
             { HasCancel: true } cancel => new WatchCommand.Cancel(cancel.Cancel),
             { HasProgress: true } progress => new WatchCommand.Progress(progress.Progress),
-            _ => throw ServerError.Invalid("a message of the stream must hold create, cancel or progress").ToException(),
+            _ => throw ServerError.Invalid(
+                "each message on a watch stream must set one of the fields create, cancel and progress").ToException(),
         };
 
     public Task SendAsync(WatchMessage message, CancellationToken cancellationToken) =>

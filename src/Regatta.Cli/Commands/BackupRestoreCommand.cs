@@ -51,7 +51,8 @@ internal static class BackupRestoreCommand
                 .. chosen.Select(table => new Step(table, run.Get(name) ?? table.Name, present.Contains(run.Get(name) ?? table.Name))),
             ];
             if (!run.Get(replace) && steps.FirstOrDefault(static step => step.Replaces) is { } taken)
-                throw new CommandException(ExitCode.Failed, $"table {taken.Name} exists, and nothing was changed",
+                throw new CommandException(
+                    ExitCode.Failed, $"cannot restore table {taken.Name}, because it already exists; nothing was changed",
                     "restore under another name with --as, or replace it with --replace");
             await CheckAsync(run, backups, steps.Where(step => step.Replaces && HasDraftOrRing(present, step.Name)), token);
             // Always use the newest access rules. An older backup may contain rights and tokens that have since been revoked.

@@ -93,7 +93,7 @@ internal static class CertsCommand
                 throw CommandException.Usage($"\"{name}\" is not a valid file name for a certificate");
             if (Files(root, name).FirstOrDefault(File.Exists) is { } existing)
                 throw CommandException.Usage(
-                    $"{existing} exists, and nothing was created", "remove the old files first, or use a different --dir");
+                    $"{existing} already exists, so no certificates were created", "remove the old files first, or use a different --dir");
         }
     }
 

@@ -54,7 +54,8 @@ internal static class ContextCommands
             string wanted = parsed.GetValue(name)!;
             saved.Find(wanted, context.Environment);
             if (!saved.All.Remove(wanted))
-                throw CommandException.Usage($"{wanted} is not a saved context", "`regatta context set ''` stops using it");
+                throw CommandException.Usage(
+                    $"{wanted} is not a saved context", "to stop using it as the current context, run `regatta context set ''`");
             (saved with { Current = saved.Current == wanted ? "" : saved.Current }).Save(context.Environment);
             return ExitCode.Ok;
         });

@@ -53,7 +53,8 @@ internal static class TableCommands
             if (!await confirmation.ConfirmAsync(run, plan, table, token))
                 return;
             if (await FindIdAsync() != id)
-                throw new CommandException(ExitCode.Failed, "the table was replaced or deleted; nothing was changed", "repeat the command");
+                throw new CommandException(ExitCode.Failed, "the table was replaced or deleted after the plan was shown; "
+                    + "nothing was changed", "repeat the command");
             await run.Client.Tables.DeleteAsync(table, token);
             await run.PrintFieldsAsync(("deleted", table));
 

@@ -86,7 +86,8 @@ internal sealed class SyncedDirectory : IDisposable
         if (unlinked.Select(name => Path.Join(Root, name)).FirstOrDefault(Path.Exists) is { } foreign)
         {
             throw new CommandException(
-                ExitCode.Failed, $"{FileTree.Printable(foreign)} was not created by sync, and a key has the same name", "move it away");
+                ExitCode.Failed, $"{FileTree.Printable(foreign)} is in the way of a key of the same name, "
+                    + "and was not created by sync", "move it away");
         }
 
         bool differs = unlinked.Length > 0 || Current is not { } current || !Holds(Path.Join(Root, current), files);

@@ -225,7 +225,8 @@ internal sealed class EtcdReader(EtcdConnection etcd)
         if ((_cluster ??= header.ClusterId) != header.ClusterId)
         {
             throw new CommandException(
-                ExitCode.Failed, $"etcd cluster {header.ClusterId:x} responded instead of {Source}",
+                ExitCode.Failed, $"the endpoint now leads to a different etcd cluster: cluster {header.ClusterId:x} responded instead of "
+                    + $"{Source}",
                 "all endpoints in --from must belong to the same cluster");
         }
     }

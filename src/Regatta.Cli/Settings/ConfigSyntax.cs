@@ -125,7 +125,7 @@ internal static partial class ConfigSyntax
     private static string KeyOf(string path, YamlNode key) =>
         key is YamlScalarNode { Value: { } name }
             ? name
-            : throw new FormatException($"{path}, line {key.Start.Line}: a key must be a name");
+            : throw new FormatException($"{path}, line {key.Start.Line}: a key must be plain text, not a list or a map");
 
     /// <summary>Matches a double-quoted YAML value that does not cross a document separator (---).</summary>
     [GeneratedRegex(@"\G""(?:(?!\n---)[^""\\]|\\.)*""", RegexOptions.Singleline)]

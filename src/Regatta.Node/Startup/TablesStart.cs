@@ -167,7 +167,7 @@ internal sealed partial class TablesStart(
         cancellationToken.ThrowIfCancellationRequested();
         return outcome.Succeeded || (outcome.Failure == GroupFailure.NoLeader && group.Fault is null)
             ? outcome.Succeeded
-            : throw new NodeStartException($"group {group.GroupId} is not ready: {outcome.Reason}");
+            : throw new NodeStartException($"the node cannot start, because Raft group {group.GroupId} is not ready: {outcome.Reason}");
     }
 
     [LoggerMessage(LogLevel.Warning,

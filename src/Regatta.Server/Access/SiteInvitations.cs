@@ -27,7 +27,8 @@ internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord 
     /// <param name="site">See <see cref="Call.Site"/>.</param>
     public ServerError? Objection(Caller? site) => site is null || Admits(site)
         ? null
-        : new ServerError(ErrorKind.PermissionDenied, $"the certificate of {site} was revoked, or is not known here yet; if this lasts, "
+        : new ServerError(
+            ErrorKind.PermissionDenied, $"the certificate of {site} was revoked, or is not known here yet; if the error persists, "
             + "start the node with a new token from `regatta site invite`");
 
     public bool AdmitsSameAs(SiteInvitations other) => Keys.ToHashSet().SetEquals(other.Keys);

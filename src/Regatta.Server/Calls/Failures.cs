@@ -34,9 +34,9 @@ internal static class Failures
     {
         TxnRefusal.KeyNotFound => new(ErrorKind.KeyNotFound, "the key does not exist, "
             + "so ignore_value and ignore_lease have no value or lease to keep"),
-        TxnRefusal.FutureRevision => new(ErrorKind.FutureRevision, "the table has not reached this revision"),
+        TxnRefusal.FutureRevision => new(ErrorKind.FutureRevision, "the table has not reached this revision yet"),
         TxnRefusal.LeaseNotFound => ServerError.LeaseNotFound,
-        TxnRefusal.LeaseExists => new(ErrorKind.LeaseExists, "a lease with this id exists"),
+        TxnRefusal.LeaseExists => new(ErrorKind.LeaseExists, "a lease with this id already exists"),
         _ => new(ErrorKind.Compacted, "this revision was compacted"),
     };
 

@@ -30,7 +30,8 @@ internal static class Validation
     /// <summary>Returns the description that a client attached to a write, or throws if it is too long.</summary>
     public static string Message(string message) => Encoding.UTF8.GetByteCount(message) <= MaxMessageBytes
         ? message
-        : throw ServerError.Invalid($"the message of a write can have at most {MaxMessageBytes} bytes; shorten it").ToException();
+        : throw ServerError.Invalid(
+            $"the message that describes a write can have at most {MaxMessageBytes} bytes; shorten it").ToException();
 
     public static void ThrowIfEmpty(ByteString table)
     {

@@ -39,7 +39,8 @@ internal sealed partial class Decisions(
             if (!next.IsStaged && (!stages || StagedName.IsCompanion(table.Name)))
                 throw StagedTables.NotStaged(table.Name).ToException();
             if (next.IsStaged && RingTables.IsBeingRemoved(table, next.Decision))
-                throw ServerError.Precondition($"staged releases are being removed from table '{table.Name}'").ToException();
+                throw ServerError.Precondition(
+                    $"staged releases are being removed from table '{table.Name}' by `regatta release remove`").ToException();
             if (next.NeedsRecovery)
                 continue;
             await step(next);

@@ -29,7 +29,8 @@ internal sealed class ReleaseAdmission(
         int more = plan.Rings.Count + 1 - existing;
         if (more > 0 && await tables.ShortageAsync(more, deadline.Token) is { } shortage)
             throw ServerError.Precondition(
-                $"there is no room for the plan's tables ({more} more; the draft and each ring need one): {shortage}").ToException();
+                $"there is no room for the plan's tables (it needs {more} more, because the draft and each ring are stored as tables): "
+                    + $"{shortage}").ToException();
 
         long began = time.GetTimestamp();
         while (PlanRules.EmptyRing(plan, [.. reports.Local().Sites.Select(static site => site.Name)]) is { } problem)

@@ -170,7 +170,8 @@ internal sealed class ReleaseOperations(
     {
         if (plan.SecondPerson && access.NameOf(call).Length == 0)
             throw ServerError.Precondition(
-                "the plan's second-person rule needs authenticated callers; set up access rules first").ToException();
+                "the plan's second-person rule needs authenticated callers, to tell a release's approver from its author; "
+                    + "set up access rules first").ToException();
         await admission.AdmitPlanAsync(table.Name, plan, deadline);
         await checks.ThrowIfUnusableAsync(table.Name, plan, staged.DecisionOf(table)?.Stable ?? 0, deadline.Token);
         // The table becomes staged at a revision that is chosen in advance. Concurrent writes can reach that revision first, so each retry

@@ -43,7 +43,7 @@ internal sealed class ReleaseRouter(
         {
             ForwardedCall forwarded = router.PrepareAdmin(call, table, comparesHistory: true);
             if (forwarded.IsToGoRegatta)
-                throw ServerError.Precondition("the leader site runs Go Regatta, which has no releases; to use them, "
+                throw ServerError.Precondition("the leader site runs Go Regatta, which does not support staged releases; to use them, "
                     + "promote this site first").ToException();
             IMessage reply = await leaderSite.ReleaseAsync(forwarded, request, deadline);
             using TimeLimit limit = new(ArrivalWait, time, deadline.Token);

@@ -97,7 +97,7 @@ internal sealed partial class RingTables(
             cancellationToken);
         LogCreated(name, copied.Revision);
 
-        ServerError Exists() => new(ErrorKind.AlreadyExists, $"table '{name}' exists already");
+        ServerError Exists() => new(ErrorKind.AlreadyExists, $"staged releases need to create the table '{name}', but it already exists");
 
         async Task FillAsync(CatalogueRestore hidden, ITableGroup group)
         {

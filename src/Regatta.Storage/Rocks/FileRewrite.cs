@@ -34,7 +34,7 @@ internal static unsafe class FileRewrite
         // RocksDB's C API does not return the compaction's status, so check for cancellation and errors separately.
         token.ThrowIfCancellationRequested();
         if (rocksdb_property_int(database, "rocksdb.background-errors", out ulong errors) != 0 || errors > 0)
-            throw new StorageException("RocksDB could not rewrite its files; see its file LOG");
+            throw new StorageException("RocksDB could not rewrite its files; see the file named LOG in the database's directory");
 
         void Disable()
         {

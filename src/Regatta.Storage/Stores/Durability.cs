@@ -30,7 +30,8 @@ internal sealed class Durability
 
     internal void ThrowIfFailed()
     {
-        if (_failure is { } failure) throw new StorageException($"{_database.Directory} accepts no writes since a failure: {failure}");
+        if (_failure is { } failure) throw new StorageException(
+            $"{_database.Directory} has stopped accepting writes because of an earlier failure: {failure}");
     }
 
     /// <summary>Writes a batch, and remembers a failure so that later writes are refused. The caller must keep the database open.</summary>
@@ -104,7 +105,8 @@ internal sealed class Durability
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            throw new StorageException($"{_database.Directory}: the flushed position could not be recorded: {e.Message}", e);
+            throw new StorageException($"{_database.Directory}: cannot record how much of the table has been saved to disk ({e.Message}); "
+                + "check the disk and its free space", e);
         }
 
         _written = state;

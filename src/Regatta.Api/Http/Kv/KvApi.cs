@@ -64,7 +64,8 @@ internal sealed class KvApi(Port port, bool needsName, AllowedHosts hosts, KvHan
         // POST, and a script would need an OPTIONS preflight.
         headers.Allow = string.Join(", ", atPath.SelectMany(static route => route.Verbs));
         return Reply.Of(Problem.Of(
-                StatusCodes.Status405MethodNotAllowed, "method_not_allowed", ErrorKind.UnknownMethod, $"use one of {headers.Allow}"))
+                StatusCodes.Status405MethodNotAllowed, "method_not_allowed", ErrorKind.UnknownMethod, "this path does not support that "
+                    + $"HTTP method; use one of {headers.Allow}"))
             .SendAsync(http, []);
     }
 

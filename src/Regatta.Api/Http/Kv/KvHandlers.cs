@@ -32,7 +32,8 @@ internal sealed class KvHandlers(
         if (TagOf(read.Page!) is not { } tag)
             return Reply.Of(request.KeyNotFound()) with { Revision = read.Header.Revision };
         if (!request.Preconditions.PassesIfMatch(tag))
-            throw new ServerException(ErrorKind.ConditionFailed, "the key has changed; read it without If-Match");
+            throw new ServerException(
+                ErrorKind.ConditionFailed, "the key has changed, and no longer has the ETag in If-Match; read it without that header");
         Reply reply = request.Preconditions.IsKnown(tag) ? Reply.NotModified : Reply.OfValue(read.Page!.Records[0].Value);
         return reply with
         {

@@ -103,7 +103,8 @@ internal static class ApplyCommand
     {
         if (plan.SourceKeys.FirstOrDefault(key => plan.Seen.Pairs.GetValueOrDefault(key) is { Lease: not 0 }) is { } leased)
         {
-            throw new CommandException(ExitCode.Failed, $"key {plan.Seen.Folder.Describe(leased)} has a lease; nothing was written",
+            throw new CommandException(ExitCode.Failed, $"key {plan.Seen.Folder.Describe(leased)} has a lease, "
+                + "and apply does not overwrite such keys; nothing was written",
                 $"a running program may own it: remove it from {path}, or delete the key first");
         }
     }

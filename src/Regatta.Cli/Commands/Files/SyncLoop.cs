@@ -42,7 +42,8 @@ internal sealed class SyncLoop : IDisposable
         if (owner != folder)
         {
             throw CommandException.Usage(
-                $"{directory.Root} is synced from {owner}, not from {folder}", "check --prefix and --table, or delete the directory");
+                $"the directory {directory.Root} was set up to sync from {owner}, not from {folder}", "check --prefix and --table, "
+                    + "or delete the directory");
         }
 
         // Remove files left by a crash now, so that this happens even if no node answers.

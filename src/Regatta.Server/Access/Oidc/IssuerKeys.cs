@@ -83,7 +83,8 @@ internal sealed partial class IssuerKeys(
     private static PublishedKeys Parse(StoredIssuer stored, string source) =>
         IssuerClient.Parse(source, () => new JsonWebKeySet(stored.Keys).GetSigningKeys().Where(IsStrong).ToList()) is { Count: > 0 } keys
             ? new PublishedKeys(stored, [.. keys])
-            : throw new IssuerException($"{source} has no usable signing keys: elliptic-curve keys, or RSA keys of at least 2048 bits");
+            : throw new IssuerException(
+                $"{source} has no usable signing keys: Regatta needs elliptic-curve keys, or RSA keys of at least 2048 bits");
 
     private static bool IsStrong(SecurityKey key) => key is ECDsaSecurityKey or AsymmetricSecurityKey { KeySize: >= 2048 };
 

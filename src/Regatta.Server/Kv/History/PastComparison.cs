@@ -54,7 +54,7 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
     private const int MostKeyBytes = 128 << 20;
 
     private readonly ServerError _tooMuch = ServerError.Precondition(
-        $"the difference is too large for one revision: more than {MostKeys} keys have changed, or more than "
+        $"the difference is too large to revert in one write: more than {MostKeys} keys have changed, or more than "
         + $"{options.MaxRequestBytes >> 20} MiB (limits.max-request-bytes) differ; restore a backup instead");
 
     /// <summary>Limits concurrent comparisons, because each keeps its differences in memory.</summary>

@@ -33,7 +33,7 @@ internal sealed class QuotaAdmin(
             throw Negative.ToException();
         if (StagedName.IsCompanion(quota.Table))
             throw ServerError.Invalid("a draft or release ring has no quota of its own: set the quota on "
-                + $"'{StagedName.TableOf(quota.Table)}'; it applies to the draft").ToException();
+                + $"'{StagedName.TableOf(quota.Table)}', which also limits its draft").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         // Deleting a table does not delete its quota. So an existing quota can be changed or removed even if the table is gone.

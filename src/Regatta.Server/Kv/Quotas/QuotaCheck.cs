@@ -71,7 +71,7 @@ internal sealed class QuotaCheck(QuotaCache quotas, TableSizes sizes, WriteRates
         Interlocked.Increment(ref _rateRefusals);
         throw new ServerException(
             ErrorKind.Overloaded,
-            $"{(who.Length > 0 ? $"'{who}' is above its" : "anonymous clients are above their")} write rate; wait "
+            $"{(who.Length > 0 ? $"'{who}' has exceeded its" : "anonymous clients have exceeded their")} write rate; wait "
                 + $"{(long)wait.TotalMilliseconds} ms, or ask an administrator to raise it with `regatta limit set write-rate`",
             WriteOutcome.NotApplied);
     }

@@ -228,7 +228,8 @@ internal sealed class LocalReads(
         {
             // A stalled client never sees this error, because it is queued after the page that the client is not reading.
             throw new ServerException(
-                ErrorKind.Cancelled, "the call was cancelled or its deadline passed; the pages received before are complete");
+                ErrorKind.Cancelled, "the call was cancelled or its deadline passed; the pages already received are valid, "
+                    + "but the rest of the range is missing");
         }
     }
 }

@@ -22,8 +22,7 @@ internal sealed class RingReads(
     // This error causes the read to be retried. It is the only read error of kind Aborted, so a follower site can also recognize it in a
     // reply from the leader site.
     private static readonly ServerError NeedsRing =
-        new(ErrorKind.Aborted, "the table uses staged releases, and this read must be answered from the version released to this site's "
-            + "ring");
+        new(ErrorKind.Aborted, "this node is still catching up with a change to the table's staged releases; try again");
 
     /// <summary>
     /// Chooses the ring table that serves a read. Reads forwarded by another site are not redirected, because that site has already put the

@@ -20,7 +20,7 @@ internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options
 
     private ServerError AnswerTooLarge =>
         new(ErrorKind.ResourceExhausted,
-            $"the answer has more than {MostAnswerBytes >> 20} MiB: set a limit, and read the range in pages");
+            $"the response would be larger than {MostAnswerBytes >> 20} MiB: set a limit, and read the range in pages");
 
     /// <exception cref="ServerException">The revision cannot be read, the reply is too large, or the deadline passed.</exception>
     public async ValueTask<ReadResult> ReadAsync(ServedTable table, Selection selection, CallDeadline deadline)

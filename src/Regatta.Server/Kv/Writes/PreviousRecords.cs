@@ -85,5 +85,5 @@ internal static class PreviousRecords
     private static ServerException TooLarge(int pageBytes) => new(
         ErrorKind.TooLarge,
         $"prev_kv would return more than {pageBytes} bytes, the limit of a reply; nothing was written: "
-            + "name fewer keys or leave prev_kv out");
+            + "change fewer keys at a time, or do not set prev_kv");
 }

@@ -88,7 +88,7 @@ internal sealed class TableCopies(
         {
             await using BackupArchive archive = await BackupArchive.OpenAsync(
                 source, name.ToStringUtf8(), time.GetUtcNow(), call.Cancellation)
-                ?? throw ServerError.NotFound("the table was deleted meanwhile").ToException();
+                ?? throw ServerError.NotFound("the table was deleted during its backup").ToException();
             using IncrementalHash hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
             long remaining = archive.Bytes + SHA256.HashSizeInBytes;
             using PartStream parts = new(async part =>

@@ -31,7 +31,7 @@ internal sealed partial class TableRestores(
 
     private static readonly ServerError Exists =
         new(ErrorKind.AlreadyExists,
-            "a table of that name exists, and nothing was changed: restore under another name (--as), or use --replace");
+            "a table of that name already exists, so nothing was restored: restore under another name (--as), or use --replace");
 
     /// <summary>Restores a table from a backup, and completes when the table is usable on this node.</summary>
     /// <param name="read">Reads part of a backup file, given the file's index in the manifest, an offset and a byte count.</param>

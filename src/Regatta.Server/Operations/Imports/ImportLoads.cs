@@ -33,7 +33,7 @@ internal sealed partial class ImportLoads(
     {
         imports.Admit(call, first.Table, isAudited: true);
         if (first.Source.Length is 0 or > MostSourceLength)
-            throw ServerError.Invalid($"source must have 1 to {MostSourceLength} characters").ToException();
+            throw ServerError.Invalid($"the field 'source' must have 1 to {MostSourceLength} characters").ToException();
         if (first.Revision is < 1 or > HistoryBreak.HighestRequested)
             throw ServerError.Invalid($"revision must be from 1 to {HistoryBreak.HighestRequested}").ToException();
         if (first.Revision > catalogue.BreakAbove(0) + RevisionClock.Skew)
@@ -73,7 +73,8 @@ internal sealed partial class ImportLoads(
         return keys.MoveNext()
             ? new ServerError(
                 ErrorKind.AlreadyExists,
-                $"table '{present.Name}' has keys, and nothing was changed: import under another name, or run `regatta table delete` first")
+                $"table '{present.Name}' already has keys, so nothing was imported: import under another name, "
+                    + "or run `regatta table delete` first")
             : null;
     }
 

@@ -69,7 +69,7 @@ internal sealed partial class TableImports(
             changes.AddRange((part = await next(cancellationToken)).Changes);
         if (bytes > MostBatchBytes)
             throw new ServerException(ErrorKind.OutOfRange,
-                $"one batch of changes has more than {MostBatchBytes >> 20} MiB; send fewer revisions at a time");
+                $"one batch of changes is larger than {MostBatchBytes >> 20} MiB; send fewer revisions at a time");
 
         using CallDeadline deadline = deadlines.Start(call);
         (_, ServedTable table, ImportStatus status) = await FindAsync(first.Table, first.Incarnation, deadline);
@@ -134,7 +134,7 @@ internal sealed partial class TableImports(
         if (leases.FirstOrDefault(lease => known.GetValueOrDefault(lease.Id, lease.TtlSeconds) != lease.TtlSeconds) is { } other)
         {
             throw ServerError.Precondition(
-                $"lease {other.Id:x} has a TTL of {known[other.Id]} seconds here, not {other.TtlSeconds}: "
+                $"lease {other.Id:x} has a TTL of {known[other.Id]} seconds in the imported table, but {other.TtlSeconds} in etcd: "
                 + "restart the import").ToException();
         }
 
@@ -168,7 +168,7 @@ internal sealed partial class TableImports(
         ImportStatus status = new() { Incarnation = entry.Number, Revision = reader.Revision, Source = entry.Import?.Source ?? "" };
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         if (catalogue.Find(name) != entry)
-            throw ServerError.Unavailable($"table '{name}' has changed while the call ran; try again").ToException();
+            throw ServerError.Unavailable($"table '{name}' changed while the call was running; try again").ToException();
         status.FinishedRevision = entry.Import?.Finished ?? 0;
         if (entry.IsImporting && (reader.Break != default || !leadership.IsNew(table)))
             status.Obstacle =

@@ -50,7 +50,8 @@ internal static class ContentChanges
             return to;
         string advice = $"choose one of {string.Join(", ", choices)}";
         throw (decision.Find(to) is { IsRolledBack: true }
-            ? ServerError.Precondition($"release {to} was itself rolled back; {advice}, or release its changes again with --insist")
+            ? ServerError.Precondition(
+                $"cannot return to release {to}, because it was itself rolled back; {advice}, or release its changes again with --insist")
             : ServerError.NotFound($"cannot roll back to release {to}; {advice}")).ToException();
     }
 

@@ -84,7 +84,8 @@ internal sealed partial class NextDecision
         if (repeated is not null && !source.IsInsisted)
         {
             // The details can quote values, so they go on the second line, which the audit log omits.
-            throw ServerError.Precondition("these changes have failed before; correct them, or use `regatta release start --insist`"
+            throw ServerError.Precondition("these changes have failed before, in a release that was aborted or rolled back; correct them, "
+                + "or use `regatta release start --insist`"
                 + (_actor.SeesValues ? $"\n  {repeated}" : "")).ToException();
         }
 

@@ -49,7 +49,7 @@ internal sealed class FollowerStream(Call call, Authorizer access, AccessControl
                     $"a stream may have at most {MostSubscriptions} subscriptions, each with its own id").ToException();
             // Fail only this subscription and not the stream, because a follower can legitimately know more tables than this node.
             if (_subscriptions.Count > gate.TableCount + SpareSubscriptions)
-                added.Fail(ServerError.Unavailable("the stream has more subscriptions than this node has tables"));
+                added.Fail(ServerError.Unavailable("the follower site has subscribed to more tables than this node has"));
             else
                 added.Open(call, wanted.From ?? new ReplicateRequest(), gate, feeds);
         }

@@ -163,7 +163,8 @@ internal sealed class TableFeeds(
         {
             throw view.Ending.IsCancellationRequested
                 ? ServerError.TableClosed.ToException()
-                : new ServerException(ErrorKind.Cancelled, "the caller read nothing for too long; the snapshot is incomplete");
+                : new ServerException(
+                    ErrorKind.Cancelled, "the snapshot transfer was aborted, because the receiver stopped reading for too long");
         }
     }
 

@@ -115,7 +115,8 @@ internal sealed class SiteFollowing(
         if (leadership.Leads || puller == options.RaftNodeId)
             return AdoptHere(table);
         if (puller == 0)
-            return new ServerError(ErrorKind.Unavailable, "the table has no leader, so no node replicates it");
+            return new ServerError(
+                ErrorKind.Unavailable, "the table has no Raft leader at this site, so no node is replicating it from the leader site");
         try
         {
             NodeRequest question = new() { Adopt = new AdoptRequest { Table = ByteString.CopyFromUtf8(table.Name) } };

@@ -86,7 +86,8 @@ internal sealed partial class SiteAdmin(
         {
             string name = placements.Own.Groups.FirstOrDefault(placements.Own.Name);
             throw ServerError.Precondition(
-                $"'{own.Sites}' matches the leader site, which needs all tables: first run `regatta limit set site-tables {name} '*'`")
+                $"this limit would also apply to the leader site, which matches '{own.Sites}' but needs all tables: "
+                    + $"first run `regatta limit set site-tables {name} '*'`")
                 .ToException();
         }
 

@@ -53,7 +53,8 @@ internal sealed class SiteInviter(
         };
         if (common.Issuers.Count == 0 || !common.Issuers.All(IsSiteAddress))
             throw ServerError.Precondition(
-                $"a new site could not reach this one: set replication.advertise-address to {Scheme}://HOST:PORT").ToException();
+                "a new site would have no address at which to reach this one: "
+                    + $"set replication.advertise-address to {Scheme}://HOST:PORT").ToException();
         bool hasReported = (await reports.AllAsync(deadline.Token)).Sites.Any(site => site.Name == request.Site);
         JoinToken[] tokens = [.. request.Nodes.Select(_ => new JoinToken(common) { Secret = NewSecret() })];
         await admin.ChangeAsync(
@@ -94,7 +95,8 @@ internal sealed class SiteInviter(
         string name = request.Site;
         InvitationRecord[] earlier = [.. policy.Invitations.Of(name)];
         if (request.Add)
-            return earlier.Length > 0 ? null : ServerError.NotFound($"the site '{name}' has not been invited: leave out --add");
+            return earlier.Length > 0 ? null : ServerError.NotFound(
+                $"the site '{name}' has not been invited yet, and --add only adds nodes to an existing site: leave out --add");
         if (earlier.Any(static one => one.KeyHash.Length > 0))
             return new ServerError(ErrorKind.AlreadyExists,
                 $"the site '{name}' has already joined: use --add for another node, or run `regatta site forget {name}` first");

@@ -32,7 +32,7 @@ internal sealed partial class AccessAdmin(
     private static readonly ServerError NoTokens = ServerError.NotFound(
         "that identity has no tokens to delete (the token used for this call is never deleted)");
 
-    private static readonly ServerError NoName = ServerError.Invalid("the field 'who' must be the name of an identity");
+    private static readonly ServerError NoName = ServerError.Invalid("a token's owner must be the name of an identity, not a group or *");
 
     public async Task<AccessChanged> GrantAsync(Call call, AccessRule rule)
     {

@@ -68,7 +68,7 @@ internal sealed class FollowerRequests(
         if (!leadership.Accepts(table))
             throw ServerError.NotLeaderSite.ToException();
         FreshnessWatermark own = FreshnessWatermark.Of(table.Group.Reader, received)
-            ?? throw new ServerException(ErrorKind.Unavailable, "the table has changed meanwhile; ask again");
+            ?? throw new ServerException(ErrorKind.Unavailable, "the table changed while its position was being read; try again");
         table.Freshness.Confirm(own);
         return messages.Of([(table, own)], received);
     }
@@ -165,7 +165,7 @@ internal sealed class FollowerRequests(
     {
         if (CommandMessages.Id(history) != catalogue.History)
             throw ServerError.Precondition(
-                $"the calling site holds data of another deployment than the site it called (history id {catalogue.History:N}): check "
+                $"the calling site and the site it called belong to different deployments (history id {catalogue.History:N}): check "
                 + "replication.leader-address, and whether the leader site was recreated").ToException();
     }
 

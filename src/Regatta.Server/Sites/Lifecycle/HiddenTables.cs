@@ -24,7 +24,7 @@ internal sealed partial class HiddenTables(
     private static readonly TimeSpan GiveUpTimeout = TimeSpan.FromSeconds(30);
 
     public static readonly ServerError IsNewer =
-        new(ErrorKind.Aborted, "a table of that name was created meanwhile, and nothing was changed: restore again");
+        new(ErrorKind.Aborted, "a table of that name was created during the restore, so nothing was restored; try again");
 
     private static readonly ServerError Cancelled = new(
         ErrorKind.Aborted,
@@ -165,7 +165,7 @@ internal sealed partial class HiddenTables(
         catch (Exception e) when (e is OperationCanceledException or TableClosedException)
         {
             throw new ServerException(
-                ErrorKind.Unknown, $"table '{name}' is restored; this node does not serve it yet", WriteOutcome.Applied);
+                ErrorKind.Unknown, $"table '{name}' was restored, but this node does not serve it yet", WriteOutcome.Applied);
         }
     }
 
@@ -234,7 +234,7 @@ internal sealed partial class HiddenTables(
         catch (Exception) when (unknownAttempts > 0)
         {
             throw new ServerException(
-                ErrorKind.Unknown, $"whether table '{restore.Name}' was restored is unknown: read it before you repeat the restore");
+                ErrorKind.Unknown, $"table '{restore.Name}' may or may not have been restored: read it before you repeat the restore");
         }
     }
 

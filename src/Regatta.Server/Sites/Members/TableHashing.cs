@@ -84,7 +84,7 @@ internal sealed class TableHashing(ServerOptions options)
     }
 
     private static ServerError Past(long now, long revision) => new(
-        ErrorKind.OutOfRange, $"this node has passed revision {revision} of the table; it is at {now}");
+        ErrorKind.OutOfRange, $"cannot hash revision {revision} of the table, because this node is already at revision {now}");
 
     private static ServerError Compacted(long revision, long oldest) => ServerError.Precondition(
         $"revision {revision} is too old: this node's changelog starts at revision {oldest}; use that one, a later one, "

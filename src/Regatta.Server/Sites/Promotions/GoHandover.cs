@@ -102,7 +102,7 @@ internal sealed class GoHandover(
             if (round == MostRounds)
             {
                 throw ServerError.Precondition(
-                    $"others still write to table '{written.Name}' at the leader site, and their later writes would be lost; "
+                    $"other clients still write to table '{written.Name}' at the leader site, and their later writes would be lost; "
                         + $"{NotPromoted}. Point the leader site's clients and its other follower sites at this site, and try again")
                     .ToException();
             }
@@ -115,7 +115,8 @@ internal sealed class GoHandover(
         if (missing.FirstOrDefault(table => !givenUp.Contains(table.Name)) is { } first)
         {
             throw ServerError.Precondition(
-                $"a table of the leader site is missing: {first.Missing}; {NotPromoted}. Name it in --give-up-tables to go on without it")
+                $"this site lacks one of the leader site's tables: {first.Missing}; {NotPromoted}. "
+                    + "Name it in --give-up-tables to go on without it")
                 .ToException();
         }
 

@@ -206,7 +206,8 @@ internal sealed partial class Promotion(
         if (leadership.Leads)
             return before;
         if (catalogue.FollowsGoRegatta)
-            throw ServerError.Precondition("the leader site runs Go Regatta, which cannot hand over: use --from-go-regatta").ToException();
+            throw ServerError.Precondition(
+                "the leader site runs Go Regatta, which does not support a planned promotion: use --from-go-regatta").ToException();
         ThrowUnlessFit();
         ThrowIfLagging(before);
         await candidacy.CanvassAsync(deadline.Token);

@@ -102,7 +102,8 @@ internal sealed partial class PromotionCatchUp(
             if (served.Snapshot.Faults.ContainsKey(listed.Name) || copies.CompleteAt(listed) is not { } complete)
                 return;
             if (served.Snapshot.Find(listed.Name) is not { } table || table.Incarnation.Number != (long)listed.Incarnation)
-                throw new ServerException(ErrorKind.Aborted, $"table '{listed.Name}' has just changed; {NotPromoted}. Repeat the command");
+                throw new ServerException(ErrorKind.Aborted, $"table '{listed.Name}' was created, "
+                    + $"replaced or deleted during the promotion; {NotPromoted}. Repeat the command");
             await PullAsync(table.Group, table.Incarnation, copies.Best(listed), others, deadline);
             arrivals.Hear([(table.Group.GroupId, Math.Min(complete, table.Group.Reader.Revision))]);
         });

@@ -29,6 +29,6 @@ internal sealed class RelayedCalls(Authorizer access, SiteLeadership leadership,
         return relays < MostRelays
             ? true
             : throw ServerError.Unavailable(
-                $"the call has passed {MostRelays} relays without reaching the leader site; see `regatta status`").ToException();
+                $"the call was forwarded through {MostRelays} relays without reaching the leader site; see `regatta status`").ToException();
     }
 }

@@ -18,7 +18,7 @@ internal static class SitePatterns
     public static void ThrowUnlessEachMatches(IList<string> patterns, string[] sites)
     {
         if (patterns.Count > MostPatterns)
-            throw ServerError.Invalid($"sites has more than {MostPatterns} entries; use prefixes such as 'eu-*'").ToException();
+            throw ServerError.Invalid($"the list of sites has more than {MostPatterns} entries; use prefixes such as 'eu-*'").ToException();
         if (FirstUnmatched(patterns, sites) is { } pattern)
             throw ServerError.Precondition(
                 $"no known site matches '{pattern}'; use a name from `regatta site list`, or a prefix followed by *").ToException();

@@ -46,7 +46,8 @@ internal sealed record ForwardedCall(Call Client, ByteString Table, Guid History
     public ForwardedCall CheckCompares(TxnCommand? txn) =>
         IsToGoRegatta && txn is { IsEtcd: false } && txn.Compares.Any(static compare => compare.Target > CompareTarget.Value)
             ? throw new ServerException(
-                ErrorKind.Unimplemented, "the leader site runs Go Regatta, which compares only values; compare the value instead")
+                ErrorKind.Unimplemented, "the leader site runs Go Regatta, whose transactions cannot compare versions or revisions; "
+                    + "compare the value instead")
             : this;
 }
 

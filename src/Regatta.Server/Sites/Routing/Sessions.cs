@@ -118,7 +118,8 @@ internal sealed class Sessions(
             if (session.ToString().Length > SessionToken.MaxLength)
                 call.Session = null;
             throw ServerError.Precondition(
-                $"the session has seen {session.Count} tables, and its token is full; start a new session, or use one session per task")
+                $"the session has seen {session.Count} tables, and its token cannot track any more; start a new session, "
+                    + "or use one session per task")
                     .ToException();
         }
 

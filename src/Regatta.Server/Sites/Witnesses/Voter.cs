@@ -80,7 +80,7 @@ internal sealed class Voter(
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            throw new ServerException(ErrorKind.Unavailable, $"it cannot store its vote: {e.Message}");
+            throw new ServerException(ErrorKind.Unavailable, $"the witness cannot store its vote: {e.Message}");
         }
     }
 

@@ -74,7 +74,8 @@ internal sealed class WitnessAdmin(
     private async Task<string[]> ChangeAsync(string[] names, WitnessesRequest request, CallDeadline deadline)
     {
         if (request.Off ? names.Length > 0 : names.Length is not (3 or 5))
-            throw ServerError.Invalid("name three or five different sites, or turn witnesses off; with only two sites, add one first")
+            throw ServerError.Invalid(
+                "name three or five different sites, or turn witnesses off; if you have only two sites, add a third first")
                 .ToException();
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         if (!leadership.Leads)
