@@ -85,8 +85,11 @@ internal sealed class SiteFollower
                 return "this site was recovered, and is being promoted" + (state.TakeoverObstacle is { } why ? ": " + why : "");
             if (_leadership.Leads)
             {
-                return _served.Snapshot.Tables.All(_leadership.HasBegun) ? null : "waiting for the last writes of the former leader site; "
-                    + "if it is lost or was recovered, give them up with `regatta site promote --force`";
+                ServedTable[] pending = [.. _served.Snapshot.Tables.Where(table => !_leadership.HasBegun(table))];
+                return pending.Length == 0 ? null
+                    : pending.All(_leadership.IsNew) ? "opening new tables"
+                    : "waiting for the last writes of the former leader site; "
+                        + "if it is lost or was recovered, give them up with `regatta site promote --force`";
             }
 
             return _reconciler.IsCurrent ? null : "opening new tables";
