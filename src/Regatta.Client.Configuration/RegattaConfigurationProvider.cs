@@ -65,6 +65,8 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
 
     public void Dispose()
     {
+        if (_stopping.IsCancellationRequested)
+            return;
         // No need to wait for the background loop: once it sees the cancellation, it no longer uses _stopping or _hasRead.
         _stopping.Cancel();
         _stopping.Dispose();

@@ -160,7 +160,7 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
     private static Metadata? Fixed(ClientOptions options)
     {
         Metadata headers = [];
-        if (options.Token.Length > 0)
+        if (options is { Token.Length: > 0, TokenSource: null })
             headers.Add("authorization", "Bearer " + options.Token);
         if (options.ForwardReads)
             headers.Add("regatta-forward", "true");

@@ -119,6 +119,7 @@ const steps = {
 
   async 'another site gets the token only after a login there, and forwards the identity'() {
     await regatta('alice', us, 'kv get greeting').fails(/identify yourself/)
+    await regatta('alice', eu, `diff --to-endpoints ${us.api}`).fails(/you have not signed in at/)
     await regatta('alice', us, 'login').succeeds(/oidc:alice/)
     await regatta('alice', us, 'kv put forwarded yes').succeeds()
     await regatta('alice', eu, 'kv history forwarded').succeeds(/oidc:alice/)

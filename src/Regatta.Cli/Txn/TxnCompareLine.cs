@@ -23,6 +23,8 @@ internal static class TxnCompareLine
         if (words[3].Is(",") && words.Count > 5)
         {
             compare.RangeEnd = ByteString.CopyFrom(words[4].Bytes);
+            if (compare.RangeEnd.IsEmpty)
+                throw new FormatException("RANGE_END is empty; leave it out for one key");
             close = 5;
         }
         if (!words[close].Is(")"))

@@ -3,6 +3,7 @@ using Google.Protobuf;
 using Regatta.Cli.Files;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
+using Regatta.Cli.SignIn;
 using Regatta.Client;
 using Regatta.Protocol.V1;
 
@@ -108,7 +109,11 @@ internal sealed class DiffCommand
     {
         try
         {
-            return run.Connection with { Endpoints = ClientOptions.Of(endpoints).Endpoints, Session = null };
+            ClientOptions other = run.Connection with { Endpoints = ClientOptions.Of(endpoints).Endpoints, Session = null };
+            string[] nodes = [.. SavedSignIn.NodesOf(run.Connection), .. SavedSignIn.NodesOf(other)];
+            return other.TokenSource is null || new SignInFile(run.Context).Read().Exists(saved => !nodes.Except(saved.Nodes).Any())
+                ? other
+                : throw CommandException.Usage($"you have not signed in at {endpoints}", $"run `regatta login --endpoints {endpoints}`");
         }
         catch (FormatException e)
         {
