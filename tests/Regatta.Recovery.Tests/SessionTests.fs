@@ -34,7 +34,7 @@ let private fails (reason: string) (running: Task<Outcome>) =
 let private deletions =
     partitioned "the plan of a deletion does not count the keys of a site that is cut off" (fun _ _ follower ->
         task {
-            for command in [ "table delete other"; "kv del --all -t other" ] do
+            for command in [ "table delete other"; "kv del --prefix a -t other" ] do
                 let! plan = follower.Run $"{command} --dry-run"
                 Expect.stringContains (plan.Output + plan.Errors) "an unknown number of keys" command
         })
