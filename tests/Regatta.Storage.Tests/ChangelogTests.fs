@@ -280,6 +280,15 @@ let tests =
               Expect.isLessThan (files ()) (before / 2L) "bytes in files"
               Expect.equal (revisions store) [ 498L .. 500L ] "what is left")
 
+          test "a file that ends with the oldest retained revision is kept" (fun directory environment _ ->
+              use store = Store.openAt directory environment
+              grow 10 store
+              store.Flush()
+              Store.compact store
+              store.CompactChangelog(count 1L) |> ignore
+              store.Flush()
+              Expect.equal (revisions store) [ 10L ] "what is left")
+
           test "an empty changelog keeps its position" (fun directory environment clock ->
               using (Store.openAt directory environment) (fun store ->
                   grow 10 store

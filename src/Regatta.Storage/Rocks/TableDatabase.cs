@@ -189,7 +189,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     }
 
     /// <summary>
-    /// Deletes the SST files that contain only keys in [start, end). The deletion is durable immediately. The caller must keep the database
+    /// Deletes the SST files that contain only keys in [start, end]. The deletion is durable immediately. The caller must keep the database
     /// open.
     /// </summary>
     internal void DeleteFiles(Family family, ReadOnlySpan<byte> start, ReadOnlySpan<byte> end)

@@ -148,7 +148,8 @@ internal sealed class Changelog
             ChangelogRecord.EncodeKey(end, MetaRecord.DecodeFloor(stored.Bytes, _database.Directory), 0);
         }
 
-        _database.DeleteFiles(Family.Changelog, first, end);
+        // The range includes its end. The revision alone, without a part number, sorts just before the oldest record to keep.
+        _database.DeleteFiles(Family.Changelog, first, end[..sizeof(long)]);
     }
 
     private long Now() => _clock.GetUtcNow().ToUnixTimeMilliseconds();
