@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using Microsoft.Extensions.Logging;
 using Regatta.RaftLog;
+using Regatta.Storage;
 using Regatta.Storage.DataDirectory;
 using Regatta.Tables.Groups;
 using Regatta.Tables.Histories;
@@ -198,7 +199,7 @@ internal sealed partial class SnapshotCatchUp(
             {
                 return await RunAsync(fetch, peer, need, cancellationToken).ConfigureAwait(false);
             }
-            catch (Exception e) when (!cancellationToken.IsCancellationRequested)
+            catch (Exception e) when (e is not SyncFailedException && !cancellationToken.IsCancellationRequested)
             {
                 cause = e;
             }
