@@ -81,7 +81,7 @@ internal sealed class AppendDeadline : IDisposable
             if (left > TimeSpan.Zero)
                 Arm(left);
             else
-                _ = _over.CancelAsync(); // Cancelled now, so that nobody begins with it again; who is told is told later, without the lock.
+                _ = _over.CancelAsync(); // Marks the token as cancelled now, but runs its callbacks later, outside the lock.
         }
     }
 

@@ -45,7 +45,8 @@ public static partial class OptionCatalog
             Millisecond, TimeSpan.FromHours(1), "Timeout for confirming leadership during a linearizable read."),
         Ranged("raft.stall-timeout", OptionKinds.Duration, o => o.Groups.StallTimeout, (o, v) =>
             o with { Groups = o.Groups with { StallTimeout = v } },
-            Millisecond, TimeSpan.FromHours(1), "How long a leader waits for a commit before reporting its Raft group as broken."),
+            Millisecond, TimeSpan.FromHours(1),
+            "With the DotNext engine: how long a leader waits for a commit before reporting its Raft group as broken."),
         Ranged(
             "raft.flush-bytes", OptionKinds.Bytes, o => o.Groups.FlushBytes, (o, v) => o with { Groups = o.Groups with { FlushBytes = v } },
             KiB, TiB,
