@@ -20,7 +20,8 @@ public readonly record struct Selection(KeyRange Keys, long Limit = 0, long Revi
 
     public SelectionTarget Target { get; init; }
 
-    internal bool IsInKeyOrder => Target == SelectionTarget.Key && Order != SelectionOrder.Descending;
+    /// <summary>Whether the records are returned in ascending order of their keys.</summary>
+    public bool IsInKeyOrder => Target == SelectionTarget.Key && Order != SelectionOrder.Descending;
 
     /// <summary>Whether the filters let a record pass.</summary>
     public bool Matches(in RecordHeader header) =>

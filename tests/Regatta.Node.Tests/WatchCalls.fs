@@ -54,7 +54,13 @@ let private send (requests: WatchRequest list) (node: RunningNode) =
 
 let rows: Row list =
     [ row "Watch" Plain "from a revision that the changelog holds" StatusCode.OK "" (watch ignore)
-      row "Watch" Plain "an empty message" invalid "each message on a watch stream must set one of the fields create, cancel and progress" (send [ WatchRequest() ])
+      row
+          "Watch"
+          Plain
+          "an empty message"
+          invalid
+          "each message on a watch stream must set one of the fields create, cancel and progress"
+          (send [ WatchRequest() ])
       row "Watch" Plain "`watch_id` is less than 1" invalid "watch_id must be 1 or more" (watch (fun request -> request.WatchId <- 0L))
       row
           "Watch"

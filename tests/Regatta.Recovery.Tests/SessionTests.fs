@@ -266,4 +266,5 @@ let private recreated =
             do! watching
         })
 
-let tests = testList "sessions" [ deletions; reverts; merged; lostTable; newTable; bothBounds; manyMerged; fenced; undone; recreated ]
+let tests =
+    testList "sessions" [ deletions; reverts; merged; lostTable; newTable; bothBounds; manyMerged; fenced; undone; recreated ]

@@ -101,7 +101,12 @@ let private nothingStarted =
             do! refused "at least two rings" (node.Init(ringsOf 1))
             do! refused "no room for the plan's tables (4 more)" (node.Init(ringsOf 3))
             do! refused "line 1: ring 'r1' matches no known site; start the site first, or use one of: lab" (node.Init(ringsOf 2))
-            do! refused "second-person rule needs authenticated callers, to tell a release's approver from its author" (node.Init(ReleasePlan(twoRings (), SecondPerson = true)))
+
+            do!
+                refused
+                    "second-person rule needs authenticated callers, to tell a release's approver from its author"
+                    (node.Init(ReleasePlan(twoRings (), SecondPerson = true)))
+
             let! _ = node.Put("a", "1")
             do! node.Init(twoRings ())
             do! node.Init(planOf [ "renamed", [ "lab" ]; "world", [] ])

@@ -82,6 +82,29 @@ let private poller =
             do! node |> statusSays "is held in ring world.*1 of 1 readers of a changed key are missing"
         })
 
+let private limited =
+    simulated "a read with a limit counts only for the keys that it returned, in any order and in a transaction" (fun fleet ->
+        task {
+            let! node = labWith fleet baking
+            do! node.Release("zone", "1")
+            do! node.Complete()
+            let kv = Etcd.KV.KVClient node.Etcd
+            let descending = Etcd.RangeRequest.Types.SortOrder.Descend
+            let last = Etcd.RangeRequest(Key = bytes "a", RangeEnd = bytes "zz", Limit = 1L, SortOrder = descending)
+            let txn = Etcd.TxnRequest()
+            txn.Success.Add(Etcd.RequestOp(RequestRange = last))
+
+            for _ in 1..10 do
+                let! _ = kv.RangeAsync(last, patiently ())
+                let! _ = kv.TxnAsync(txn, patiently ())
+                do! sleep 500.
+
+            for key in [ "pay"; "zone" ] do
+                do! node.Draft(key, "2")
+
+            do! prints @"watches or polls 'pay'\s" node "release start default --dry-run"
+        })
+
 let private denied =
     drill "an application that may not reject is no proof, and its rejection counts once it has the right" (fun fleet ->
         task {
@@ -210,5 +233,5 @@ let private siteDown =
         })
 
 let tests =
-    testList "proof" [ retry; diluted; poller; denied; durable; afterBreaks; whileInterrupted; deadCheck; siteDown ]
+    testList "proof" [ retry; diluted; poller; denied; durable; afterBreaks; whileInterrupted; deadCheck; siteDown; limited ]
     |> Tier.medium

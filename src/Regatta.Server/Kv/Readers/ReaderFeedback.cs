@@ -100,19 +100,36 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
     /// <summary>Returns the key ranges whose values a query has read. Count-only and keys-only reads are excluded.</summary>
     private static KeyRange[] ValuesRead(Query query, in ReadResult result) => query switch
     {
-        Query.Paged { Range: { KeysOnly: false, CountOnly: false } range } => [UpToLimit(range.Keys, range.Limit, result.Page)],
-        Query.Sorted { Selection: { KeysOnly: false, CountOnly: false } range } => [UpToLimit(range.Keys, range.Limit, result.Page)],
-        Query.Transaction { Command: var txn } => [.. (result.Txn!.Succeeded ? txn.Success : txn.Failure)
-            .Where(static one => one is TxnOp.Range { KeysOnly: false, CountOnly: false }
-                or TxnOp.Select { Selection: { KeysOnly: false, CountOnly: false } })
-            .Select(static one => one.Keys())],
+        Query.Paged { Range: { KeysOnly: false, CountOnly: false } range } =>
+            Returned(range.Keys, range.Limit, isInKeyOrder: true, result.Page),
+        Query.Sorted { Selection: var selection } => Returned(selection, result.Page),
+        Query.Transaction { Command: var txn } =>
+            [.. (result.Txn!.Succeeded ? txn.Success : txn.Failure).Zip(result.Txn.Responses, Returned).SelectMany(static keys => keys)],
         _ => [],
     };
 
-    private static KeyRange UpToLimit(KeyRange keys, long limit, RangePage? page) =>
-        limit > 0 && page is { More: true, Records: [.., var last] }
-            ? KeyRange.Interval(keys.Start, (byte[])[.. last.Key.Span, 0])
-            : keys;
+    private static KeyRange[] Returned(TxnOp operation, TxnOpResult result)
+    {
+        RangePage? page = result is TxnOpResult.Range read ? new(read.Records, read.More, read.Count) : null;
+        return operation switch
+        {
+            TxnOp.Range { KeysOnly: false, CountOnly: false } range => Returned(range.Keys, range.Limit, isInKeyOrder: true, page),
+            TxnOp.Select select => Returned(select.Selection, page),
+            _ => [],
+        };
+    }
+
+    private static KeyRange[] Returned(Selection read, RangePage? page) =>
+        read.KeysOnly || read.CountOnly ? [] : Returned(read.Keys, read.Limit, read.IsInKeyOrder, page);
+
+    /// <summary>
+    /// Narrows a requested range to the part that was returned before the read's limit was reached. If the result is not in key order, the
+    /// returned keys do not form a range, so only the first one counts.
+    /// </summary>
+    private static KeyRange[] Returned(KeyRange keys, long limit, bool isInKeyOrder, RangePage? page) =>
+        limit <= 0 || page is not { More: true, Records: [.., var last] } ? [keys]
+        : isInKeyOrder ? [KeyRange.Interval(keys.Start, (byte[])[.. last.Key.Span, 0])]
+        : [KeyRange.Single(page.Records[0].Key)];
 
     private static bool IsUnreadable(Exception e) => e is TableClosedException or StorageException or ServerException;
 
