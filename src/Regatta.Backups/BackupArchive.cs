@@ -26,13 +26,14 @@ public sealed class BackupArchive : IAsyncDisposable
         Bytes = table.Files.Sum(static file => Block + InBlocks(file.Bytes)) + Block + InBlocks(_manifest.Length) + (2 * Block);
     }
 
-    /// <summary>Size of the archive.</summary>
+    /// <summary>The size of the archive in bytes.</summary>
     public long Bytes { get; }
 
     public ulong Revision => _table.Revision;
 
+    /// <summary>Takes a snapshot of a table and prepares to stream it as an archive.</summary>
     /// <returns>The archive, or null if the table does not exist.</returns>
-    /// <exception cref="TryAgainException">The table cannot be read now.</exception>
+    /// <exception cref="TryAgainException">The table is temporarily unavailable.</exception>
     public static async Task<BackupArchive?> OpenAsync(ITableSource source, string table, DateTimeOffset created, CancellationToken token)
     {
         if (await source.CopyAsync(table, token) is not { } copy)
@@ -42,7 +43,8 @@ public sealed class BackupArchive : IAsyncDisposable
         return new BackupArchive(copy, described, BackupManifest.Of(created, node: null, [described], catalogue: null), id);
     }
 
-    /// <exception cref="BackupException">A file is damaged.</exception>
+    /// <summary>Writes the tar archive to a stream, and leaves the stream open.</summary>
+    /// <exception cref="BackupException">One of the table's files does not match its hash.</exception>
     public async Task WriteAsync(Stream target, CancellationToken token)
     {
         await using TarWriter archive = new(target, TarEntryFormat.Ustar, leaveOpen: true);
@@ -61,7 +63,7 @@ public sealed class BackupArchive : IAsyncDisposable
 
     private static long InBlocks(long bytes) => (bytes + Block - 1) / Block * Block;
 
-    /// <summary>Streams one file of the table's snapshot, once and from its beginning, and verifies its hash.</summary>
+    /// <summary>A forward-only stream that reads one file of the table's snapshot, and verifies the file's hash at the end.</summary>
     private sealed class CopiedFile(ICopiedTable copy, int index, BackedUpFile file) : AsyncStream
     {
         private const int PartBytes = 1 << 20;

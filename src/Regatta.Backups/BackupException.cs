@@ -9,7 +9,7 @@ public sealed class BackupException(string message, Exception? cause = null) : E
     /// </summary>
     internal bool IsOfOtherKey { get; private init; }
 
-    /// <summary>The backup is intact, but has another format version.</summary>
+    /// <summary>Whether the cause is a format version mismatch rather than damage.</summary>
     internal bool IsOfOtherVersion { get; init; }
 
     internal static BackupException OtherKey(string message) => new(message) { IsOfOtherKey = true };

@@ -3,10 +3,10 @@ namespace Regatta.Backups;
 /// <summary>A backup whose manifest cannot be read, because it is damaged or uses a different encryption key or format version.</summary>
 public sealed record UnreadableBackup(string Id, string Problem);
 
-/// <summary>An immutable listing of the backups in one storage, which also determines which backups are the newest.</summary>
+/// <summary>An immutable list of the backups in one directory or bucket. It also ranks them from newest to oldest.</summary>
 /// <remarks>
-/// Time alone does not decide which backup is newest, because a deposed leader site keeps backing up writes that will be discarded. A
-/// backup made under a later leader site therefore always counts as newer. Backups dated in the future never count as the newest.
+/// A backup from a later epoch always counts as newer, regardless of its time. The reason is that a replaced leader site can keep making
+/// backups of writes that will be discarded. Backups dated in the future are not ranked.
 /// </remarks>
 public sealed class BackupList
 {
@@ -21,9 +21,7 @@ public sealed class BackupList
 
     public IReadOnlyList<UnreadableBackup> Unreadable { get; }
 
-    /// <summary>
-    /// The backups from newest to oldest. Those made under a later leader site come first, and ties are ordered by the time of their data.
-    /// </summary>
+    /// <summary>The backups from newest to oldest, sorted by epoch and then by how recent their data is (<c>AsOf</c>).</summary>
     public IReadOnlyList<StoredBackup> NewestFirst { get; }
 
     /// <summary>The backup with the newest access rules, or null if no backup includes access rules.</summary>
@@ -33,14 +31,17 @@ public sealed class BackupList
     /// <summary>The backups considered when choosing the newest, in creation order. Excludes those dated in the future.</summary>
     internal IReadOnlyList<StoredBackup> Counted { get; }
 
-    /// <summary>The copies of each table, newest first.</summary>
+    /// <summary>
+    /// Returns, for each table name, the backups that contain the table. The backup with the table's newest state comes first.
+    /// </summary>
     public ILookup<string, (StoredBackup Backup, BackedUpTable Table)> Copies() => NewestFirst
         .SelectMany(static backup => backup.Manifest.Tables, static (backup, table) => (Backup: backup, Table: table))
         .OrderByDescending(static copy => copy.Table.Position)
         .ToLookup(static copy => copy.Table.Name);
 
     /// <summary>
-    /// The unreadable backups that might hold newer data than the given backup, because they were created after its <c>AsOf</c> time.
+    /// Returns the unreadable backups that might hold newer data than the given backup. These are the ones created after the point in time
+    /// that the given backup's data reflects (<c>AsOf</c>).
     /// </summary>
     /// <param name="backup">The backup to compare with, or null to get all unreadable backups.</param>
     public IEnumerable<UnreadableBackup> UnreadableAfter(StoredBackup? backup) =>

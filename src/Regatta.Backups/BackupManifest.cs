@@ -13,7 +13,8 @@ namespace Regatta.Backups;
 public sealed record BackupManifest(int Format, DateTimeOffset Created, string? Node, ImmutableArray<BackedUpTable> Tables)
 {
     /// <summary>
-    /// The time up to which the backup contains every acknowledged write. If that time is unknown, the value is the Unix epoch.
+    /// How recent the backup's data is: it contains every write acknowledged up to this time. If the time is unknown, the value is
+    /// 1970-01-01 (the Unix epoch).
     /// </summary>
     public required DateTimeOffset AsOf { get; init; }
 
@@ -25,7 +26,7 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
     public bool IsComplete => Catalogue is not null;
 
     /// <summary>
-    /// The lowest site epoch among the backup's tables and catalogue. The epoch increases with each change of the leader site.
+    /// The epoch that this backup belongs to. If its tables and catalogue were copied in different epochs, this is the lowest.
     /// </summary>
     [JsonIgnore]
     public ulong Epoch => Tables.Select(static table => (ulong?)table.Epoch).Append(Catalogue?.Epoch).Min() ?? 0;
@@ -34,6 +35,7 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
     [JsonIgnore]
     public long Bytes => Tables.Sum(static table => table.Bytes);
 
+    /// <summary>Creates a manifest. Its <c>AsOf</c> time is the creation time minus the staleness of the stalest table.</summary>
     /// <param name="catalogue">The site's access rules, tokens and quotas. Null if the backup covers only selected tables.</param>
     internal static BackupManifest Of(
         DateTimeOffset created, string? node, ImmutableArray<BackedUpTable> tables, BackedUpCatalogue? catalogue)
@@ -49,12 +51,12 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
     }
 
     /// <summary>
-    /// Returns this manifest with the <c>AsOf</c> time of a previous backup, if that time is later and this backup contains all of that
-    /// backup's writes.
+    /// Returns this manifest with a more accurate <c>AsOf</c> (the time up to which the backup contains all writes). If this backup
+    /// contains every write of an earlier backup, it takes the later of the two <c>AsOf</c> times.
     /// </summary>
     /// <remarks>
-    /// This corrects an <c>AsOf</c> that is too pessimistic. It is computed from an upper bound on staleness, and a node that restarted
-    /// while its site was cut off knows no bound at all.
+    /// <c>AsOf</c> can be too early, because it is computed from an upper bound on staleness. A node that restarted while its site was cut
+    /// off does not know its staleness at all.
     /// </remarks>
     internal BackupManifest NoOlderThan(BackupManifest earlier)
     {
@@ -67,7 +69,8 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
 
     internal byte[] Encode() => JsonSerializer.SerializeToUtf8Bytes(this, ManifestJson.Default.BackupManifest);
 
-    /// <exception cref="BackupException">The manifest is damaged, or has another format version.</exception>
+    /// <summary>Parses a manifest from JSON.</summary>
+    /// <exception cref="BackupException">The manifest is damaged, or uses a different format version.</exception>
     internal static BackupManifest Decode(string name, ReadOnlySpan<byte> json)
     {
         try
@@ -86,11 +89,11 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
 }
 
 /// <summary>The site-wide data in a backup of all tables: the access rules, token hashes and quotas.</summary>
-/// <param name="Revision">The catalogue's revision when the tables were listed.</param>
-/// <param name="Rules">The access rules. They and the tokens have the same format as in <see cref="AccessCopy"/>.</param>
+/// <param name="Revision">The catalogue's revision when the backup read the list of tables.</param>
+/// <param name="Rules">The access rules. See <see cref="AccessCopy"/> for the format of rules and tokens.</param>
 public sealed record BackedUpCatalogue(ulong Revision, ImmutableArray<string> Rules, IReadOnlyDictionary<string, string> Tokens)
 {
-    /// <summary>The site epoch when the tables were listed. The epoch increases with each change of the leader site.</summary>
+    /// <summary>The site's epoch when the backup read the list of tables from the catalogue.</summary>
     public ulong Epoch { get; init; }
 
     /// <summary>The site's <see cref="QuotaList"/> as JSON, or null if the site had no quotas.</summary>
@@ -101,15 +104,17 @@ public sealed record BackedUpCatalogue(ulong Revision, ImmutableArray<string> Ru
 }
 
 /// <summary>A table's entry in a backup manifest: its identity, its revision and its files.</summary>
-/// <param name="HistoryId">Random id that the leader site chose when it was founded. Hexadecimal, like the hashes.</param>
-/// <param name="Incarnation">The table's creation number: it changes when a table is deleted and created again.</param>
-/// <param name="ChainHash">Hash over all of the table's changes up to <c>Revision</c>.</param>
-/// <param name="LogIndex">The snapshot's index in the table's Raft log, at the site that was backed up.</param>
+/// <param name="HistoryId">
+/// The random id of the deployment, chosen when its leader site was first created. Like the hashes, it is in hexadecimal.
+/// </param>
+/// <param name="Incarnation">Distinguishes tables with the same name. It changes when a table is deleted and recreated.</param>
+/// <param name="ChainHash">The hash of all of the table's changes up to <c>Revision</c>.</param>
+/// <param name="LogIndex">The Raft log index at which the source site took the table's snapshot.</param>
 public sealed record BackedUpTable(
     string Name, string HistoryId, ulong Incarnation, ulong Revision, string ChainHash, ulong LogIndex, ulong LogTerm,
     ImmutableArray<BackedUpFile> Files)
 {
-    /// <summary>The <c>StalenessMs</c> value that means that the table's data could be arbitrarily old.</summary>
+    /// <summary>The value of <c>StalenessMs</c> when no upper bound is known, so the table's data could be arbitrarily old.</summary>
     public const ulong UnknownStaleness = ulong.MaxValue;
 
     /// <summary>
@@ -117,10 +122,12 @@ public sealed record BackedUpTable(
     /// </summary>
     public ulong? StalenessMs { get; init; }
 
-    /// <summary>The table's site epoch when it was copied. The epoch increases with each change of the leader site.</summary>
+    /// <summary>The epoch that the table was in when it was backed up.</summary>
     public ulong Epoch { get; init; }
 
-    /// <summary>The revision up to which history had been purged from the backed-up files, or 0 if no purge is known.</summary>
+    /// <summary>
+    /// The revision up to which the table's history had been purged before this backup was taken, or 0 if no purge is known.
+    /// </summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
     public ulong PurgedThrough { get; init; }
 
@@ -133,6 +140,7 @@ public sealed record BackedUpTable(
     /// <summary>Whether this backup of a table holds a later state than another backup of the same table.</summary>
     public bool IsNewerThan(BackedUpTable other) => Position.CompareTo(other.Position) > 0;
 
+    /// <summary>Creates the manifest entry for a snapshot of a table.</summary>
     /// <param name="stored">Maps a file's content hash to its name in the backup storage.</param>
     internal static BackedUpTable Of(string name, TableFiles files, Func<string, string> stored) => new(
         name, Hex(files.HistoryId), files.Incarnation, files.Revision, Hex(files.ChainHash), files.LogIndex, files.LogTerm,

@@ -7,7 +7,7 @@ public sealed partial class BackupSet
 
     /// <summary>Deletes the backups that <see cref="Retention"/> does not keep, and then the files that no backup references.</summary>
     /// <param name="onlyOfNodes">
-    /// If true, considers only the nodes' automatic backups. Manual backups are then neither deleted nor counted.
+    /// If true, prunes only the backups that nodes made automatically. Manual backups are not deleted, and do not count toward <c>keep</c>.
     /// </param>
     /// <exception cref="BackupException">
     /// A backup's manifest is unreadable, so the files it needs are unknown. Nothing was deleted.

@@ -24,9 +24,10 @@ public sealed record DeletedBackups(int Backups, long Bytes);
 /// location, but all backups in it must come from the same site.
 /// </summary>
 /// <remarks>
-/// Table files are stored as <c>files/HASH-ID</c>, where ID is the backup that uploaded the file. Backups can share these files. The
-/// manifest <c>backups/ID-HASH.json</c> is written last, so an interrupted backup is never listed. Before that, a copy of the manifest in
-/// <c>pending/</c> protects the files from pruning. Other backups do not rely on a pending manifest.
+/// A backup is written in three steps. First, it uploads new table files as <c>files/HASH-ID</c>, where ID is the backup's id. Later
+/// backups can share these files. Second, it writes its manifest to <c>pending/</c>. That copy serves only to protect the files from
+/// pruning. Finally, it writes the manifest as <c>backups/ID-HASH.json</c>. Only then is the backup listed, so an interrupted backup never
+/// appears.
 /// </remarks>
 public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
 {
@@ -39,8 +40,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     private const string IdFormat = "yyyyMMdd'T'HHmmss.fff'Z'";
 
     /// <summary>
-    /// The longest time that a backup is allowed to take, and also the maximum age of an unreferenced file that it can reuse. Pruning
-    /// therefore keeps unreferenced files for twice this time.
+    /// The time limit for creating a backup. A new backup can also reuse files that an interrupted backup uploaded up to this long ago. A
+    /// file that no manifest references can thus be in use until it is twice this old, so pruning keeps it until then.
     /// </summary>
     private static readonly TimeSpan LongestBackup = TimeSpan.FromHours(12);
 
@@ -102,9 +103,9 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         return new BackupList(found, unreadable, backup => IsPast(backup.Id));
     }
 
-    /// <summary>The most recently created automatic backup whose manifest is readable, or null if there is none.</summary>
-    /// <param name="history">History id of the node's site.</param>
-    /// <exception cref="BackupException">The backup belongs to another site.</exception>
+    /// <summary>Returns the most recently created automatic backup whose manifest is readable, or null if there is none.</summary>
+    /// <param name="history">The id of this node's deployment. The backup must carry the same id.</param>
+    /// <exception cref="BackupException">The backup belongs to another deployment.</exception>
     public async Task<StoredBackup?> LastOfNodesAsync(Guid history, CancellationToken token)
     {
         foreach (string name in Past(await NamesAsync(token)).Reverse())
@@ -120,14 +121,16 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     }
 
     /// <summary>
-    /// Finds the readable automatic backup with the newest data, among those from the given site epoch or later. Null if there is none.
+    /// Returns the automatic backup with the newest data, or null if there is none. Ignores unreadable backups and those from before the
+    /// given epoch.
     /// </summary>
     public async Task<StoredBackup?> NewestOfNodesAsync(ulong epoch, CancellationToken token)
     {
         StoredBackup? newest = null;
         foreach (string name in Past(await NamesAsync(token)).Reverse())
         {
-            // Stop early: a backup's data is never newer than its creation time, so the remaining backups cannot have newer data.
+            // We scan from newest to oldest, and a backup's data is never newer than its creation time. So stop at the first backup whose
+            // creation time is before the newest data found so far.
             if (newest is not null && string.CompareOrdinal(name, IdOf(newest.Manifest.AsOf)) < 0)
                 break;
             if (await LoadIntactAsync(name, token) is { Manifest.Node: not null } found && found.Manifest.Epoch >= epoch
@@ -138,6 +141,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         return newest;
     }
 
+    /// <summary>Returns the backup with the given id.</summary>
     /// <exception cref="BackupException">There is no such backup, or it is damaged.</exception>
     public async Task<StoredBackup> FindAsync(string id, CancellationToken token)
     {
@@ -213,7 +217,10 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         [.. (await storage.ListAsync(Manifests, token)).Select(static file => file.Name)
             .Where(static name => ManifestName().IsMatch(name))];
 
-    /// <summary>Leaves out backups that a wrong clock has dated in the future: they would stay the newest for a long time.</summary>
+    /// <summary>
+    /// Filters out backups dated more than a day in the future. Their time comes from a wrong clock, and they would otherwise count as the
+    /// newest for a long time.
+    /// </summary>
     private IEnumerable<string> Past(IEnumerable<string> names) => names.TakeWhile(IsPast);
 
     private bool IsPast(string name) => string.CompareOrdinal(name, IdOf(time.GetUtcNow() + TimeSpan.FromDays(1))) < 0;
@@ -231,7 +238,10 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         }
     }
 
-    /// <summary>Finds the files that a new backup may reuse: those of other backups, and of a recently interrupted one.</summary>
+    /// <summary>
+    /// Finds the stored files that a new backup can reuse, and records them in <c>sending</c>. A file is reusable if one of the given
+    /// manifests references it, or if it was uploaded recently, for example by an interrupted backup.
+    /// </summary>
     private async Task FindFilesAsync(Sending sending, IReadOnlyList<string> manifests, DateTimeOffset now, CancellationToken token)
     {
         foreach (StoredFile file in await storage.ListAsync(Files, token))
@@ -262,7 +272,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             {
                 if (e.IsOfOtherVersion)
                     throw new BackupException($"{e.Message}. Use another location for new backups", e);
-                // Skip an unreadable manifest, which the new backup does not need, but remember a key mismatch.
+                // The new backup can proceed without this unreadable manifest. If the cause is a wrong encryption key, save the error for
+                // the check after the loop.
                 otherKey = e.IsOfOtherKey ? e : otherKey;
             }
         }
@@ -274,8 +285,9 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
                 $"{otherKey.Message}; all backups in one location must have the same key, or none: use another location", otherKey);
     }
 
-    /// <returns>The backup, or null if its manifest is gone because the backup was deleted, or is no longer pending.</returns>
-    /// <exception cref="BackupException">The manifest is damaged, or needs another key or format version.</exception>
+    /// <summary>Reads a backup's manifest from the given folder and verifies its hash.</summary>
+    /// <returns>The backup, or null if the manifest no longer exists in that folder.</returns>
+    /// <exception cref="BackupException">The manifest is damaged, or uses a different encryption key or format version.</exception>
     private async Task<StoredBackup?> LoadAsync(string folder, string name, CancellationToken token)
     {
         string path = $"{folder}/{name}";
@@ -325,7 +337,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         return BackupManifest.Of(created, source.Node, [.. copied], catalogue);
     }
 
-    /// <returns>The table's manifest entry, or null if the table was deleted after it was listed.</returns>
+    /// <summary>Takes a snapshot of one table, and uploads the files that are not stored yet.</summary>
+    /// <returns>The table's manifest entry, or null if the table was deleted after the backup read the list of tables.</returns>
     private async Task<BackedUpTable?> CopyTableAsync(
         ITableSource source, string name, bool isListed, Sending sending, CancellationToken token)
     {
@@ -340,7 +353,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     }
 
     /// <summary>
-    /// Retries a read from the site after a temporary failure, possibly on another node. Files already uploaded are not sent again.
+    /// Runs an operation that reads from the site, and retries it after a temporary failure. A retry might reach a different node, and
+    /// skips the files that are already uploaded.
     /// </summary>
     private async Task<T> RetriedAsync<T>(Func<Task<T>> read, CancellationToken token)
     {
@@ -416,15 +430,15 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         public string Id => id;
 
         /// <summary>
-        /// The stored file name for each content hash. A missing or truncated file is uploaded again under that name, which also repairs
-        /// older backups.
+        /// Maps each content hash to the file's name in the storage. If the stored file is missing or truncated, it is uploaded again under
+        /// the same name. That also repairs the older backups that reference it.
         /// </summary>
         public Dictionary<string, string> Names { get; } = [];
 
         /// <summary>Sizes of the files in the storage, by their name.</summary>
         public Dictionary<string, long> Present { get; } = [];
 
-        /// <summary>The latest backups in the storage.</summary>
+        /// <summary>The manifests of the most recent backups that existed when this backup started.</summary>
         public List<BackupManifest> Earlier { get; } = [];
 
         public IProgress<BackupProgress> Progress => progress;

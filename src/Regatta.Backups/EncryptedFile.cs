@@ -29,7 +29,8 @@ internal static class EncryptedFile
         return last < TagBytes ? -1 : (full * ChunkBytes) + last - TagBytes;
     }
 
-    /// <param name="write">Writes the content.</param>
+    /// <summary>Writes an encrypted file, including its header, to the target stream.</summary>
+    /// <param name="write">A callback that writes the plaintext to the stream that it receives.</param>
     public static async Task WriteAsync(Stream target, BackupKey key, string name, Func<Stream, Task> write, CancellationToken token)
     {
         byte[] salt = RandomNumberGenerator.GetBytes(SaltBytes);
@@ -51,7 +52,8 @@ internal static class EncryptedFile
         if (!header.AsSpan().StartsWith(Magic))
         {
             string problem = $"{name} is not authenticated: it was made without a key, or is damaged or forged";
-            // A leading brace indicates an unencrypted JSON manifest, so report a key mismatch rather than damage.
+            // A file that starts with '{' is an unencrypted JSON manifest. Report a key mismatch rather than damage, because a key was
+            // given for a backup that was made without one.
             throw header[0] == '{' ? BackupException.OtherKey(problem) : new BackupException(problem);
         }
 

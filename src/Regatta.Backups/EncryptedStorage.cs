@@ -1,9 +1,11 @@
 namespace Regatta.Backups;
 
-/// <summary>Encrypts and authenticates every file of another storage, and refuses files that were not written with its key.</summary>
+/// <summary>
+/// Wraps a backup storage to encrypt and authenticate every file. Rejects files that were not written with the given key.
+/// </summary>
 /// <remarks>
-/// The names of table files end with the key's id, so that a backup never reuses files that an interrupted backup wrote with another key or
-/// unencrypted.
+/// The key's id is appended to the name of each table file. This stops a new backup from reusing an interrupted backup's files if they are
+/// unencrypted or use a different key.
 /// </remarks>
 internal sealed class EncryptedStorage(IBackupStorage storage, BackupKey key) : IBackupStorage
 {

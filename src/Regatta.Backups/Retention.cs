@@ -4,10 +4,11 @@ namespace Regatta.Backups;
 internal static class Retention
 {
     /// <summary>
-    /// Returns the ids of the backups to keep: the newest backups of the whole site, those with the newest copies of each existing table,
-    /// and the one with the newest access rules. The last backup created is kept too, because the backup schedule depends on its time.
+    /// Returns the ids of the backups to keep. These are the newest whole-site backups, the newest backups of each table that still exists,
+    /// and the backup with the newest access rules. The most recently created backup is also kept, because the next backup is scheduled
+    /// from its creation time.
     /// </summary>
-    /// <param name="keep">How many backups of the whole site, and how many copies of each table, to keep.</param>
+    /// <param name="keep">The number of whole-site backups to keep, and also the number of backups to keep for each table.</param>
     public static HashSet<string> Kept(BackupList backups, int keep)
     {
         BackupManifest? site = backups.NewestFirst.FirstOrDefault(static backup => backup.Manifest.IsComplete)?.Manifest;

@@ -16,7 +16,8 @@ internal sealed class VerifiedFileReader(IBackupStorage storage, BackedUpTable t
     public static BackupException Problem(BackedUpTable table, BackedUpFile file, string what, Exception? cause = null) =>
         new($"table {table.Name}: {BackupSet.PathOf(file)} is {what}", cause);
 
-    /// <exception cref="BackupException">The file is missing or damaged; the message names it.</exception>
+    /// <summary>Opens a backed-up file and reads it to the end to verify its hash.</summary>
+    /// <exception cref="BackupException">The file is missing or damaged. The message includes its path.</exception>
     public static async Task<Stream> OpenAsync(IBackupStorage storage, BackedUpTable table, BackedUpFile file, CancellationToken token)
     {
         Stream content;

@@ -20,7 +20,8 @@ namespace Regatta.Cli;
 /// </summary>
 internal static class CommandLine
 {
-    /// <returns>The process's exit code, see <see cref="ExitCode"/>.</returns>
+    /// <summary>Parses the arguments and runs the chosen command.</summary>
+    /// <returns>The process's exit code. See <see cref="ExitCode"/>.</returns>
     public static async Task<int> RunAsync(string[] arguments, CommandContext context, CancellationToken interrupted)
     {
         try
@@ -41,7 +42,8 @@ internal static class CommandLine
             InvocationConfiguration configuration = new()
             {
                 EnableDefaultExceptionHandler = false,
-                // We handle signals ourselves: a node needs more time to stop than the library allows.
+                // Disable System.CommandLine's signal handling, because a node needs more time to shut down than it allows. We handle
+                // signals ourselves.
                 ProcessTerminationTimeout = null,
                 Output = output,
                 Error = context.Error,
@@ -54,10 +56,11 @@ internal static class CommandLine
         }
     }
 
-    /// <param name="context">The environment of the commands.</param>
+    /// <summary>Builds the root command with all of its subcommands.</summary>
+    /// <param name="context">The environment in which the commands run.</param>
     /// <param name="withNodeOptions">
-    /// Whether to create the options of the `leader` and `follower` commands. Doing so loads the node's assembly, which would dominate the
-    /// run time of other commands.
+    /// Whether to include the options of the `leader` and `follower` commands, which start a node. Creating these options loads the node's
+    /// assembly, which would dominate the run time of any other command.
     /// </param>
     public static RootCommand Tree(CommandContext context, bool withNodeOptions) => Tree(context, new(context), withNodeOptions);
 
@@ -124,7 +127,8 @@ internal static class CommandLine
     {
         [] => false,
         [NodeCommand.Leader or NodeCommand.Follower or "--help-all", ..] => true,
-        // To report a node option that was typed before `leader` or `follower`, the parser must know those commands' options.
+        // The user might have typed an option of `leader` or `follower` before the command name. Load those options, so that the error
+        // message can say where the option belongs.
         [['-', ..], ..] => arguments.Contains(NodeCommand.Leader) || arguments.Contains(NodeCommand.Follower),
         [string first, ..] => first.StartsWith("[suggest", StringComparison.Ordinal),
     };
@@ -137,7 +141,8 @@ internal static class CommandLine
         return ExitCode.Usage;
     }
 
-    // The parser treats an unknown option as an argument: `kv del a --prefx` would delete a range that ends with "--prefx".
+    // Returns the first argument that looks like an option, or null. The parser treats unknown options as positional arguments, so without
+    // this check `kv del a --prefx` would delete the key range from "a" to "--prefx".
     private static string? MistypedOption(ParseResult parsed)
     {
         Token? before = null;
@@ -150,7 +155,8 @@ internal static class CommandLine
         return null;
     }
 
-    // The parser takes any word as a value: `kv del a -m $EMPTY --dry-run` would delete the key, with the message "--dry-run".
+    // Throws if an option's value is itself the name of an option, which the parser allows. Without this check, `kv del a -m $EMPTY
+    // --dry-run` would take "--dry-run" as the value of -m and really delete the key.
     private static void ThrowIfValueIsOption(ParseResult parsed)
     {
         foreach ((Token before, Token token) in parsed.Tokens.Zip(parsed.Tokens.Skip(1)))
@@ -177,7 +183,7 @@ internal static class CommandLine
         return ExitCode.Usage;
     }
 
-    // Picks the error to report. An unknown word takes priority, because the other parse errors follow from it.
+    // Picks the parse error to report. An unrecognized command or argument takes priority, because it causes the other errors.
     private static string Cause(ParseResult parsed, string path)
     {
         if (parsed.UnmatchedTokens is not [string word, ..])

@@ -10,7 +10,8 @@ internal sealed class Acknowledger(RegattaConfigurationOptions options)
 {
     private AcknowledgeRequest? _unsent;
 
-    /// <param name="rejection">Null if the settings were accepted.</param>
+    /// <summary>Records whether the application accepted a revision's settings. <c>SendAsync</c> later reports this to the site.</summary>
+    /// <param name="rejection">Why the settings were rejected, or null if they were accepted.</param>
     public void Note(ulong revision, string? rejection) => _unsent = revision == 0 ? null : new AcknowledgeRequest
     {
         Table = options.Table,

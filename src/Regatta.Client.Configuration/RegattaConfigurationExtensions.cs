@@ -6,11 +6,11 @@ namespace Regatta.Client.Configuration;
 public static class RegattaConfigurationExtensions
 {
     /// <summary>
-    /// Adds a table's values to the configuration, and reloads it whenever they change. If a cache file from an earlier run exists, its
-    /// values are used at once, and the table is read in the background.
+    /// Adds a table's values to the configuration, and reloads them whenever they change. If a cache file from an earlier run exists, the
+    /// application starts with the cached values while the table is read in the background.
     /// </summary>
     /// <exception cref="InvalidOperationException">
-    /// When the configuration is built, there is no cache file and no site answers in time.
+    /// There is no cache file and no site answers in time. This is thrown when the configuration is built.
     /// </exception>
     public static IConfigurationBuilder AddRegatta(this IConfigurationBuilder builder, Action<RegattaConfigurationOptions> configure)
     {
@@ -38,13 +38,13 @@ public static class RegattaConfigurationExtensions
     }
 }
 
-/// <summary>How fresh the configuration values loaded from one table are, and the current error, if any.</summary>
+/// <summary>The status of the configuration loaded from one table: how fresh it is, and whether there is an error.</summary>
 /// <param name="Revision">The table revision that the values reflect; 0 if no values have been loaded yet.</param>
 /// <param name="CurrentAt">
-/// The values include all writes that any site acknowledged before this time; null if unknown. The time advances every ten seconds while
-/// the node is reachable and its site is up to date.
+/// The time at which the values were last known to be up to date, or null if unknown. They include all writes that any site acknowledged
+/// before then. The time advances every ten seconds while the node is reachable and its site is up to date.
 /// </param>
 /// <param name="Problem">
-/// Why the table cannot be read, the local cache file cannot be written, or newer settings were rejected; null if there is no error.
+/// An error message if the table cannot be read, the cache file cannot be written, or newer settings were rejected; otherwise null.
 /// </param>
 public sealed record RegattaConfigurationStatus(string Table, long Revision, DateTimeOffset? CurrentAt, string? Problem);

@@ -33,20 +33,27 @@ public sealed class RegattaConfigurationOptions
     /// </summary>
     public bool IsOptional { get; set; }
 
-    /// <summary>The name under which this instance accepts or rejects staged releases. The default is <c>PROGRAM@HOST</c>.</summary>
+    /// <summary>
+    /// The name that identifies this application instance when it accepts or rejects a staged release. The default is <c>PROGRAM@HOST</c>.
+    /// </summary>
     public string Application { get; set; } = $"{AppDomain.CurrentDomain.FriendlyName}@{Environment.MachineName}";
 
-    /// <summary>Called on a background thread when a problem appears, changes or goes away. Its exceptions are ignored.</summary>
+    /// <summary>
+    /// Called when an error in loading, validating or caching the settings occurs, changes or clears. The callback runs on a background
+    /// thread, and any exception that it throws is ignored.
+    /// </summary>
     public Action<RegattaConfigurationStatus>? ProblemChanged { get; set; }
 
     /// <summary>The checks to run on new settings. A check rejects the settings by throwing.</summary>
     internal List<Func<IConfiguration, Task>> Validators { get; } = [];
 
     /// <summary>
-    /// Checks new settings before the application sees them, for libraries that read the configuration without an options class.
+    /// Registers a check that runs before the application sees new settings. Use it for settings that a library reads directly from the
+    /// configuration, without an options class.
     /// </summary>
     /// <param name="check">
-    /// Gets the configuration with the new settings, and throws to reject the whole revision. Updates wait until it completes.
+    /// Receives the configuration as it would be with the new settings, and throws to reject the whole revision. No updates are applied
+    /// while it runs.
     /// </param>
     public void ValidateWith(Func<IConfiguration, Task> check)
     {
@@ -55,11 +62,11 @@ public sealed class RegattaConfigurationOptions
     }
 
     /// <summary>
-    /// Checks new settings before the application sees them: the section must bind to <typeparamref name="TOptions"/> and satisfy its data
-    /// annotations. Otherwise the whole revision is rejected, and the last good settings stay in use.
+    /// Registers a check that runs before the application sees new settings. The given section must bind to <typeparamref name="TOptions"/>
+    /// and satisfy that type's data annotations. Otherwise the whole revision is rejected, and the last good settings stay in use.
     /// </summary>
     /// <param name="section">The section's name, such as <c>Shop:Limits</c>; empty for the root.</param>
-    /// <param name="check">An additional rule. Returns why the options are invalid, or null if they are valid.</param>
+    /// <param name="check">An optional extra check. Returns an error message, or null if the options are valid.</param>
     [RequiresUnreferencedCode("Binding and data annotations use reflection.")]
     [RequiresDynamicCode("Binding creates generic collections.")]
     public void Validate<TOptions>(string section, Func<TOptions, string?>? check = null)
@@ -68,7 +75,8 @@ public sealed class RegattaConfigurationOptions
         ArgumentNullException.ThrowIfNull(section);
         Validators.Add(configuration =>
         {
-            // Fail if the section's value is not JSON. The binder would ignore it and silently use the defaults.
+            // If the whole section is stored in one key, its value must be a JSON object or array. The configuration binder would silently
+            // ignore any other text and use the defaults.
             if (configuration[section] is { } text && Settings.Parse(text, out string error) is null)
                 throw new FormatException($"{section} is not valid JSON: {error}");
             TOptions bound = new();

@@ -17,7 +17,9 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
 {
     private static readonly TimeSpan TryAgain = TimeSpan.FromSeconds(1);
 
-    /// <summary>How often the cache file is rewritten if only its timestamp has changed.</summary>
+    /// <summary>
+    /// While the settings do not change, the cache file is rewritten at this interval to record that they are still up to date.
+    /// </summary>
     private static readonly TimeSpan CopyInterval = TimeSpan.FromMinutes(1);
 
     private readonly CancellationTokenSource _stopping = new();
@@ -166,7 +168,8 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         return new Watermark(answer.Header.Revision, asked - _staleness);
     }
 
-    /// <returns>Why the settings were rejected; null if they are in use.</returns>
+    /// <summary>Tries to apply new settings. If they are accepted, also updates the status and the cache file.</summary>
+    /// <returns>Why the settings were rejected, or null if they were accepted.</returns>
     private async Task<string?> TryPublishAsync(SortedDictionary<string, string> pairs, ulong revision, DateTimeOffset? currentAt)
     {
         RegattaConfigurationStatus next = new(options.Table, (long)revision, currentAt, Problem: null);
@@ -180,6 +183,10 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
         return null;
     }
 
+    /// <summary>
+    /// Validates new settings and makes them visible to the application. Restores the previous settings if one of the application's change
+    /// callbacks throws.
+    /// </summary>
     /// <returns>Why the new settings were rejected, or null if they were accepted.</returns>
     private async Task<string?> TryApplyAsync(SortedDictionary<string, string> pairs, RegattaConfigurationStatus next)
     {
@@ -195,7 +202,8 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
             return e.Message;
         }
 
-        // Do not retry values that a reload listener has rejected, because that would expose them to the application again.
+        // If a change callback has already thrown on these same values, reject them right away. Trying again would briefly expose the bad
+        // values to the application.
         if (_refused is { } refused && AreEqual(refused.Values, values))
             return refused.Reason;
         _refused = null;
@@ -241,10 +249,10 @@ internal sealed class RegattaConfigurationProvider(RegattaConfigurationOptions o
     }
 
     /// <summary>
-    /// Notifies the reload listeners. They throw on values that they cannot use, such as a mistyped log level. The exception is caught so
-    /// that a corrected value can still be loaded later.
+    /// Invokes the application's configuration change callbacks. A callback may throw on an invalid value, such as a mistyped log level.
+    /// This method catches the exception, so that a corrected value can still be loaded later.
     /// </summary>
-    /// <returns>The message of a listener's exception, or null if none threw.</returns>
+    /// <returns>The exception's message, or null if no callback threw.</returns>
     private string? TellListeners()
     {
         try

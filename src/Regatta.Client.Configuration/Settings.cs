@@ -17,11 +17,13 @@ internal static class Settings
     private static readonly JsonDocumentOptions Lenient = new() { AllowTrailingCommas = true, CommentHandling = JsonCommentHandling.Skip };
 
     /// <summary>
-    /// Builds the settings, whose names are case-insensitive. A setting stored as its own key overrides the same setting in a JSON
-    /// document. In other conflicts, the last key in sort order wins.
+    /// Converts a table's key-value pairs to settings with case-insensitive names. If a setting is defined both by its own key and inside a
+    /// JSON document, its own key wins. In other conflicts, the last key in sort order wins.
     /// </summary>
-    /// <param name="pairs">Keys with the prefix, and their values.</param>
-    /// <exception cref="FormatException">A value that must be JSON does not parse.</exception>
+    /// <param name="pairs">The table's keys and values. Every key must start with the prefix.</param>
+    /// <exception cref="FormatException">
+    /// A value is not valid JSON, although it starts like a JSON object or its key ends in <c>.json</c>.
+    /// </exception>
     public static Dictionary<string, string?> Of(SortedDictionary<string, string> pairs, string prefix)
     {
         Dictionary<string, string?> settings = new(StringComparer.OrdinalIgnoreCase);
@@ -47,7 +49,7 @@ internal static class Settings
     /// <summary>Whether a value starts like a JSON object, as opposed to a template such as <c>{Level} {Message}</c>.</summary>
     private static bool LooksLikeObject(string value) => value.AsSpan().TrimStart() is ['{', .. var rest] && rest.TrimStart() is ['"', ..];
 
-    /// <returns>Null unless the value is a JSON object or array.</returns>
+    /// <summary>Parses a value as a JSON object or array. Returns null and an error message if it is neither.</summary>
     public static JsonElement? Parse(string value, out string error)
     {
         error = "expected an object or an array";

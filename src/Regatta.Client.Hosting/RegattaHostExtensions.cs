@@ -9,10 +9,12 @@ namespace Regatta.Client.Hosting;
 public static class RegattaHostExtensions
 {
     /// <summary>
-    /// Adds a table to the configuration, like <see cref="RegattaConfigurationExtensions.AddRegatta"/>. When settings are rejected or
-    /// cannot be read, it also logs a warning, and the health check <c>regatta-settings:TABLE/PREFIX</c> reports Degraded.
+    /// Adds a table to the configuration, like <see cref="RegattaConfigurationExtensions.AddRegatta"/>, and also monitors it. If settings
+    /// are rejected or cannot be read, a warning is logged and the health check <c>regatta-settings:TABLE/PREFIX</c> reports Degraded.
     /// </summary>
-    /// <exception cref="InvalidOperationException">There is no local copy, and no valid settings arrived in time.</exception>
+    /// <exception cref="InvalidOperationException">
+    /// There is no cache file from an earlier run, and no valid settings arrived in time.
+    /// </exception>
     public static IHostApplicationBuilder AddRegattaSettings(
         this IHostApplicationBuilder builder, Action<RegattaConfigurationOptions> configure)
     {

@@ -7,8 +7,9 @@ namespace Regatta.Client.Hosting;
 public static class RegattaServiceExtensions
 {
     /// <summary>
-    /// Registers a <see cref="RegattaClient"/>, and an <see cref="IKeyValueTable"/> for each table as a service keyed by the table's name.
-    /// The first table is also registered without a key, and stores the locks of <see cref="IDistributedLockProvider"/>.
+    /// Registers a <see cref="RegattaClient"/>, its tables and an <see cref="IDistributedLockProvider"/>. Each table is a keyed
+    /// <see cref="IKeyValueTable"/> service, with the table's name as the service key. The first table is also registered as an unkeyed
+    /// service, and the lock provider stores its locks in that table.
     /// </summary>
     /// <param name="tables">The names of the tables. If empty, the table <c>default</c> is used.</param>
     public static IServiceCollection AddRegatta(this IServiceCollection services, ClientOptions options, params string[] tables)

@@ -7,8 +7,8 @@ using Regatta.Client.Configuration;
 namespace Regatta.Client.Hosting;
 
 /// <summary>
-/// Reports the problems of one configuration source to the log and as a health check. It is a hosted service only to get a logger, which
-/// does not exist yet when configuration is first loaded. Thread-safe.
+/// Logs problems with application settings that are loaded from a Regatta table, and reports them in a health check. No logger exists yet
+/// when the settings are first loaded, so this class is registered as a hosted service to receive one later. Thread-safe.
 /// </summary>
 internal sealed partial class SettingsMonitor : IHealthCheck, IHostedService
 {
@@ -41,7 +41,10 @@ internal sealed partial class SettingsMonitor : IHealthCheck, IHostedService
         return this;
     }
 
-    /// <summary>Reports Degraded at worst, because one bad value must not take every instance of the application out of service.</summary>
+    /// <summary>
+    /// Returns Degraded if there is a problem with the settings. Never returns Unhealthy, because one bad setting must not take every
+    /// instance of the application out of service.
+    /// </summary>
     public Task<HealthCheckResult> CheckHealthAsync(HealthCheckContext context, CancellationToken cancellationToken = default) =>
         Task.FromResult(_status?.Problem is { } problem ? HealthCheckResult.Degraded(problem) : HealthCheckResult.Healthy());
 

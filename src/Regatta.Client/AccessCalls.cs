@@ -42,12 +42,14 @@ public sealed class AccessCalls
     public Task<ListPlacementsResponse> ListPlacementsAsync(CancellationToken token) =>
         _runner.ReadAsync(static (invoker, options) => new Access.AccessClient(invoker).ListPlacementsAsync(new(), options), token);
 
-    /// <summary>Creates a token that identifies its bearer as <paramref name="who"/>. It cannot be read again later.</summary>
+    /// <summary>
+    /// Creates a bearer token for the identity <paramref name="who"/>. Save the token, because it cannot be retrieved later.
+    /// </summary>
     public async Task<string> CreateTokenAsync(string who, CancellationToken token) =>
         (await _runner.WriteAsync(
             (invoker, options) => new Access.AccessClient(invoker).CreateTokenAsync(new() { Who = who }, options), token)).Token;
 
-    /// <summary>Creates a join token for each node of a new site. They cannot be read again later.</summary>
+    /// <summary>Creates a join token for each node of a new site. Save the tokens, because they cannot be retrieved later.</summary>
     public Task<InviteResponse> InviteAsync(InviteRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).InviteAsync(request, options), token);
 

@@ -58,8 +58,7 @@ public sealed class BackupCalls
 }
 
 /// <summary>
-/// A handle for downloading a snapshot of a table from a node. The node deletes the snapshot when this is disposed. For one caller at a
-/// time.
+/// A handle for downloading a table snapshot from a node. The node deletes the snapshot when the handle is disposed. Not thread-safe.
 /// </summary>
 public sealed class CopiedTable : IDisposable
 {
@@ -69,7 +68,7 @@ public sealed class CopiedTable : IDisposable
 
     public TableFiles Files { get; }
 
-    /// <summary>Reads a part of a file.</summary>
+    /// <summary>Downloads the given part of one of the snapshot's files.</summary>
     public async Task<ReadOnlyMemory<byte>> ReadAsync(FilePart part, CancellationToken token) =>
         (await _call.AskAsync(new CopyRequest { Part = part }, token)).Data.Memory;
 

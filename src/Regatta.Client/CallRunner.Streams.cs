@@ -35,7 +35,8 @@ internal sealed partial class CallRunner
                 }
                 if (step == Step.TryNext)
                     break;
-                // Update the session at the first message, because the consumer may stop early. All later messages have the same revision.
+                // Record the stream's revision in the session now, because the caller might not read to the end. Once is enough: all
+                // messages of a stream have the same revision.
                 if (!started)
                     Note(attempt, await stream.ResponseHeadersAsync);
                 yield return stream.ResponseStream.Current;
@@ -43,7 +44,9 @@ internal sealed partial class CallRunner
         }
     }
 
-    /// <summary>The result of waiting for a stream's next message: a message, the end of the stream, or another attempt.</summary>
+    /// <summary>
+    /// The result of waiting for a stream's next message: a message arrived, the stream ended, or the call must be retried.
+    /// </summary>
     private enum Step
     {
         Message,
@@ -57,7 +60,7 @@ internal sealed partial class CallRunner
     {
         try
         {
-            // The timeout applies to each message, not to the consumer's work.
+            // Run the timer only while waiting for a message, so that a slow consumer does not cause a timeout.
             idle.CancelAfter(options.Timeout);
             bool more = await stream.ResponseStream.MoveNext(idle.Token);
             idle.CancelAfter(Timeout.InfiniteTimeSpan);

@@ -130,7 +130,7 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
             }
             catch (RpcException e) when (e.StatusCode == StatusCode.Unauthenticated && options.TokenSource?.Invoke() != sentToken)
             {
-                // The token expired while the call waited, for example for a lock. Repeat the call with the renewed token.
+                // The bearer token expired while the call was waiting, for example for a lock. Retry with the renewed token.
             }
             catch (RpcException e) when (MayMoveOn(e, isWrite))
             {
@@ -140,7 +140,7 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
             }
             catch (RpcException e)
             {
-                // The call is not repeated, but the next one should avoid the endpoint that did not answer.
+                // If the endpoint timed out or is unavailable, send future calls to another one. This call does not fail over.
                 if (e.StatusCode == StatusCode.DeadlineExceeded || Failure.IsUnavailable(e))
                     Leave(attempt, e);
                 Note(attempt, e.Trailers);
@@ -150,7 +150,7 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
         }
     }
 
-    // Caps the connect timeout at a share of the call's timeout, so that an unresponsive node leaves time to try the others.
+    // Limits the connect timeout to a fraction of the call's timeout, so that there is time to try other nodes if one does not respond.
     private static TimeSpan ConnectTimeout(ClientOptions options)
     {
         TimeSpan share = options.Timeout / (options.Endpoints.Count + 1);
@@ -196,12 +196,12 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
     }
 
     /// <summary>
-    /// Whether to retry a rejected call with a reset session. A node rejects a call, without executing it, if the table has lost revisions
-    /// that the session has seen.
+    /// Returns true if the call should be retried because its session has been reset. This happens when a table has lost revisions that the
+    /// session has seen: the node rejects the call without executing it, and returns a new session token.
     /// </summary>
     /// <remarks>
-    /// Only calls in the client's own sessions are retried. If the application supplied the session, the call fails, so that the
-    /// application learns that the session's guarantees no longer hold.
+    /// This applies only to sessions that the client created automatically. If the application supplied the session, the call fails, so
+    /// that the application learns that the session's guarantees no longer hold.
     /// </remarks>
     private bool RestartsSession(in Attempt attempt, RpcException refused)
     {

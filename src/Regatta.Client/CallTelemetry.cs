@@ -18,7 +18,7 @@ internal sealed class CallTelemetry : Interceptor, IDisposable
     private Activity? _span;
     private bool _hasBegun;
 
-    /// <returns>Null without a telemetry listener.</returns>
+    /// <summary>Starts recording a call. Returns null if no telemetry listener is attached.</summary>
     public static CallTelemetry? Begin() =>
         ClientTelemetry.Duration.Enabled || ClientTelemetry.Source.HasListeners() ? new CallTelemetry() : null;
 

@@ -16,7 +16,7 @@ public sealed record ClientOptions
     public TimeSpan Timeout { get; init; } = TimeSpan.FromSeconds(5);
 
     /// <summary>
-    /// How long a node has to accept a new connection and answer on it before it counts as unreachable. With N endpoints, this is capped at
+    /// How long to wait for a node to respond on a new connection before treating it as unreachable. With N endpoints, this is capped at
     /// <see cref="Timeout"/> / (N + 1), which leaves time to try the other endpoints and get a reply.
     /// </summary>
     public TimeSpan ConnectTimeout { get; init; } = TimeSpan.FromSeconds(5);
@@ -30,29 +30,36 @@ public sealed record ClientOptions
     /// <summary>Bearer token that identifies the client, sent with every call; empty for none.</summary>
     public string Token { get; init; } = "";
 
-    /// <summary>Describes this client's writes in the history of their keys, like a commit message. At most 1,024 bytes of UTF-8.</summary>
+    /// <summary>
+    /// A note, like a commit message, that is stored with each write of this client and shown in the key's history. At most 1,024 bytes of
+    /// UTF-8.
+    /// </summary>
     public string WriteMessage { get; init; } = "";
 
     /// <summary>
-    /// The name under which this client calls <see cref="ReleaseCalls.AcknowledgeAsync"/>, or empty if it never does. If set, a staged
-    /// release of keys that this client reads waits for the client to accept or reject it.
+    /// The application's name, for taking part in staged releases. If it is set and a release changes keys that this client reads, the
+    /// release waits for the client to accept or reject it with <see cref="ReleaseCalls.AcknowledgeAsync"/>. Leave it empty if the
+    /// application does not call that method.
     /// </summary>
     public string Application { get; init; } = "";
 
-    /// <summary>The largest message that is accepted, in bytes. Replies to transactions are the largest.</summary>
+    /// <summary>The maximum size of a response message, in bytes. Transactions produce the largest responses.</summary>
     public int MaxReceiveBytes { get; init; } = 256 << 20;
 
     /// <summary>
-    /// The session for KV calls. If null, the client keeps its own, so that it reads its own writes at any node. Use
+    /// The session for KV calls. If null, the client creates sessions automatically, so that it can read its own writes at any node. Use
     /// <see cref="Session.None"/> to turn sessions off.
     /// </summary>
     public Session? Session { get; init; }
 
     /// <summary>
-    /// Called with the reason when the client resets its own session because a table was recreated or lost writes in a recovery. Data that
-    /// the application read or wrote earlier may be gone. The affected request is then retried. If the application supplied a
-    /// <see cref="Session"/>, the request fails instead. Called on any thread.
+    /// Called when the client resets a session because a table was recreated or lost writes in a recovery. The argument describes the
+    /// cause. Data that the application read or wrote earlier may be gone. Can be called on any thread.
     /// </summary>
+    /// <remarks>
+    /// After the reset, the client retries the affected request. If the application supplied its own <see cref="Session"/>, the request
+    /// fails instead, and this callback is not called.
+    /// </remarks>
     public Action<string>? SessionRestarted { get; init; }
 
     /// <summary>
@@ -61,7 +68,9 @@ public sealed record ClientOptions
     /// </summary>
     public bool ForwardReads { get; init; }
 
-    /// <summary>Called for each read with the site that answered and the staleness of its data. Called on any thread.</summary>
+    /// <summary>
+    /// A callback that reports, for each read, which site answered and how stale the data was. Can be called on any thread.
+    /// </summary>
     public Action<Provenance>? Answered { get; init; }
 
     /// <summary>Clock for deadlines.</summary>
@@ -73,7 +82,8 @@ public sealed record ClientOptions
     /// <summary>If set, supplies the bearer token for each call, and overrides <see cref="Token"/>. Can be called on any thread.</summary>
     internal Func<string>? TokenSource { get; init; }
 
-    /// <param name="endpoints">The nodes as text: <c>HOST:PORT</c> or <c>https://HOST:PORT</c>, separated by commas.</param>
+    /// <summary>Creates options with the given endpoints and default values for everything else.</summary>
+    /// <param name="endpoints">A comma-separated list of nodes, each as <c>HOST:PORT</c> or <c>https://HOST:PORT</c>.</param>
     /// <exception cref="FormatException">An endpoint is malformed, or the list is empty.</exception>
     public static ClientOptions Of(string endpoints)
     {

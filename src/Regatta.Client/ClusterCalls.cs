@@ -15,7 +15,8 @@ public sealed class ClusterCalls
     public Task<MemberListResponse> MembersAsync(CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Cluster.ClusterClient(invoker).MemberListAsync(new(), options), token);
 
-    /// <param name="config">Include the node's effective settings.</param>
+    /// <summary>Gets the status of the node that answers.</summary>
+    /// <param name="config">Whether to include the node's effective settings.</param>
     /// <param name="token">Cancels the call.</param>
     public Task<StatusResponse> StatusAsync(bool config, CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Cluster.ClusterClient(invoker).StatusAsync(new() { Config = config }, options), token);

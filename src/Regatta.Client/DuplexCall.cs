@@ -22,7 +22,7 @@ internal sealed class DuplexCall<TRequest, TReply>(
         }
         catch (Exception e) when (e is RpcException or IOException or HttpRequestException or InvalidOperationException)
         {
-            // The write fails if the call was already refused or its connection has just closed. The read below reports the real cause.
+            // Ignore the failure to send, because the read below reports the real cause: the call was refused, or the connection closed.
         }
 
         try

@@ -46,7 +46,7 @@ internal static class Failure
         FailureKind.Unreachable, e.StatusCode, $"no node answers at {endpoint} ({BrokenCall.Cause(e)})",
         "is a node running there, and is the address right?", e);
 
-    /// <summary>The deadline passed before the node answered.</summary>
+    /// <summary>Whether the call timed out with no response at all, as opposed to the node reporting a timeout.</summary>
     private static bool IsSilent(RpcException e) => e.StatusCode == StatusCode.DeadlineExceeded && ErrorDetails.Of(e).Reason.Length == 0;
 
     private static string Detail(RpcException e) => e switch

@@ -27,7 +27,10 @@ public sealed class HistoryCalls
         ? _runner.ReadAsync((invoker, options) => new History.HistoryClient(invoker).PurgeAsync(request, options), token)
         : _runner.WriteAsync((invoker, options) => new History.HistoryClient(invoker).PurgeAsync(request, options), token);
 
-    /// <summary>One page of a table's revisions, newest first. Continue until <see cref="TableLogResponse.NextBefore"/> is 0.</summary>
+    /// <summary>
+    /// Gets one page of a table's revisions, newest first. To get the next page, set the request's <c>Before</c> to
+    /// <see cref="TableLogResponse.NextBefore"/>, which is 0 on the last page.
+    /// </summary>
     public Task<TableLogResponse> LogAsync(TableLogRequest request, CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new History.HistoryClient(invoker).LogAsync(request, options), token);
 

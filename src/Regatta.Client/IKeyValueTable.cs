@@ -14,7 +14,7 @@ public interface IKeyValueTable
     /// <returns>The key and its value, or null if the key does not exist.</returns>
     Task<TableEntry?> GetAsync(string key, CancellationToken token = default);
 
-    /// <summary>All keys with this prefix, in key order, at one revision.</summary>
+    /// <summary>Lists all keys with the given prefix and their values, in key order. All of them are read at the same revision.</summary>
     IAsyncEnumerable<TableEntry> ListAsync(string prefix, CancellationToken token = default);
 
     /// <returns>The revision at which the value was written.</returns>

@@ -4,12 +4,13 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Client;
 
 /// <summary>
-/// Client for the Import service: fills a table from another store, preserving that store's revisions. Throws the same exceptions as
-/// <see cref="KeyValueCalls"/>. After a failure, <see cref="StatusAsync"/> says where to resume. Keys are sent without a timeout.
+/// Client for the Import service, which copies another store's data into a table and preserves its revisions. Throws the same exceptions as
+/// <see cref="KeyValueCalls"/>. After a failure, call <see cref="StatusAsync"/> to find out where to resume. Calls that upload keys have no
+/// timeout.
 /// </summary>
 public sealed class ImportCalls
 {
-    /// <summary>Keys are batched into one request until they reach this size.</summary>
+    /// <summary>The target size of one request. Keys are added to a request until it reaches this size.</summary>
     private const int RequestBytes = 256 << 10;
 
     private const int LeasesPerRequest = 1000;
@@ -31,8 +32,8 @@ public sealed class ImportCalls
         (part, more) => new ImportLoadRequest(table) { Keys = { part }, More = more }, token);
 
     /// <summary>
-    /// Applies changes from the source store, which must form whole, consecutive revisions. Does nothing unless the first of them directly
-    /// follows the table's current revision.
+    /// Applies changes from the source store to the table. The changes must make up complete, consecutive revisions. They are ignored
+    /// unless their first revision directly follows the table's current revision.
     /// </summary>
     public Task<ImportStatus> ApplyAsync(string table, long incarnation, IEnumerable<ImportedKey> changes, CancellationToken token) =>
         SendAsync(

@@ -9,7 +9,7 @@ public sealed class KeptLease : IAsyncDisposable
     /// <summary>The lease is renewed three times per TTL, so that one failed renewal does not let it expire.</summary>
     private const int RenewalsPerTtl = 3;
 
-    // Timers cannot wait for more than 49 days.
+    // Longer TTLs are treated as 30 days, because .NET timers cannot wait for more than 49 days.
     private const long LongestTimerSeconds = 30 * 24 * 3600;
 
     private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(200);
@@ -22,7 +22,9 @@ public sealed class KeptLease : IAsyncDisposable
     private readonly CancellationTokenSource _lost;
     private readonly Task _renewing;
 
-    /// <param name="asked">When the grant request was sent. The lease cannot have started earlier.</param>
+    /// <param name="asked">
+    /// When the grant request was sent. The TTL is counted from this time, so that the client never overestimates how long the lease lasts.
+    /// </param>
     internal KeptLease(LeaseCalls leases, string table, LeaseInfo granted, long asked, TimeProvider clock)
     {
         (_leases, _table, Id, _interval, _clock) = (leases, table, granted.Id, TimeOf(granted.TtlSeconds) / RenewalsPerTtl, clock);
@@ -32,7 +34,9 @@ public sealed class KeptLease : IAsyncDisposable
 
     public long Id { get; }
 
-    /// <summary>Cancelled when the lease may have ended, because no node has renewed it in time, or somebody has revoked it.</summary>
+    /// <summary>
+    /// A token that is cancelled when the lease can no longer be relied on: it was not renewed in time, or someone else revoked it.
+    /// </summary>
     public CancellationToken Lost => _lost.Token;
 
     /// <summary>Revokes the lease. If that fails, the lease expires after its TTL.</summary>
@@ -57,11 +61,10 @@ public sealed class KeptLease : IAsyncDisposable
     }
 
     /// <summary>
-    /// Reschedules the cancellation of <c>Lost</c> for the lease's new expiry time. This uses a timer, so that the loss is reported on time
-    /// even if a renewal call hangs.
+    /// Sets a timer to cancel the <c>Lost</c> token at the lease's new expiry time. The timer fires even if a renewal call hangs.
     /// </summary>
     /// <param name="asked">When the latest grant or renewal request was sent.</param>
-    /// <returns>The pause until the next renewal.</returns>
+    /// <returns>How long to wait before the next renewal.</returns>
     private TimeSpan Extend(long asked, LeaseInfo lease)
     {
         TimeSpan passed = _clock.GetElapsedTime(asked);
@@ -111,7 +114,8 @@ public sealed class HeldLock : IAsyncDisposable
     internal HeldLock(KeptLease lease, LockResponse held) => (_lease, Key, CreateRevision) = (lease, held.Key, held.CreateRevision);
 
     /// <summary>
-    /// The lock's key, which exists while this process holds the lock. To fence writes, compare its create revision in a transaction.
+    /// The lock's key, which exists while this process holds the lock. To write only if the lock is still held, use a transaction that
+    /// checks that this key's create revision equals <c>CreateRevision</c>.
     /// </summary>
     public Google.Protobuf.ByteString Key { get; }
 

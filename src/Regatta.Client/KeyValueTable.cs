@@ -35,7 +35,7 @@ internal sealed class KeyValueTable(RegattaClient client, string name) : IKeyVal
 
     public async Task<bool> TryPutAsync(string key, ReadOnlyMemory<byte> value, TableEntry? before, CancellationToken token)
     {
-        // The revision of a missing key is 0.
+        // If the key did not exist before, compare with 0, which is the mod revision of a missing key.
         Compare unchanged = new()
         {
             Key = Key(key),

@@ -5,8 +5,8 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Client;
 
 /// <summary>
-/// Client for the Leases service: leases and distributed locks. Throws the same exceptions as <see cref="KeyValueCalls"/>; an expired or
-/// revoked lease is <see cref="Grpc.Core.StatusCode.NotFound"/>. Times are in seconds.
+/// Client for the Leases service: leases and distributed locks. Throws the same exceptions as <see cref="KeyValueCalls"/>. A call on an
+/// expired or revoked lease fails with <see cref="Grpc.Core.StatusCode.NotFound"/>. TTLs are in seconds.
 /// </summary>
 public sealed class LeaseCalls
 {
@@ -41,7 +41,7 @@ public sealed class LeaseCalls
     public Task<LeaseInfo> GetAsync(string table, long id, CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Leases.LeasesClient(invoker).GetAsync(Request(table, id), options), token);
 
-    /// <summary>The ids of all leases.</summary>
+    /// <summary>Lists the IDs of all leases in a table.</summary>
     public async Task<IReadOnlyList<long>> ListAsync(string table, CancellationToken token)
     {
         ListLeasesRequest request = new() { Table = ByteString.CopyFromUtf8(table) };
@@ -58,14 +58,16 @@ public sealed class LeaseCalls
     }
 
     /// <summary>
-    /// Acquires a lock, and holds it until the result is disposed. Only one caller at a time holds the lock of a given name. If no node is
-    /// reachable, keeps waiting for as long as the caller's lease lasts. Once the lock is acquired, this client's reads of the table see
-    /// all writes of earlier holders.
+    /// Waits for the named lock, and holds it exclusively until the result is disposed. Once the lock is acquired, this client's reads of
+    /// the table see all writes of earlier holders.
     /// </summary>
+    /// <remarks>
+    /// The call first creates a lease for the lock. If all nodes then become unreachable, it retries until that lease expires.
+    /// </remarks>
     /// <param name="name">
-    /// The lock's name. Its keys are stored under <c>NAME/</c>, and any unrelated key there also counts as a holder.
+    /// The lock's name. The lock uses the key prefix <c>NAME/</c>. Do not store other keys there, because they would count as lock holders.
     /// </param>
-    /// <param name="ttl">If this process ends without giving the lock back, others get it after this time, in seconds. At least 2.</param>
+    /// <param name="ttl">The lease's TTL in seconds, at least 2. If this process dies, the lock is released after this time.</param>
     /// <exception cref="RegattaException">The lease has ended, or the call was refused.</exception>
     public async Task<HeldLock> LockAsync(string table, ByteString name, long ttl, CancellationToken token) =>
         (await TryLockAsync(table, name, ttl, Timeout.InfiniteTimeSpan, token))!;

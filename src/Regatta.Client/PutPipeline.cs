@@ -5,8 +5,8 @@ using Regatta.Protocol.V1;
 namespace Regatta.Client;
 
 /// <summary>
-/// Writes many records to a table with concurrent puts, limiting the number and bytes in flight. Records with the same key are written one
-/// after another, in order. Each instance runs once.
+/// Writes many records to a table with concurrent puts, and limits the number and total size of the puts in flight. Records with the same
+/// key are written one after another, in order. An instance can be run only once.
 /// </summary>
 /// <param name="client">Sends the puts; the pipeline does not dispose it.</param>
 /// <param name="table">The table's name.</param>
@@ -37,23 +37,25 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
     /// How long to retry a put if the site stops answering, for example during an election. By default, puts are not retried.
     /// </summary>
     /// <remarks>
-    /// A retry can apply a put twice if the first reply was lost. Later records with the same key then fail, because the order of the
-    /// writes can no longer be guaranteed.
+    /// If a put gets no reply, retrying can apply it twice. The pipeline also fails any later record with the same key, because the
+    /// unanswered put could still be applied and overwrite it.
     /// </remarks>
     public TimeSpan RetryFor { get; init; }
 
-    /// <summary>The keys of puts that got no reply, and so may still be applied. Read it after the run.</summary>
+    /// <summary>
+    /// The keys whose puts got no reply. Those puts might still be applied. Read this property only after the run has ended.
+    /// </summary>
     public IReadOnlyCollection<ByteString> Unsettled => _unsettled;
 
     /// <summary>Number of acknowledged puts. Any thread may read it during the run.</summary>
     public long Written => Interlocked.Read(ref _written);
 
     /// <summary>
-    /// Writes until the records end, one fails or <paramref name="token"/> is cancelled. Puts in flight are still awaited (each has its own
-    /// deadline), so that the result is exact: every record before the first failure was written.
+    /// Writes the records, and stops early if a put fails or <paramref name="token"/> is cancelled. Always waits for the puts in flight to
+    /// finish or time out, so every record before the first reported failure is known to be written.
     /// </summary>
     /// <param name="records">The records to write, in ascending order of position.</param>
-    /// <param name="skipRefused">Skip records that the node refuses. Other failures always end the run.</param>
+    /// <param name="skipRefused">Whether to skip records that the node refuses. Other failures always end the run.</param>
     /// <param name="token">Ends the run early; the result says how many records were written.</param>
     public async Task<PutPipelineResult> RunAsync(IAsyncEnumerable<PutRecord> records, bool skipRefused, CancellationToken token)
     {
@@ -95,7 +97,7 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
         TaskCompletionSource done = new(TaskCreationOptions.RunContinuationsAsynchronously);
         lock (_lock)
             _inFlight.Add(record.Key, done.Task);
-        // Not awaited here: RunAsync waits until the window is empty, and PutAsync never throws.
+        // There is no need to await this task: RunAsync waits for all puts in flight before it returns, and PutAsync never throws.
         _ = PutAsync(record, skipRefused, done, token);
     }
 
@@ -172,8 +174,8 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
             _stop = true;
         lock (_lock)
         {
-            // Limit the number of failures stored for skipped records. Always store a failure that ends the run: there is at most one for
-            // each put in flight.
+            // Store only the first KeptFailures failures, plus any that stop the run. The list stays bounded, because no new put starts
+            // after such a failure.
             if (_failed++ < KeptFailures || !goOn)
                 _failures.Add(new PutFailure(record.Position, error));
         }

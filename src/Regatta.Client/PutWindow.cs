@@ -13,12 +13,12 @@ internal sealed class PutWindow(int puts, long bytes)
     private int _puts;
     private long _bytes;
 
-    /// <summary>Waits until the put is within the limits, and counts it.</summary>
+    /// <summary>Waits until there is room for a put of the given size, and then counts that put as in flight.</summary>
     public async Task EnterAsync(long size, CancellationToken token)
     {
         while (true)
         {
-            // Check for cancellation here too, because with a fast site the window never fills and the wait below is never reached.
+            // Check for cancellation explicitly. If puts complete quickly, there is always room and the cancellable wait below never runs.
             token.ThrowIfCancellationRequested();
             if (TryEnter(size, out Task change))
                 return;

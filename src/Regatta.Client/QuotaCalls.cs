@@ -16,7 +16,7 @@ public sealed class QuotaCalls
     public Task<QuotaChanged> SetSizeAsync(SizeQuota quota, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Quotas.QuotasClient(invoker).SetSizeAsync(quota, options), token);
 
-    /// <summary>Replaces an identity's write rate; a rate without limits removes it.</summary>
+    /// <summary>Sets an identity's write rate limit. To remove the limit, pass 0 for both writes and bytes per second.</summary>
     public Task<QuotaChanged> SetRateAsync(WriteRate rate, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Quotas.QuotasClient(invoker).SetRateAsync(rate, options), token);
 

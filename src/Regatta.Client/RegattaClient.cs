@@ -1,9 +1,9 @@
 namespace Regatta.Client;
 
 /// <summary>
-/// A client for all of a site's services, such as KV, Tables, Leases, Backup, History and Releases. Requests and replies are the
-/// protocol's own messages; this adds failover, deadlines, a single exception type and bulk writes. Opens connections on demand.
-/// Thread-safe.
+/// A client for all of a site's services, such as KV, Tables, Leases, Backup, History and Releases. Its methods take and return the
+/// protobuf messages of the gRPC API. On top of plain gRPC, it provides failover, deadlines, a single exception type and bulk writes.
+/// Connections are opened on demand. Thread-safe.
 /// </summary>
 public sealed class RegattaClient : IDisposable
 {

@@ -6,21 +6,23 @@ namespace Regatta.Client;
 /// <summary>The kinds of failures that callers must distinguish.</summary>
 public enum FailureKind
 {
-    /// <summary>The node refused the call or failed; nothing was changed. The message is the node's.</summary>
+    /// <summary>The node rejected the call or could not execute it. Nothing was changed. The error message comes from the node.</summary>
     Refused,
 
     /// <summary>No node was reachable or able to serve the call; nothing was changed.</summary>
     Unreachable,
 
-    /// <summary>A read was not answered in time, or a write was abandoned before it changed anything.</summary>
+    /// <summary>The call timed out. If it was a write, it is known not to have been applied.</summary>
     TimedOut,
 
-    /// <summary>A write was sent and its answer was lost: it may have been applied, or may still be. The client never repeats it.</summary>
+    /// <summary>
+    /// A write was sent, but its reply was lost. The write might have been applied, or might be applied later. The client never retries it.
+    /// </summary>
     OutcomeUnknown,
 
     /// <summary>
-    /// The write was applied, so do not retry it, but a later step failed. Either the change has not reached this site yet, or a new table
-    /// is not ready.
+    /// The write was applied, but its result is not available yet: the change has not been replicated to this site, or the newly created
+    /// table is not ready. Do not retry the write.
     /// </summary>
     Applied,
 }
@@ -50,7 +52,9 @@ public sealed class RegattaException : Exception
     /// </summary>
     public string Reason { get; }
 
-    /// <summary>The values that come with <see cref="Reason"/>; see docs/reference/api-errors.md.</summary>
+    /// <summary>
+    /// Details of the error as name-value pairs. The names depend on <see cref="Reason"/>; see docs/reference/api-errors.md.
+    /// </summary>
     public IReadOnlyDictionary<string, string> Metadata { get; }
 
     /// <summary>Advice for the caller, as a lowercase phrase without a final period. Empty if the message is enough.</summary>

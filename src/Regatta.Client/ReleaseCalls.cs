@@ -3,7 +3,7 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Client;
 
 /// <summary>
-/// Client for the Releases service, which brings changes to one group of sites at a time. Throws the same exceptions as
+/// Client for the Releases service, which rolls out changes to one ring of sites at a time. Throws the same exceptions as
 /// <see cref="KeyValueCalls"/>.
 /// </summary>
 public sealed class ReleaseCalls
@@ -45,7 +45,8 @@ public sealed class ReleaseCalls
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).PauseAsync(request, options), token);
 
     /// <summary>
-    /// Resumes a release that was paused, interrupted, or put on hold because clients that read the table have disappeared.
+    /// Resumes a release that was paused or interrupted, for example by a promotion. If the release is instead waiting for client
+    /// applications that have gone missing, it continues without them.
     /// </summary>
     public Task<ReleaseStatus> ResumeAsync(ReleaseStepRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Releases.ReleasesClient(invoker).ResumeAsync(request, options), token);

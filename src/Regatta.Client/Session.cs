@@ -8,8 +8,8 @@ namespace Regatta.Client;
 /// Thread-safe.
 /// </summary>
 /// <remarks>
-/// By default a client has one session per table. Create a session to share it between clients, or to pass its token to another process
-/// that continues it. A token has room for about 40 tables. See G3 and G4 in docs/reference/guarantees.md.
+/// By default, a client creates one session per table. Create your own to share it between clients, or to continue it in another process by
+/// passing on its <c>Token</c>. One session can track about 40 tables. See guarantees G3 and G4 in docs/reference/guarantees.md.
 /// </remarks>
 public sealed class Session
 {
@@ -20,10 +20,16 @@ public sealed class Session
 
     private Session(SessionToken seen, Action<string>? changed) => (_seen, _token, _changed) = (seen, seen.ToString(), changed);
 
-    /// <summary>No session: a read never waits for a lagging node, and may return an older state than the read before.</summary>
+    /// <summary>
+    /// A special value that turns sessions off. A read then never waits for a lagging node to catch up, and can return older data than an
+    /// earlier read did.
+    /// </summary>
     public static Session None { get; } = Begin();
 
-    /// <summary>The token to store or pass on; opaque, at most 1 kB. Empty before the first call.</summary>
+    /// <summary>
+    /// The session's state as an opaque string of at most 1 kB. Pass it to <c>Resume</c> to continue the session later or in another
+    /// process. Empty until the session is first used.
+    /// </summary>
     public string Token
     {
         get
@@ -48,8 +54,8 @@ public sealed class Session
             : throw new FormatException($"this is not a session token: {problem}");
 
     /// <summary>
-    /// Updates the session with the token from a response. That token normally replaces the current one, because the node might have
-    /// removed entries from it. If the session changed while the request was in flight, the two tokens are merged instead.
+    /// Updates the session with the token from a response. Normally the new token replaces the current one, so that entries that the node
+    /// has dropped stay dropped. If another call updated the session in the meantime, the two tokens are merged instead.
     /// </summary>
     /// <param name="sent">The token that was sent with the request.</param>
     internal void Take(string text, string? sent)

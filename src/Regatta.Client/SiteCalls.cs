@@ -22,7 +22,7 @@ public sealed class SiteCalls
         return _runner.WriteAsync((invoker, options) => new Site.SiteClient(invoker).MoveLeaderAsync(request, options), token);
     }
 
-    /// <summary>Gets a table's hashes from every node of the site.</summary>
+    /// <summary>Asks every node of the site to hash its copy of a table at the same revision, so that the copies can be compared.</summary>
     /// <param name="revision">The revision to hash, or 0 for the latest.</param>
     public Task<TableHashResponse> TableHashAsync(string table, ulong revision, CancellationToken token)
     {
@@ -61,7 +61,7 @@ public sealed class SiteCalls
             (invoker, options) => new Site.SiteClient(invoker).ChangeNodeAsync(new() { NodeId = nodeId, Address = address }, options),
             token);
 
-    /// <summary>The nodes of the site.</summary>
+    /// <summary>Lists the nodes of the site.</summary>
     public Task<NodesResponse> NodesAsync(CancellationToken token) =>
         _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).NodesAsync(new(), options), token);
 
@@ -70,7 +70,7 @@ public sealed class SiteCalls
     public IAsyncEnumerable<SurplusResponse> SurplusAsync(string table, CancellationToken token) =>
         _runner.StreamAsync((invoker, options) => new Site.SiteClient(invoker).Surplus(new() { Table = table }, options), token);
 
-    /// <summary>Whether all sites are healthy, and what is wrong if they are not.</summary>
+    /// <summary>Checks the health of all sites, and returns any problems found.</summary>
     public Task<HealthResponse> HealthAsync(CancellationToken token) => HealthAsync([], token);
 
     /// <summary>Checks the health of the given sites and of the site that answers.</summary>
@@ -112,11 +112,11 @@ public sealed class SiteCalls
     public Task<HotKeysResponse> HotKeysAsync(CancellationToken token) =>
         _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).HotKeysAsync(new(), options), token);
 
-    /// <summary>Gets the state that each site has reported. The site that answers is listed first.</summary>
+    /// <summary>Lists the latest status report of every known site, starting with the site that the client is connected to.</summary>
     public Task<SitesResponse> SitesAsync(CancellationToken token) =>
         _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).SitesAsync(new(), options), token);
 
-    /// <summary>Replication status of a follower site's tables.</summary>
+    /// <summary>Gets the replication status of a follower site's tables.</summary>
     public Task<FollowingResponse> FollowingAsync(CancellationToken token) =>
         _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).FollowingAsync(new(), options), token);
 }

@@ -18,7 +18,7 @@ public sealed class TableCalls
     public Task<DeleteTableResponse> DeleteAsync(string name, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Tables.TablesClient(invoker).DeleteAsync(new() { Name = name }, options), token);
 
-    /// <summary>All tables, sorted by name.</summary>
+    /// <summary>Lists all tables, sorted by name.</summary>
     public Task<ListTablesResponse> ListAsync(CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Tables.TablesClient(invoker).ListAsync(new(), options), token);
 }

@@ -11,6 +11,7 @@ public sealed record TableEntry(string Key, ReadOnlyMemory<byte> Value, long Rev
 {
     public string Text => Encoding.UTF8.GetString(Value.Span);
 
+    /// <summary>Deserializes the value from JSON.</summary>
     /// <param name="type">
     /// Type metadata from a <see cref="JsonSerializerContext"/>. If null, reflection and camelCase names are used.
     /// </param>

@@ -7,8 +7,8 @@ using Regatta.Protocol.V1;
 namespace Regatta.Client;
 
 /// <summary>
-/// Runs one watch with failover: if its stream breaks, it resumes at the next endpoint after the last received event. For one caller at a
-/// time.
+/// Runs one watch with failover. If the stream breaks, the watch reconnects to the next endpoint and continues where it left off. Not
+/// thread-safe.
 /// </summary>
 internal sealed class WatchRunner(
     ChannelSet endpoints, ClientOptions options, Session? session, Func<Metadata?> headers, CreateWatch request)
@@ -18,18 +18,19 @@ internal sealed class WatchRunner(
 
     private const int HistoryIdBytes = 16;
 
-    // The request to send when the watch reconnects. Any watch ID will do, because each stream has only one watch. Progress messages keep
-    // the start revision current even if the keys rarely change, so that the watch does not resume at a compacted revision.
+    // The request to send on reconnect. Its start revision advances as messages arrive. We always ask for progress messages, because a
+    // watch on idle keys could otherwise resume at a compacted revision. The watch ID is arbitrary, as each stream has only one watch.
     private readonly CreateWatch _position = new(request) { WatchId = 1, Progress = true };
-    // The "created" message of the latest stream, or null if the watch has not started yet.
+    // The node's confirmation that it created the watch, from the most recent connection. Null until the watch has started.
     private WatchResponse? _created;
     private string? _sentToken;
     private int _failures;
 
     private bool HasBegun => _created is not null;
 
+    /// <summary>Streams the watch's messages until cancelled, reconnecting as needed.</summary>
     /// <exception cref="RegattaException">
-    /// The watch was refused, its next changes were compacted, or no endpoint has ever answered.
+    /// The watch was refused, the revisions that it needs have been compacted, or no endpoint could be reached to start it.
     /// </exception>
     public async IAsyncEnumerable<WatchResponse> RunAsync([EnumeratorCancellation] CancellationToken token)
     {
@@ -70,8 +71,8 @@ internal sealed class WatchRunner(
         }
         catch (Exception e) when (e is RpcException or IOException or HttpRequestException or InvalidOperationException)
         {
-            // The write fails if the call was already refused or its connection has just closed (gRPC does not wrap those exceptions). The
-            // next read reports the real cause.
+            // Ignore the failure to send, because the next read reports the real cause: the call was refused, or the connection closed.
+            // gRPC does not always wrap these errors in an RpcException.
         }
     }
 
@@ -92,8 +93,8 @@ internal sealed class WatchRunner(
             token);
 
     /// <summary>
-    /// Treats ResourceExhausted as retryable once the watch has started. When a node fails, its watches move to another node and can exceed
-    /// that node's watch limit, which must not end them.
+    /// Returns the status code for a watch that the node has ended. If the watch was running before, ResourceExhausted becomes Unavailable,
+    /// so that the client retries. Otherwise a watch would end just because it failed over to a node that is at its watch limit.
     /// </summary>
     private StatusCode CodeOf(WatchEnd end) =>
         HasBegun && end.Code == (int)StatusCode.ResourceExhausted ? StatusCode.Unavailable : (StatusCode)end.Code;
@@ -133,8 +134,8 @@ internal sealed class WatchRunner(
         ulong revision = message.Header.Revision;
         if (message.Created)
             _created = message;
-        // Remember the table's incarnation, which changes if the table is recreated. Do so only once the node has reached the start
-        // revision, because a lagging node might still report the incarnation of the old table.
+        // Save the table's identity (history ID and incarnation), so that a reconnect can detect that the table was recreated. Skip this
+        // until the node has reached the start revision, because a lagging node might still have an older table of the same name.
         if (message.Created ? request.StartRevision == 0 || !message.ChainHash.IsEmpty : revision >= request.StartRevision)
             (_position.HistoryId, _position.Incarnation) = (_created!.HistoryId, _created.Incarnation);
 
@@ -159,8 +160,8 @@ internal sealed class WatchRunner(
             (_position.StartRevision, _position.SkipEvents, _position.ChainHash) = (revision + 1, 0, message.ChainHash);
         }
 
-        // Advance the session, so that later reads at any node see the changes that the watch delivered. Skip revisions before the
-        // requested start, because they may not exist yet.
+        // Advance the session, so that later reads at any node see the changes that the watch delivered. Ignore a message whose revision is
+        // below the watch's start revision, because the table might not have reached that revision yet.
         if (!message.Created && revision >= request.StartRevision && _position.HistoryId.Length == HistoryIdBytes)
             session?.Take(request.Table, new SeenTable(
                 new Guid(_position.HistoryId.Span, bigEndian: true), (long)_position.Incarnation, (long)revision));

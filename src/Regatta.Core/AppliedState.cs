@@ -12,8 +12,8 @@ namespace Regatta.Core;
 public readonly record struct AppliedState(long Index, long Term, long Revision, Incarnation Incarnation, ChainHash Chain)
 {
     /// <summary>
-    /// Identifies the leader site as of <see cref="Revision"/>. <c>Equals</c> ignores this property, because equal history hashes imply
-    /// equal epochs.
+    /// The epoch at <see cref="Revision"/>, which identifies the leader site. <c>Equals</c> does not need to compare it, because the
+    /// <c>Chain</c> hash already covers it.
     /// </summary>
     public SiteEpoch Epoch { get; init; }
 
@@ -24,13 +24,13 @@ public readonly record struct AppliedState(long Index, long Term, long Revision,
     public long Compacted { get; init; }
 
     /// <summary>
-    /// The table's latest history break. <c>Equals</c> ignores this property, because equal history hashes imply equal breaks.
+    /// The table's latest history break. <c>Equals</c> does not need to compare it, because the <c>Chain</c> hash already covers it.
     /// </summary>
     public HistoryBreak Break { get; init; }
 
     /// <summary>
-    /// The table's role in staged releases, as set by the last <see cref="ReleaseCommand"/>. <c>Equals</c> ignores this property, because
-    /// equal history hashes imply equal roles.
+    /// Says whether this is an ordinary table, a staged table, or a ring's copy of a staged table. Set by the last
+    /// <see cref="ReleaseCommand"/>. <c>Equals</c> does not need to compare it, because the <c>Chain</c> hash already covers it.
     /// </summary>
     public Staging Staging { get; init; }
 

@@ -12,7 +12,10 @@ public readonly record struct ChainHash(UInt128 Value)
     /// <summary>Length of <see cref="WriteTo"/>'s output.</summary>
     public const int Bytes = 16;
 
-    /// <summary>The initial hash of a table's history. It depends on the incarnation, so a recreated table gets different hashes.</summary>
+    /// <summary>
+    /// Returns the hash that a table's history starts with. A table that is deleted and recreated has a new incarnation, and therefore
+    /// starts with a different hash.
+    /// </summary>
     public static ChainHash Seed(Incarnation incarnation)
     {
         Span<byte> seed = stackalloc byte[16 + sizeof(long)];

@@ -2,8 +2,8 @@ using System.Collections.Immutable;
 
 namespace Regatta.Core;
 
-/// <summary>The result of a command, for its caller.</summary>
-/// <param name="Revision">The table revision that the command got; for a read-only transaction, the revision that it read.</param>
+/// <summary>The result of applying a command to a table.</summary>
+/// <param name="Revision">The revision assigned to the command. For a read-only transaction, the revision that it read.</param>
 public abstract record CommandResult(long Revision);
 
 /// <summary>The result of a put.</summary>
@@ -38,10 +38,9 @@ public sealed record DummyResult(long Revision) : CommandResult(Revision);
 /// revision.
 /// </summary>
 /// <remarks>
-/// This result is also used to make a write go through validation again, if staged releases were turned on for the table after the write
-/// was validated.
+/// A write also gets this result if the table became a staged table after the write was validated. The write is then validated again.
 /// </remarks>
-/// <param name="Revision">The table's revision.</param>
+/// <param name="Revision">The table's current revision.</param>
 public sealed record NotLeadingResult(long Revision) : CommandResult(Revision);
 
 /// <summary>

@@ -12,13 +12,13 @@ public static class FormatVersion
     /// </summary>
     public const int Current = 12;
 
-    /// <summary>The advice in error messages about stored data that has another format version.</summary>
+    /// <summary>Tells the operator what to do with stored data that has a different format version. Appended to error messages.</summary>
     public const string HowToMove =
         "use the build that wrote it; to move the data, run `regatta export` with that build and `regatta import` at a new site";
 
     /// <summary>Returns an error message if the version differs from <see cref="Current"/>, otherwise null.</summary>
-    /// <param name="subject">The start of the message, which names the data or peer that has the version.</param>
-    /// <param name="version">The version found, or 0 if none was stated.</param>
+    /// <param name="subject">Names the data or peer being checked, such as "the backup". The message starts with this text.</param>
+    /// <param name="version">The subject's format version, or 0 if it did not state one.</param>
     public static string? Mismatch(string subject, int version) => version switch
     {
         Current => null,

@@ -1,13 +1,13 @@
 namespace Regatta.Core;
 
 /// <summary>
-/// The latest jump in a table's revision numbers. After a recovery the table continues far above every revision that a client might have
-/// seen, so that no revision number is reused. All fields are 0 if the table has had no break.
+/// Describes a table's latest history break. After a recovery, the table's revision jumps far above any that a client might have seen, so
+/// that no revision number is reused. All fields are 0 if the table has had no break.
 /// </summary>
 /// <remarks><c>Earlier &lt;= Previous &lt; Revision</c>. See docs/design/decisions/0034.</remarks>
-/// <param name="Revision">The revision of the break. It changes no key.</param>
+/// <param name="Revision">The revision that the table jumped to. No key changes at this revision.</param>
 /// <param name="Previous">The table's last revision before the break.</param>
-/// <param name="Earlier">The revision of the previous break, or 0 if there was none.</param>
+/// <param name="Earlier">The revision that the previous break jumped to, or 0 if there was none.</param>
 public readonly record struct HistoryBreak(long Revision, long Previous, long Earlier)
 {
     /// <summary>
@@ -20,14 +20,14 @@ public readonly record struct HistoryBreak(long Revision, long Previous, long Ea
     public const long Lowest = Margin;
 
     /// <summary>
-    /// How far a break jumps past the highest known revision. The margin exceeds the number of unreplicated writes that a lost site could
-    /// have accepted. The <c>RevisionClock</c> advances this far in 17 minutes.
+    /// How far a history break jumps past the highest known revision: 100 million revisions, or 17 minutes on the <c>RevisionClock</c>.
+    /// This exceeds the number of unreplicated writes that a lost site could have accepted.
     /// </summary>
     private const long Margin = 1000 * RevisionClock.PerSecond;
 
     /// <summary>
-    /// The margin to use if an earlier break already moved the table's revision up to the time-based <c>RevisionClock</c>. A small margin
-    /// is then enough, because writes cannot push the revision ahead of that clock.
+    /// The minimum jump for a table whose revision an earlier break already derived from the time (see <c>RevisionClock</c>). It can be
+    /// small, because jumping to the current time already skips all lost writes: revisions never grow faster than that clock.
     /// </summary>
     private const long SmallMargin = RevisionClock.PerSecond / 10;
 
@@ -36,12 +36,12 @@ public readonly record struct HistoryBreak(long Revision, long Previous, long Ea
     /// <see cref="RevisionClock"/>.
     /// </summary>
     /// <remarks>
-    /// Writes never push a revision ahead of that clock, so the result exceeds every revision at every site, even unreplicated ones. The
-    /// result should not be far ahead of the clock either. Otherwise a site that missed this break could choose a lower revision for the
-    /// next break.
+    /// Writes never push a revision ahead of that clock, so the result exceeds even the revisions that other sites have not replicated yet.
+    /// The result should also stay close to the clock. If it ran far ahead, a site that missed this break could choose a lower revision for
+    /// the next one.
     /// </remarks>
     /// <param name="known">The highest known revision. The result is always greater, even if the clock is wrong.</param>
-    /// <param name="clockOffset">Added to the clock's value, in revisions.</param>
+    /// <param name="clockOffset">A number of revisions to add to the clock's value.</param>
     public static long Above(long known, DateTimeOffset now, long clockOffset)
     {
         long time = RevisionClock.At(now) + clockOffset;
@@ -50,13 +50,13 @@ public readonly record struct HistoryBreak(long Revision, long Previous, long Ea
     }
 
     /// <summary>
-    /// Whether a revision is so far above the known one that a history break, not ordinary writes, must lie between them.
+    /// Whether <c>revision</c> is far enough above <c>known</c> to indicate a history break between them, rather than ordinary writes.
     /// </summary>
     public static bool IsBetween(long known, long revision) => revision >= Lowest && revision - SmallMargin >= known;
 
     /// <summary>
-    /// How long to wait for the <c>RevisionClock</c> to catch up with a break's revision, so that repeated breaks do not run ever further
-    /// ahead of the clock. At most 0.1 s.
+    /// Returns how long to wait, at most 0.1 s, if a break jumps to a revision that the time-based <c>RevisionClock</c> has not reached
+    /// yet. Without the wait, repeated breaks would run further and further ahead of that clock.
     /// </summary>
     public static TimeSpan Delay(long revision, DateTimeOffset now, long clockOffset) =>
         revision - RevisionClock.At(now) - clockOffset is > 0 and <= RevisionClock.Skew + SmallMargin and var lead

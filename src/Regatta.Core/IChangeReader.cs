@@ -8,7 +8,10 @@ namespace Regatta.Core;
 /// </summary>
 public interface IChangeReader
 {
-    /// <summary>Approximate bytes of changelog that this reader has yet to read, including any records compacted meanwhile.</summary>
+    /// <summary>
+    /// Approximately how many bytes of the changelog this reader has not read yet. Unread records count even if they have since been
+    /// compacted.
+    /// </summary>
     long BytesLeft { get; }
 
     /// <summary>
@@ -25,7 +28,7 @@ public interface IChangeReader
 /// </param>
 public readonly record struct StoredChange(long Revision, int Part, ReadOnlyMemory<byte> Record);
 
-/// <summary>The result of one read of the changelog: records, caught up, or compacted.</summary>
+/// <summary>The result of one read of the changelog. It either holds records or tells why there are none.</summary>
 public abstract record ChangelogRead
 {
     private ChangelogRead() { }

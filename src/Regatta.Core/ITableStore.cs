@@ -12,19 +12,24 @@ public interface ITableStore : ITableReader
     ITableView Latest { get; }
 
     /// <summary>
-    /// Values written before this revision must be saved when they are overwritten or deleted, because their changelog records might soon
-    /// be compacted. The writer copies them into the new revision's record, so that they stay readable. When the disk is nearly full, this
-    /// is 0 and nothing is copied.
+    /// The cutoff for preserving old values. When the writer overwrites or deletes a value written before this revision, it must copy that
+    /// value to the changelog again, because the original changelog record might soon be compacted. The cutoff is 0 when the disk is nearly
+    /// full, so that nothing is copied.
     /// </summary>
     long SavesBefore { get; }
 
-    /// <summary>Whether <see cref="ITableReader.OpenPast"/> works. If so, the writer must call <see cref="ITableBatch.Replace"/>.</summary>
+    /// <summary>
+    /// Whether the store supports reads at past revisions (<see cref="ITableReader.OpenPast"/>). If so, the writer must report overwritten
+    /// and deleted keys to <see cref="ITableBatch.Replace"/>.
+    /// </summary>
     bool KeepsHistory => false;
 
     /// <summary>Creates an empty write batch. The caller must dispose it.</summary>
     ITableBatch NewBatch();
 
-    /// <summary>Writes the batch and <paramref name="next"/> atomically. Throws if the write fails: then the node must stop.</summary>
+    /// <summary>
+    /// Atomically writes the batch and the new applied state, <paramref name="next"/>. If this method throws, the node must stop.
+    /// </summary>
     void Write(ITableBatch batch, in AppliedState next);
 }
 
@@ -54,7 +59,8 @@ public interface ITableReader
     ITableView? OpenPast(long revision) => null;
 
     /// <summary>
-    /// All nodes refuse reads before this revision. 0 if the table was never compacted. See <see cref="CompactCommand"/>.
+    /// The compaction revision, or 0 if the table was never compacted. All nodes refuse reads at earlier revisions. See
+    /// <see cref="CompactCommand"/>.
     /// </summary>
     long Compacted => 0;
 
@@ -68,7 +74,8 @@ public interface ITableReader
     HistoryBreak Break => default;
 
     /// <summary>
-    /// The table's current role in staged releases. A write updates this property before it updates <see cref="Revision"/>.
+    /// Tells whether this is an ordinary table, a staged table, or a ring's copy of a staged table. A write updates this property before it
+    /// updates <see cref="Revision"/>.
     /// </summary>
     Staging Staging => default;
 
@@ -76,13 +83,13 @@ public interface ITableReader
     bool IsRetiring => false;
 
     /// <summary>
-    /// The lowest revision that watches are allowed to deliver, or 0 if there is no limit. Earlier events might belong to an aborted
-    /// release.
+    /// For a staged table, the lowest revision that watches may deliver. Earlier events are withheld because they might belong to an
+    /// aborted release. It is 0 if there is no such limit.
     /// </summary>
     long Retracted => Staging is { IsStaged: true } staging && Compacted >= staging.Since ? Compacted : 0;
 
-    /// <summary>The leases, in the order of their ids.</summary>
-    /// <param name="withKeys">Whether to read the keys attached to each lease too, of which there can be many.</param>
+    /// <summary>Returns all of the table's leases, ordered by id.</summary>
+    /// <param name="withKeys">Whether to also read the keys attached to each lease. A lease can have many keys.</param>
     IReadOnlyList<TableLease> ReadLeases(bool withKeys) => [];
 
     /// <summary>The keys of one lease, in order; empty if there is no such lease.</summary>
@@ -150,7 +157,7 @@ public readonly record struct RevisionTime(long Revision, DateTimeOffset Time);
 /// <param name="Oldest">The oldest revision whose hash is still available. It is 0 only if the table is at revision 0.</param>
 public readonly record struct ChainRead(bool Found, ChainHash Chain, long Oldest);
 
-/// <summary>A write batch: ordered writes that the table's store applies atomically. Not thread-safe.</summary>
+/// <summary>An ordered batch of writes, which the table's store applies atomically. Not thread-safe.</summary>
 public interface ITableBatch : IDisposable
 {
     /// <summary>The counter to which the writer adds this batch's change in table size. Null if the table's size is not tracked.</summary>

@@ -5,11 +5,10 @@ namespace Regatta.Core;
 /// comparable within one incarnation.
 /// </summary>
 /// <param name="History">
-/// The history id: a random id, generated when the first leader site is created and shared by its follower sites.
+/// A random id that is generated when the first leader site is created. All of its follower sites share the id.
 /// </param>
 /// <param name="Number">
-/// The revision of the catalogue, the internal table that lists all tables, at which this table was created. A recreated table therefore
-/// has a higher number. The catalogue's own number is 0.
+/// The catalogue revision at which this table was created, so a recreated table has a higher number. It is 0 for the catalogue itself.
 /// </param>
 public readonly record struct Incarnation(Guid History, long Number)
 {

@@ -15,7 +15,7 @@ public readonly struct KeyRange
 
     public KeyRangeKind Kind { get; }
 
-    /// <summary>The only key, or the first one (inclusive).</summary>
+    /// <summary>The inclusive start of the range. For a single-key range, this is the key.</summary>
     public ReadOnlyMemory<byte> Start { get; }
 
     /// <summary>End of the range (exclusive); only valid for <see cref="KeyRangeKind.Interval"/>.</summary>
@@ -23,7 +23,7 @@ public readonly struct KeyRange
 
     public bool IsSingle => Kind == KeyRangeKind.Single;
 
-    /// <summary>The range contains no key: an interval that ends at or before its start.</summary>
+    /// <summary>Whether the range cannot contain any key, because it ends at or before its start.</summary>
     public bool IsEmpty => Kind == KeyRangeKind.Interval && Start.Span.SequenceCompareTo(End.Span) >= 0;
 
     public static KeyRange Single(ReadOnlyMemory<byte> key) => new(key, default, KeyRangeKind.Single);

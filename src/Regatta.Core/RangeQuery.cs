@@ -2,8 +2,11 @@ using System.Collections.Immutable;
 
 namespace Regatta.Core;
 
-/// <summary>A request to read one key or a range. A filter or limit of 0 is ignored. Filters are applied before the limit.</summary>
-/// <param name="Limit">Maximum number of records in the answer, over all pages.</param>
+/// <summary>
+/// A request to read one key or a range. The minimum and maximum revisions filter the records before the limit is applied. Set them to 0
+/// for no filtering.
+/// </summary>
+/// <param name="Limit">The maximum number of records across all pages, or 0 for no limit.</param>
 public readonly record struct RangeQuery(
     KeyRange Keys,
     long Limit,

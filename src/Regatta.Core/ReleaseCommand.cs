@@ -18,7 +18,7 @@ public sealed record ReleaseCommand(Incarnation Incarnation, long Before, long R
 {
     public ImmutableArray<HiddenRecord> Records { get; init; } = [];
 
-    /// <summary>Puts and deletes.</summary>
+    /// <summary>The puts and deletes that this command applies to the table's keys.</summary>
     public ImmutableArray<TxnOp> Operations { get; init; } = [];
 
     /// <summary>

@@ -1,8 +1,8 @@
 namespace Regatta.Core;
 
 /// <summary>
-/// Converts wall-clock time to a revision number, by counting one revision for every 10 µs since 2026. A history break moves a table's
-/// revision up to this number, so writes must never push a revision ahead of the clock.
+/// Converts wall-clock time to a revision number, counting one revision for every 10 µs since 2026. A history break jumps to this number in
+/// order to get above all revisions used so far. For that to work, writes must never push a table's revision ahead of this clock.
 /// </summary>
 /// <remarks>
 /// The number stays below 10^14 until 2057. This matters for Lua clients, whose JSON library keeps only 14 digits. See
@@ -27,7 +27,8 @@ public static class RevisionClock
     public static long At(DateTimeOffset time) => Math.Clamp((time - Start).Ticks / TimeSpanTicks, 0, Last);
 
     /// <summary>
-    /// Whether the time is within this clock's range. A time outside it is certainly wrong, and maps to a constant value.
+    /// Whether the given time is within this clock's range, the years 2026 to 4561. Any other time is certainly wrong, and is clamped to
+    /// the nearer end of the range.
     /// </summary>
     public static bool RunsAt(DateTimeOffset time) => At(time) is > 0 and < Last;
 

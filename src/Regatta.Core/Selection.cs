@@ -1,8 +1,8 @@
 namespace Regatta.Core;
 
 /// <summary>
-/// A range request in etcd's API. Unlike a <c>RangeQuery</c>, it supports sorting, is not paged, and always counts all keys in the range,
-/// regardless of filters. A filter of 0 is ignored. Filtering and sorting happen before the limit is applied.
+/// A range request in etcd's API. Unlike a <c>RangeQuery</c>, it supports sorting, is not paged, and always counts all keys in the range.
+/// The records are filtered by the minimum and maximum revisions (0 means no bound), then sorted, then cut off at the limit.
 /// </summary>
 /// <param name="Limit">The maximum number of records to return. If it is 0 or less, there is no limit.</param>
 /// <param name="Revision">The revision to read, or 0 for the latest.</param>
@@ -23,7 +23,7 @@ public readonly record struct Selection(KeyRange Keys, long Limit = 0, long Revi
     /// <summary>Whether the records are returned in ascending order of their keys.</summary>
     public bool IsInKeyOrder => Target == SelectionTarget.Key && Order != SelectionOrder.Descending;
 
-    /// <summary>Whether the filters let a record pass.</summary>
+    /// <summary>Whether a record's mod and create revisions are within the requested bounds.</summary>
     public bool Matches(in RecordHeader header) =>
         (MinModRevision == 0 || header.ModRevision >= MinModRevision)
         && (MaxModRevision == 0 || header.ModRevision <= MaxModRevision)

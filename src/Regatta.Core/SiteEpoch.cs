@@ -28,10 +28,11 @@ public readonly record struct SiteEpoch(long Number, Guid Site, Guid By) : IComp
 
     /// <summary>Creates a new id for a leader site that is being recovered from one node's disk.</summary>
     /// <remarks>
-    /// The disk might have missed another site's promotion, so both sites could use the same epoch number. The higher site id wins such a
-    /// tie. To let the promoted site win, the new id sorts below random ids and below the ids of earlier recoveries.
+    /// Another site might have been promoted without that node knowing, so both sites could claim the same epoch number. The higher site id
+    /// wins such a tie, and the promoted site should win it. The new id therefore sorts below ordinary, random site ids, and below the ids
+    /// from earlier recoveries.
     /// </remarks>
-    /// <param name="random">Supplies the last eight bytes.</param>
+    /// <param name="random">A random value that supplies the last eight bytes of the id.</param>
     public static Guid RecoveredSiteId(Guid random, DateTimeOffset now)
     {
         byte[] id = random.ToByteArray(bigEndian: true);

@@ -4,15 +4,15 @@ using System.Diagnostics;
 namespace Regatta.Core;
 
 /// <summary>
-/// A write request, as stored in a table's Raft log. As a rule, each applied command gets exactly one table revision, even if it changes
-/// nothing. Limits are checked before a command is proposed, never when it is applied.
+/// A write request, as stored in a table's Raft log. Applying a command normally creates exactly one revision, even if no key changes.
+/// Request limits are checked before a command is proposed, never when it is applied.
 /// </summary>
 /// <remarks>
-/// Exceptions to that rule: <see cref="ReplicatedBatch"/> contains several commands. <see cref="InstallCommand"/> replaces the state.
-/// <see cref="BreakCommand"/> and <see cref="ReleaseCommand"/> jump to a later revision.
-/// Transactions of etcd's API (<see cref="TxnCommand.IsEtcd"/>) and <c>RevokeLeaseCommand</c> take a revision only if they change a key.
-/// <see cref="CompactCommand"/>, <see cref="GrantLeaseCommand"/>, <see cref="RetireCommand"/> and commands that are skipped because another
-/// site leads take none.
+/// Some commands affect the revision differently. <see cref="ReplicatedBatch"/> creates one revision for each command in it.
+/// <see cref="InstallCommand"/> adopts a snapshot's revision. <see cref="BreakCommand"/> and <see cref="ReleaseCommand"/> jump ahead. An
+/// etcd transaction (<see cref="TxnCommand.IsEtcd"/>) or a <c>RevokeLeaseCommand</c> creates a revision only if it changes a key.
+/// <see cref="CompactCommand"/>, <see cref="GrantLeaseCommand"/> and <see cref="RetireCommand"/> create none. Neither does a command that
+/// is skipped because this is not the leader site.
 /// </remarks>
 public abstract record TableCommand
 {
@@ -51,13 +51,13 @@ public sealed record TxnCommand(ImmutableArray<Compare> Compares, ImmutableArray
     : TableCommand
 {
     /// <summary>
-    /// Whether the transaction follows etcd's rules. It then takes a revision only if it changes a key, and can be refused when applied
-    /// (see <see cref="TxnRefusal"/>). Its compares, including nested ones, see the state before the transaction and treat an empty range
-    /// as a missing key.
+    /// Whether the transaction follows etcd's semantics. If so, it creates a revision only if it changes a key, and it can be refused when
+    /// applied (see <see cref="TxnRefusal"/>). All its compares, including nested ones, see the state before the transaction. They treat a
+    /// range without keys like a missing key.
     /// </summary>
     public bool IsEtcd { get; init; }
 
-    /// <summary>Whether neither branch writes. Such a transaction needs no Raft entry and takes no revision.</summary>
+    /// <summary>Whether both branches contain only reads. Such a transaction needs no Raft entry and creates no revision.</summary>
     public bool IsReadOnly => Success.All(IsRead) && Failure.All(IsRead);
 
     /// <summary>All operations in both branches, including those of nested transactions.</summary>
@@ -72,31 +72,32 @@ public sealed record TxnCommand(ImmutableArray<Compare> Compares, ImmutableArray
 }
 
 /// <summary>
-/// A no-op that takes a revision. Follower sites receive it for a command that changed nothing, so that their revisions match.
+/// A no-op that only increments the table's revision. It is replicated in place of a command that changed nothing, so that follower sites
+/// keep the same revisions as the leader site.
 /// </summary>
 public sealed record DummyCommand : TableCommand;
 
 /// <summary>
-/// Compaction as in etcd: from now on all sites refuse reads before this revision. Takes no revision. Each node frees the disk space on its
-/// own.
+/// Compacts the table's history as in etcd, so that all sites refuse reads before the given revision. The command creates no new revision.
+/// Each node frees the disk space independently.
 /// </summary>
 public sealed record CompactCommand(long Revision) : TableCommand;
 
 /// <summary>
-/// Warns this site's nodes that the table is about to be deleted or replaced. It only sets a flag: it takes no revision, and later commands
-/// are still applied as usual.
+/// Warns this site's nodes that the table is about to be deleted or replaced. The command only sets the table's <c>IsRetiring</c> flag. It
+/// creates no revision, and later commands are applied as usual.
 /// </summary>
 public sealed record RetireCommand : TableCommand;
 
-/// <summary>Grants a lease: keys that are put with it are deleted when it ends. Takes no revision.</summary>
-/// <param name="Id">The lease's id: not 0, and not in use.</param>
-/// <param name="Ttl">Time to live unless the lease is renewed, in seconds.</param>
+/// <summary>Grants a lease. The keys attached to it are deleted when it ends. The command creates no revision.</summary>
+/// <param name="Id">The lease's id, which must be nonzero and not already in use.</param>
+/// <param name="Ttl">How long the lease lasts without being renewed, in seconds.</param>
 public sealed record GrantLeaseCommand(long Id, long Ttl) : TableCommand;
 
-/// <summary>Revokes a lease and deletes its keys. Takes a revision only if the lease has keys.</summary>
+/// <summary>Revokes a lease and deletes its keys. Creates a revision only if the lease has keys.</summary>
 /// <param name="Term">
-/// If not 0, the lease is revoked only if this command's Raft entry has this term. Otherwise a leader in another term might have renewed
-/// the lease.
+/// If not 0, the lease is revoked only if the command is appended to the Raft log in this term. This protects a lease that the leader of
+/// another term might have renewed.
 /// </param>
 /// <param name="Granted">
 /// If not 0, the lease is revoked only if it was granted at this Raft index. This protects a newer lease that reuses the id.
@@ -104,11 +105,11 @@ public sealed record GrantLeaseCommand(long Id, long Ttl) : TableCommand;
 public sealed record RevokeLeaseCommand(long Id, long Term, long Granted) : TableCommand;
 
 /// <summary>
-/// Changes the table's leader site by starting a new site epoch. From this command's revision on, only the new leader site accepts writes.
-/// The command is skipped if the table is already in that epoch or a later one.
+/// Changes the table's leader site by starting a new epoch. From this command's revision on, only the new leader site accepts writes. The
+/// command is skipped if the table is already in that epoch or a later one.
 /// </summary>
 /// <param name="Incarnation">
-/// Identifies the table that the command applies to, so that a copy of a table ignores the epochs of the original.
+/// Identifies the table that the command applies to. If the command is copied into a different table, that table keeps its own epoch.
 /// </param>
 public sealed record EpochCommand(SiteEpoch Epoch, Incarnation Incarnation) : TableCommand;
 
@@ -122,20 +123,20 @@ public sealed record EpochCommand(SiteEpoch Epoch, Incarnation Incarnation) : Ta
 public sealed record BreakCommand(long Revision, SiteEpoch Epoch, Incarnation Incarnation) : TableCommand
 {
     /// <summary>
-    /// The expected revision of the table's latest break. The command is skipped if it does not match, so that concurrent proposals cause
-    /// only one break. Ignored in a <see cref="ReplicatedBatch"/>.
+    /// The revision of the table's latest history break, as known when this command was proposed. The command is skipped if another break
+    /// has happened since, so concurrent proposals cause only one break. This check does not apply inside a <see cref="ReplicatedBatch"/>.
     /// </summary>
     public long After { get; init; }
 }
 
 /// <summary>
-/// A batch of consecutive commands from the leader site, which a follower site applies at the same revisions. The whole batch is skipped
-/// unless the table is at revision <paramref name="Before"/> and has not been recreated. Each revision is therefore applied exactly once
-/// and in order, even if a batch is proposed repeatedly or by several nodes.
+/// A batch of consecutive commands from the leader site, which a follower site applies at the same revisions. The whole batch is skipped if
+/// the table has been recreated or is not at revision <paramref name="Before"/>. Each revision is therefore applied exactly once and in
+/// order, even if a batch is proposed repeatedly or by several nodes.
 /// </summary>
-/// <param name="Incarnation">The incarnation that the revisions belong to.</param>
-/// <param name="Before">The revision before the first command, 0 or more. The commands have the next revisions, without a gap.</param>
-/// <param name="Commands">The commands in revision order; batches cannot be nested.</param>
+/// <param name="Incarnation">Identifies the table, as distinct from earlier or later tables with the same name.</param>
+/// <param name="Before">The table's revision immediately before the first command, 0 or more.</param>
+/// <param name="Commands">The commands in revision order, with none left out. Batches cannot be nested.</param>
 public sealed record ReplicatedBatch(Incarnation Incarnation, long Before, ImmutableArray<TableCommand> Commands) : TableCommand
 {
     /// <summary>Whether this batch is the next one to apply to a table with the given incarnation and revision.</summary>
@@ -166,7 +167,10 @@ public sealed record InstallCommand(Incarnation Incarnation, long Revision, Chai
     /// </summary>
     public static InstallCommand Erasure(Incarnation incarnation) => new(incarnation, Revision: 0, Chain: default, Files: 0);
 
-    /// <summary>Whether a table with the given incarnation, revision and site epoch applies this command rather than skipping it.</summary>
+    /// <summary>
+    /// Whether this command should be applied to a table in the given state. The snapshot must belong to that table and be newer, comparing
+    /// epochs first and then revisions. A command that erases the table instead requires a table revision above 0.
+    /// </summary>
     public bool Advances(Incarnation incarnation, long revision, SiteEpoch epoch) =>
         Incarnation == incarnation && (IsErasure ? revision > 0 : (Epoch, Revision).CompareTo((epoch, revision)) > 0);
 }
@@ -196,7 +200,10 @@ public abstract record TxnOp
         /// </summary>
         public long LeaseTtl { get; init; }
 
-        /// <summary>Whether the put requires the key to exist. If the key is then missing, the transaction is refused.</summary>
+        /// <summary>
+        /// Whether the put keeps the key's current value or lease. Such a put causes the transaction to be refused if the key does not
+        /// exist.
+        /// </summary>
         internal bool NeedsKey => KeepsValue || KeepsLease;
     }
 

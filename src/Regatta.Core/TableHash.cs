@@ -9,11 +9,12 @@ namespace Regatta.Core;
 /// </summary>
 public readonly record struct TableHash(UInt128 Value)
 {
-    // Bytes hashed before each record: key length, value length, two revisions and the version. The lengths make the input unambiguous.
+    // The size of the header that is hashed before each record: key length, value length, create revision, mod revision and version. The
+    // lengths mark where the key and the value end.
     private const int RecordHead = (2 * sizeof(int)) + (3 * sizeof(long));
 
-    /// <summary>Reads the whole view; takes time proportional to the table's size.</summary>
-    /// <exception cref="OperationCanceledException">Cancelled between two records.</exception>
+    /// <summary>Computes the hash of all records in the view. Takes time proportional to the table's size.</summary>
+    /// <exception cref="OperationCanceledException">The token was cancelled. It is checked before each record.</exception>
     public static TableHash Of(ITableView view, CancellationToken cancellationToken)
     {
         var hash = new XxHash128();

@@ -68,8 +68,8 @@ public sealed partial class RegattaNode : IAsyncDisposable
     internal IServiceProvider Parts { get; }
 
     /// <summary>
-    /// Starts a node. Normally, all undamaged tables accept writes when this returns. They do not yet if the site has no quorum, or is
-    /// still checking whether another site was promoted; see <see cref="NotReadyReasons"/>.
+    /// Starts a node. Normally, all undamaged tables accept writes when this returns. Writes become available later if the site has no
+    /// quorum, or is still checking whether another site was promoted; see <see cref="NotReadyReasons"/>.
     /// </summary>
     /// <param name="options">The node's configuration, which this method validates.</param>
     /// <param name="loggers">The logger factory. The node does not dispose it.</param>
@@ -99,10 +99,10 @@ public sealed partial class RegattaNode : IAsyncDisposable
         return node;
     }
 
-    // Stops the node as soon as the disk, the loop that opens and closes tables, or another background loop fails.
+    // Waits until the disk or a background loop fails, and then stops the node. This includes the loop that opens and closes tables.
     private async Task WatchAsync(Task<string> loopFailure)
     {
-        // Yield, so that the constructor can store this task before the code below starts a shutdown, which awaits the task.
+        // Yield, so that the constructor can store this method's task first. The code below may start a shutdown, which awaits that task.
         await Task.Yield();
         Task ended = await Task.WhenAny(_groups.Failure, _reconciling, loopFailure);
         if (_background.IsCancellationRequested)

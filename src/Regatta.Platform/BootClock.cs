@@ -26,7 +26,7 @@ public sealed partial class BootClock : TimeProvider
     {
         if (!IsHere)
             return base.GetTimestamp();
-        // Fails only if the kernel lacks this clock, which it has had since 2.6.39.
+        // The call fails only on kernels older than Linux 2.6.39, which lack CLOCK_BOOTTIME.
         return ReadClock(BootTime, out TimeSpec now) == 0
             ? (now.Seconds * NanosecondsPerSecond) + now.Nanoseconds
             : throw new PlatformNotSupportedException("The kernel has no CLOCK_BOOTTIME.");

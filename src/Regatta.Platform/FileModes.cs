@@ -37,6 +37,7 @@ public static class FileModes
             File.SetUnixFileMode(target, File.GetUnixFileMode(source));
     }
 
+    /// <summary>Sets the Unix permissions of a path. Does nothing on Windows.</summary>
     /// <param name="path">A file or a directory.</param>
     public static void Set(string path, UnixFileMode mode)
     {

@@ -4,7 +4,7 @@ using static Regatta.Platform.LibC.FileStatus;
 
 namespace Regatta.Platform;
 
-/// <summary>File operations that differ between systems. They throw <see cref="IOException"/>. Thread-safe.</summary>
+/// <summary>File operations that differ between operating systems. They throw <see cref="IOException"/> on failure. Thread-safe.</summary>
 public static class FileSystem
 {
     private static readonly TimeSpan ReaderPatience = TimeSpan.FromSeconds(5);
@@ -31,8 +31,8 @@ public static class FileSystem
         }
     }
 
-    /// <summary>Syncs the whole file system that contains a directory.</summary>
-    /// <returns>False if the system has no <c>syncfs</c> that reports errors, which requires Linux 5.8 or later.</returns>
+    /// <summary>Syncs the whole file system that contains the given directory.</summary>
+    /// <returns>False if this is unsupported. It requires Linux 5.8 or later, where <c>syncfs</c> reports errors.</returns>
     public static bool TrySyncAll(string directory)
     {
         if (!OperatingSystem.IsLinux() || Environment.OSVersion.Version < new Version(5, 8))
@@ -47,7 +47,7 @@ public static class FileSystem
     /// <returns>The handle, or null on Windows. Like RocksDB, we do not sync directories there.</returns>
     public static SafeFileHandle? OpenDirectory(string path) => OperatingSystem.IsWindows() ? null : LibC.OpenToRead(path);
 
-    /// <summary>Renames a file or a symbolic link, and replaces the target atomically. Not synced.</summary>
+    /// <summary>Renames a file or a symbolic link, atomically replacing the target. Does not sync the rename to disk.</summary>
     public static void Replace(string source, string target)
     {
         if (OperatingSystem.IsWindows())

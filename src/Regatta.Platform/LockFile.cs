@@ -9,7 +9,8 @@ namespace Regatta.Platform;
 /// </summary>
 public static class LockFile
 {
-    /// <returns>The lock; null if it is held already.</returns>
+    /// <summary>Tries to lock the file without waiting. Creates the file if necessary.</summary>
+    /// <returns>An object that releases the lock when disposed, or null if the file is already locked.</returns>
     /// <exception cref="IOException">The file cannot be written or locked.</exception>
     /// <exception cref="UnauthorizedAccessException">This process has no permission to write the file.</exception>
     public static IDisposable? TryAcquire(string path)

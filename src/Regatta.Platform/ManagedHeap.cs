@@ -12,7 +12,7 @@ public sealed class ManagedHeap : IDisposable
 
     private const long LeastGarbageBytes = 4 << 20;
 
-    // Larger heaps are not trimmed, because the collection pauses all threads and the pause grows with the heap.
+    // Skip the collection if the heap is larger than this. A collection pauses all threads, and the pause grows with the heap.
     private const long MostHeapBytes = 64 << 20;
 
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(10);

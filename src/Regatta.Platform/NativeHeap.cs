@@ -2,7 +2,9 @@ using System.Runtime.InteropServices;
 
 namespace Regatta.Platform;
 
-/// <summary>Makes glibc return the memory that RocksDB has freed to the kernel. Applies to the whole process. Thread-safe.</summary>
+/// <summary>
+/// Tunes glibc's malloc so that memory goes back to the kernel after RocksDB frees it. Applies to the whole process. Thread-safe.
+/// </summary>
 public static partial class NativeHeap
 {
     private const int MapThreshold = -3;
@@ -40,8 +42,8 @@ public static partial class NativeHeap
             // Pin the mmap threshold. By default, glibc raises it to the size of the largest freed block, which wasted 400 MB when storing
             // 1 MB values.
             _ = SetOption(MapThreshold, isSmall ? WriteBlockBytes : LargeBlockBytes);
-            // Use one malloc arena on small machines, because arenas do not share free memory. With several, half the heap was unused while
-            // 20 tables caught up.
+            // Use one malloc arena on small machines, because arenas do not share free memory. With several arenas, we measured that half
+            // the heap was unused while 20 tables were catching up.
             if (isSmall)
                 _ = SetOption(MostArenas, 1);
             // Trim periodically, because each malloc arena stays at its peak size. Without this, 38 % of the heap was unused after 45

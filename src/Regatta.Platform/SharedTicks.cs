@@ -3,28 +3,28 @@ using System.Diagnostics;
 namespace Regatta.Platform;
 
 /// <summary>
-/// Aligns a process's periodic tasks to common ticks, so that they wake up together. A wake-up costs more than most of these tasks do.
-/// Thread-safe.
+/// Aligns the process's periodic tasks to a shared 200 ms tick, so that they all run after a single wake-up. Waking a thread costs more
+/// than running most of these tasks. Thread-safe.
 /// </summary>
 public static class SharedTicks
 {
     // The time between ticks. It equals the default interval of Raft heartbeats and of freshness probes between sites.
     internal const long PeriodMs = 200;
 
-    // The maximum time by which a delay is extended to reach a tick. Without this slack, a delay that ends just before a tick would be cut
-    // back to the previous one.
+    // Align may lengthen a delay by at most this much, so that it ends on the next tick. Otherwise a delay that ends just before a tick
+    // would be shortened by almost a whole period.
     private const long MostLateMs = 12;
 
-    // Each process counts ticks from its own start, so that nodes on one machine do not tick in step. If they did, they could keep polling
-    // each other's staleness data just before it is refreshed.
+    // Each process counts ticks from its own start, so that nodes on one machine tick at different times. Otherwise one node could always
+    // poll another's staleness just before that node refreshes it.
     private static readonly long Origin = Stopwatch.GetTimestamp();
 
     /// <summary>Milliseconds since the first tick, rounded down.</summary>
     internal static long NowMs => Stopwatch.GetElapsedTime(Origin).Ticks / TimeSpan.TicksPerMillisecond;
 
     /// <summary>
-    /// Adjusts a delay so that it ends on a shared tick. The delay is usually shortened, but can grow by a sixteenth, up to 12 ms. It is
-    /// unchanged if it reaches no tick, or if the clock is simulated.
+    /// Rounds a delay so that it ends on a shared tick. Usually rounds down, but rounds up if that adds at most 1/16 of the delay and at
+    /// most 12 ms. Returns the delay unchanged if it is too short to reach the next tick, or if the clock is simulated.
     /// </summary>
     public static TimeSpan Align(this TimeProvider time, TimeSpan pause) =>
         time is BootClock ? Align(pause, NowMs) : pause;

@@ -11,7 +11,7 @@ public static class Shell
 {
     public static string DefaultEditor => OperatingSystem.IsWindows() ? "notepad" : "vi";
 
-    /// <summary>Starts a command line, with a file as its last argument.</summary>
+    /// <summary>Starts a command in the shell, with the file's path appended as its last argument.</summary>
     public static Process Start(string command, string file) => OperatingSystem.IsWindows()
         ? Process.Start("cmd", $"/s /c \"{command} \"{file}\"\"")
         : Process.Start("/bin/sh", ["-c", $"{command} \"$1\"", "sh", file]);

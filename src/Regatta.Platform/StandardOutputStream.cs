@@ -60,7 +60,7 @@ public sealed class StandardOutputStream : Stream
             throw new ClosedPipeException();
         if (SystemError.Code != LibC.WouldBlock && SystemError.Code != LibC.Interrupted)
             throw SystemError.Last("write", Name);
-        // Another process may have set the shared terminal to non-blocking: wait until it accepts bytes.
+        // Wait until standard output is writable. Another process that shares the terminal may have made it non-blocking.
         LibC.PollEntry entry = new() { Descriptor = Descriptor, Events = LibC.Writable };
         _ = LibC.Poll(ref entry, 1, -1);
         return 0;

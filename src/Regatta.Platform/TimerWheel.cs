@@ -1,17 +1,22 @@
 namespace Regatta.Platform;
 
 /// <summary>
-/// Timers on a hashed timing wheel (Varghese and Lauck, 1987), with one slot per tick of <see cref="SharedTicks"/>. Setting or stopping a
-/// timer that is due in a later tick wakes no thread. A .NET timer costs three wake-ups: one when it is set, and two at its due time, even
-/// if it was stopped. Thread-safe.
+/// Provides timers that wake threads less often than .NET's timers do. Uses a hashed timing wheel (Varghese and Lauck, 1987), with one slot
+/// per tick of <see cref="SharedTicks"/>. Thread-safe.
 /// </summary>
-/// <remarks>Callbacks run on the thread pool, without an execution context. Disposal does not wait for one that is queued.</remarks>
+/// <remarks>
+/// <para>
+/// A .NET timer wakes a thread once when it is set, and twice at its due time, even if it was stopped. On the wheel, setting or stopping a
+/// timer wakes no thread, unless the timer is due before the next tick.
+/// </para>
+/// <para>Callbacks run on the thread pool, without an execution context. Disposing a timer does not wait for a queued callback.</para>
+/// </remarks>
 internal static class TimerWheel
 {
     private const int SlotCount = 256;
 
-    // The timer thread wakes this long after each tick, so that all timers aligned to the tick are due by then. They fall due slightly
-    // late, because setting them takes time and their due times are rounded up.
+    // How long after each tick the timer thread wakes. Timers that aim for a tick become due slightly after it, because setting them takes
+    // time and due times are rounded up. This delay lets one wake-up fire them all.
     private const long TickDelayMs = 2;
 
     private static readonly object Gate = new();
@@ -19,7 +24,8 @@ internal static class TimerWheel
 
     private static Thread? _thread;
 
-    // Every timer that was due before tick number _tick has fired. _wakeMs is when the timer thread next wakes.
+    // _tick is the tick in which the timer thread last ran. All timers that were due in earlier ticks have fired. _wakeMs is the time at
+    // which the thread will next wake.
     private static long _tick;
     private static long _wakeMs;
 

@@ -2,7 +2,10 @@ using System.Text.Json;
 
 namespace Regatta.Protocol;
 
-/// <summary>Describes JSON errors for users. .NET's own messages give advice about parser options, and count lines from 0.</summary>
+/// <summary>
+/// Turns JSON errors into messages for end users. .NET's own messages are unsuitable, because they suggest changing parser options and
+/// count lines from 0.
+/// </summary>
 internal static class JsonErrors
 {
     private static readonly (string Part, string Meaning)[] Known =
@@ -17,7 +20,10 @@ internal static class JsonErrors
         ("missing required properties", "missing field"),
     ];
 
-    /// <returns>The problem with its line and column (in bytes). For other exceptions than JSON errors, the exception's message.</returns>
+    /// <summary>
+    /// Describes a JSON error, with its line and column if they are known. Columns are counted in bytes. For any other exception, returns
+    /// the exception's message.
+    /// </summary>
     public static string Describe(Exception error) => error switch
     {
         JsonException { LineNumber: { } line } json => $"{Problem(json)} at line {line + 1}, column {json.BytePositionInLine + 1}",

@@ -4,10 +4,13 @@ using Regatta.Transport;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>
-/// A reusable timeout for a leader's requests to one follower. A follower that is alive but slow gets up to
-/// <see cref="GroupOptions.AppendTimeout"/>; a completely silent one gets only the maximum election timeout. Reuse avoids a token source
-/// and a timer per request. <see cref="Begin"/> and <see cref="TryEnd"/> are called alternately, from one thread at a time.
+/// Times out a leader's requests to one follower. A request may take up to <see cref="GroupOptions.AppendTimeout"/>, but is cancelled
+/// sooner if the follower sends nothing at all for the maximum election timeout.
 /// </summary>
+/// <remarks>
+/// The object is reusable, to avoid allocating a token source and a timer per request. Call <see cref="Begin"/> before each request and
+/// <see cref="TryEnd"/> after it, from one thread at a time.
+/// </remarks>
 internal sealed class AppendDeadline : IDisposable
 {
     private readonly Lock _gate = new();
@@ -28,6 +31,7 @@ internal sealed class AppendDeadline : IDisposable
             static state => ((AppendDeadline)state!).Look(), this, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
     }
 
+    /// <summary>Starts the timeout for a request.</summary>
     /// <param name="token">The caller's token, which also cancels the returned token.</param>
     /// <returns>A token that is cancelled when the request times out.</returns>
     public CancellationToken Begin(CancellationToken token)
@@ -35,7 +39,7 @@ internal sealed class AppendDeadline : IDisposable
         lock (_gate)
         {
             (_isRunning, _began) = (true, _time.GetTimestamp());
-            // If the previous request's timer is still running, it fires early enough for this one.
+            // A timer left running by the previous request needs no reset. It fires early, and then re-arms itself for the remaining time.
             if (!_isArmed)
                 Arm(Patience(_options));
         }
@@ -44,7 +48,8 @@ internal sealed class AppendDeadline : IDisposable
         return _over.Token;
     }
 
-    /// <returns>Whether this object can be reused.</returns>
+    /// <summary>Stops the timeout when the request has ended.</summary>
+    /// <returns>True if this object can be reused; false if the request timed out or was cancelled.</returns>
     public bool TryEnd()
     {
         _caller.Dispose();

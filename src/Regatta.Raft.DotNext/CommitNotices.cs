@@ -72,7 +72,7 @@ internal sealed class CommitNotices
                 _isOnTheWay = true;
             }
 
-            // Run after the work that is already queued, which may add more notices to the batch.
+            // Put the send at the back of the thread pool's global queue, so that the work ahead of it can add more notices to the batch.
             ThreadPool.UnsafeQueueUserWorkItem(this, preferLocal: false);
         }
 

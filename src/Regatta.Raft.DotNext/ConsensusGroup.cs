@@ -10,16 +10,16 @@ using Regatta.RaftLog.Log;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>
-/// One Raft group as a cluster of the DotNext library. DotNext runs elections, replication and commit; Regatta supplies the log and the
-/// transport.
+/// Implements one Raft group on top of the DotNext library's <c>RaftCluster</c>. DotNext handles elections, replication and commits;
+/// Regatta supplies the log and the transport.
 /// </summary>
 internal sealed class ConsensusGroup : RaftCluster<GroupMember>
 {
     private static readonly TimeSpan CampaignStart = TimeSpan.FromMilliseconds(10);
     private static readonly TimeSpan CampaignTry = TimeSpan.FromMilliseconds(500);
 
-    // A timestamp in the distant past. The default value would not do: timestamps count from boot, so it is recent on a newly started
-    // machine.
+    // A timestamp in the distant past. We cannot use zero: timestamps count from boot, so zero is recent on a machine that has just
+    // started.
     private static readonly Timestamp LongAgo = Unsafe.BitCast<long, Timestamp>(long.MinValue / 16);
 
     private readonly GroupMember[] _members;
@@ -59,8 +59,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     protected override ILogger Logger => _logger;
 
     /// <summary>
-    /// Starts the group. If this node is the only member, it becomes leader at once. It uses a new term, so that entries written before and
-    /// after a restart never share an index and term. Otherwise, it starts as a follower in its stored term.
+    /// Starts the group, normally as a follower in the term stored on disk. If this node is the only member, it becomes leader at once in a
+    /// new term. The new term ensures that entries written before and after a restart never share an index and term.
     /// </summary>
     public override async Task StartAsync(CancellationToken token = default)
     {
@@ -113,8 +113,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         Result<ReplicationStatus> reply = await AppendEntriesAsync(
             GroupMember.IdOf(from), request.Term, new ReceivedEntries(request.Entries), request.PreviousIndex, request.PreviousTerm,
             request.Commit, 0, token).ConfigureAwait(false);
-        // DotNext replies with the term that this node had before the request. On success, report the leader's term, which it has now
-        // adopted.
+        // DotNext's reply carries this node's term from before the request, which may be out of date. If the request succeeded, this node
+        // has adopted the leader's term, so reply with that term instead.
         if (reply.Value.Result is HeartbeatResult.Replicated or HeartbeatResult.ReplicatedWithLeaderTerm)
         {
             long matched = request.PreviousIndex + request.Entries.Length;
@@ -171,8 +171,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     /// </summary>
     /// <param name="now">The current timestamp.</param>
     /// <returns>
-    /// True if heartbeats should be sent: this node is an idle leader whose replication works. A stuck leader's heartbeats would only
-    /// prevent a needed election.
+    /// True if this node is an idle, healthy leader, so the caller should send heartbeats. A leader whose replication is stuck returns
+    /// false, so that its followers time out and replace it.
     /// </returns>
     /// <exception cref="System.Diagnostics.UnreachableException">The group is broken and must be restarted.</exception>
     public bool Tick(long now)
@@ -185,8 +185,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         bool isStuck = wanted > broadcast && _time.GetElapsedTime(wanted, now) >= _options.ElectionTimeout;
         bool isFollowed = led is { } contact && _time.GetElapsedTime(contact, now) < _options.ElectionTimeout;
         bool isQuiet = isFollowed && _entries.Commit == _entries.Last;
-        // Also broadcast if an earlier request for one is still pending, because DotNext can miss a request that arrives just as a
-        // broadcast begins.
+        // If we asked DotNext for a broadcast and none has started since (wanted > broadcast), ask again. DotNext can miss a request that
+        // arrives just as another broadcast begins.
         if (!isQuiet || wanted > broadcast || _time.GetElapsedTime(broadcast, now) >= _options.BroadcastInterval)
             Broadcast();
         return isQuiet && !isStuck;
@@ -196,24 +196,30 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     /// <param name="now">The current timestamp.</param>
     public bool IsDue(long node, long now) => MemberOn(node).IsDue(now);
 
-    /// <summary>Handles the reply to a heartbeat. A refusal starts a broadcast, from which DotNext learns the member's state.</summary>
+    /// <summary>
+    /// Handles a follower's reply to a heartbeat. DotNext does not see these replies. So if the follower refused the heartbeat, this starts
+    /// an AppendEntries broadcast to let DotNext discover the follower's state.
+    /// </summary>
     /// <param name="term">The term in which this node sent the heartbeat.</param>
     public void OnHeartbeatReply(long node, long term, HeartbeatReply reply, long sentAt)
     {
         if (reply.Term == term)
             MemberOn(node).Followed.Note(term, sentAt);
         if (reply.Term > term)
-            // A higher term ends this leadership, so adopt it instead of broadcasting.
+            // The follower is in a higher term, so this node must step down and adopt that term.
             _ = FollowTermAsync(node, TermBound.Of(reply.Term, term));
         else if (reply is { Term: > 0, IsAccepted: false })
             Broadcast();
     }
 
     /// <summary>
-    /// Returns when a majority has acknowledged a broadcast that began after the call. DotNext's read barrier has a race: a call that
-    /// arrives just as a broadcast begins may complete without waiting. So a call that completes synchronously is repeated.
+    /// Confirms that this node is still the leader, by starting a new AppendEntries broadcast and waiting for a majority to acknowledge it.
     /// </summary>
-    /// <exception cref="NotLeaderException">This node does not lead, or does not any more.</exception>
+    /// <remarks>
+    /// DotNext's <c>ForceReplicationAsync</c> has a race: it can return without waiting if it is called just as a broadcast begins. We
+    /// therefore call it again whenever it completes synchronously.
+    /// </remarks>
+    /// <exception cref="NotLeaderException">This node is not the leader, or lost its leadership while waiting.</exception>
     public ValueTask ConfirmLeadershipAsync(CancellationToken token) => WaitForOneAsync(() =>
     {
         RequestBroadcast();
@@ -221,10 +227,13 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     });
 
     /// <summary>
-    /// Returns the latest time at which a majority is known to have followed this leader, based on the send times of the messages that they
-    /// answered. No newer leader can have been elected before then, so a commit index read after this call covers everything committed
-    /// before that time.
+    /// Returns the latest time at which a majority is known to have accepted this node as leader. For each follower, it uses the send time
+    /// of the last message that the follower answered.
     /// </summary>
+    /// <remarks>
+    /// No newer leader can have been elected before the returned time. So a commit index read after this call includes every entry
+    /// committed before that time.
+    /// </remarks>
     /// <returns>A timestamp, or null if this node is not the leader or no majority has answered yet.</returns>
     /// <exception cref="System.Diagnostics.UnreachableException">The group is broken and must be restarted.</exception>
     public long? LastQuorumContact()
@@ -240,8 +249,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     }
 
     /// <summary>
-    /// Repeats the call until it completes asynchronously. A call that completes synchronously might not have waited for an AppendEntries
-    /// broadcast.
+    /// Waits for an AppendEntries broadcast by calling <c>wait</c>. A race in DotNext can make <c>wait</c> return without waiting, so it is
+    /// called again whenever it completes synchronously.
     /// </summary>
     internal static async ValueTask WaitForOneAsync(Func<ValueTask> wait)
     {
@@ -255,22 +264,27 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     }
 
     /// <summary>
-    /// Lets this node vote once the leader has been silent for the minimum election timeout (Raft dissertation, section 4.2.3). By default,
-    /// DotNext refuses votes until this node's own randomized timeout expires. The first candidate would then lose, even if it is the only
-    /// node with all entries.
+    /// Makes DotNext forget a leader that has been silent for the minimum election timeout, so that this node can vote (Raft dissertation,
+    /// section 4.2.3). Otherwise DotNext refuses to vote until this node's own randomized timeout expires. The first node to time out would
+    /// then lose its election, even if no other node's log is complete.
     /// </summary>
-    /// <param name="isAsked">If true, forgets the leader immediately, for example because it has requested a leadership transfer.</param>
+    /// <param name="isAsked">True to forget the leader even if it is not silent, for example during a leadership transfer.</param>
     private void ForgetLeader(bool isAsked)
     {
         if (isAsked || LastHeardOfLeader(this).Elapsed >= _options.ElectionTimeout)
             LastHeardOfLeader(this) = LongAgo;
     }
 
-    /// <summary>Whether a term is too far ahead of this node's to be adopted in one step. See <see cref="TermBound"/>.</summary>
+    /// <summary>
+    /// Whether a received term exceeds this node's term by more than the increase that <see cref="TermBound"/> allows per message.
+    /// </summary>
     private bool IsFar(long term) => TermBound.Of(term, _entries.Term) < term;
 
-    /// <summary>Raises this node's term by the largest step that one message is allowed to cause.</summary>
-    /// <returns>This node's term.</returns>
+    /// <summary>
+    /// Catches up with a sender whose term is too far ahead to adopt at once. Raises this node's term by <c>TermBound.Step</c>, the maximum
+    /// increase per message.
+    /// </summary>
+    /// <returns>This node's new term.</returns>
     private async ValueTask<long> ApproachAsync(long from, CancellationToken token)
     {
         await TakeTermAsync(from, _entries.Term + TermBound.Step, token).ConfigureAwait(false);
@@ -278,8 +292,9 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     }
 
     /// <summary>
-    /// Adopts a higher term seen in a reply. DotNext ignores the terms in pre-vote replies and in replies from slower followers. Without
-    /// this, a candidate that is two terms behind would be refused forever, and a follower with a higher term would never follow.
+    /// Adopts a higher term seen in a reply. DotNext fails to do this for pre-vote replies, and for replies that arrive after a majority
+    /// has answered. Without this method, a candidate that is two terms behind would be refused forever, and so would a leader whose slow
+    /// follower is in a higher term.
     /// </summary>
     private async Task FollowTermAsync(long from, long term)
     {
@@ -290,15 +305,22 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         }
         catch (Exception)
         {
-            // Safe to ignore: either the node is stopping or its log has failed, or the next reply reports the term again.
+            // Ignore the failure. If the node is stopping or its log has failed, the term no longer matters. Otherwise, the next reply
+            // carries the higher term again and we retry.
         }
     }
 
-    /// <summary>Adopts a higher term without voting, by passing DotNext a vote request whose log is older than any real one.</summary>
+    /// <summary>
+    /// Makes DotNext adopt a higher term by passing it a fake vote request. The request's last log index and term are -1, so DotNext never
+    /// grants the vote.
+    /// </summary>
     private ValueTask<Result<bool>> TakeTermAsync(long from, long term, CancellationToken token) =>
         VoteAsync(GroupMember.IdOf(from), term, lastLogIndex: -1, lastLogTerm: -1, 0, token);
 
-    /// <summary>Records when a broadcast was requested, unless one is pending already.</summary>
+    /// <summary>
+    /// Records the time at which we asked DotNext for an AppendEntries broadcast, so that <c>Tick</c> can detect one that never starts. If
+    /// an earlier request is still pending, its time is kept.
+    /// </summary>
     private void RequestBroadcast()
     {
         if (Volatile.Read(ref _wantedAt) <= LastBroadcast)
@@ -330,7 +352,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         if (request.PreviousIndex >= snapshotIndex)
             return request;
         int known = (int)Math.Min(snapshotIndex - request.PreviousIndex, request.Entries.Length);
-        // If the request includes the entry at the snapshot index, pass on its term, so that DotNext still checks it.
+        // The snapshot's last entry becomes the request's previous entry. If the leader sent that entry, use the term that it sent, so that
+        // DotNext can still detect a mismatch with our snapshot.
         long term = request.PreviousIndex + known == snapshotIndex ? request.Entries[known - 1].Term : snapshotTerm;
         return request with { PreviousIndex = snapshotIndex, PreviousTerm = term, Entries = request.Entries[known..] };
     }
@@ -371,8 +394,9 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
     private sealed class Configuration(GroupOptions options, bool isPreferredLeader) : IClusterMemberConfiguration
     {
         /// <summary>
-        /// DotNext's heartbeat interval, as a multiple of the minimum election timeout. Deliberately above 1, so that DotNext broadcasts by
-        /// itself only as a fallback. <see cref="Heartbeats"/> keep the followers from starting elections.
+        /// DotNext's heartbeat interval, as a multiple of the minimum election timeout. The value is deliberately above 1, because
+        /// DotNext's heartbeats are only a fallback. Regatta's own batched <see cref="Heartbeats"/> keep the followers from starting
+        /// elections.
         /// </summary>
         public double HeartbeatThreshold { get; } = 1.25 * options.BroadcastInterval / Lower(options, isPreferredLeader);
 
@@ -387,8 +411,9 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         public bool AggressiveLeaderStickiness => true;
 
         /// <summary>
-        /// DotNext skips a follower that has this many unanswered AppendEntries. Under load, a lag of a few milliseconds reaches the
-        /// default of 16. In a three-node group, commits would then stop if the other follower failed, although two nodes are healthy.
+        /// The number of unanswered AppendEntries requests at which DotNext starts to skip a follower. The default of 16 is too low: under
+        /// load, a healthy follower reaches it by lagging a few milliseconds. In a three-node group, commits would then stop if the other
+        /// follower failed.
         /// </summary>
         public int MaxReplicationLag => 1024;
 
@@ -397,8 +422,8 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
         /// </summary>
         public bool IsLeaderLeaseEnabled => false;
 
-        // The group's preferred leader gets half the election timeout. It cannot disrupt a live leader, because the other nodes vote only
-        // after the full timeout.
+        // Returns the minimum election timeout. It is halved on the node that we prefer as the group's leader, so that this node campaigns
+        // first. This cannot disrupt a live leader, because the other nodes vote only after the full timeout.
         private static TimeSpan Lower(GroupOptions options, bool isPreferredLeader) =>
             isPreferredLeader ? options.ElectionTimeout / 2 : options.ElectionTimeout;
     }

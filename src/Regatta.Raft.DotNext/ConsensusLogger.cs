@@ -3,8 +3,8 @@ using Microsoft.Extensions.Logging;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>
-/// Adapts DotNext's log messages: adds the group id and lowers warnings to debug level. DotNext warns at every AppendEntries about events
-/// that are normal in a cluster, such as followers that lag or are unreachable; Regatta logs these once itself. Errors keep their level.
+/// Adds the group id to DotNext's log messages, and lowers its warnings to debug level. Errors keep their level. The warnings are too
+/// noisy: DotNext reports a lagging or unreachable follower on every AppendEntries, and Regatta already logs such events once.
 /// </summary>
 internal sealed class ConsensusLogger(ILogger inner, long group) : ILogger
 {

@@ -52,7 +52,7 @@ internal sealed class DotNextConsensus : IConsensus
             }
             catch (UnreachableException)
             {
-                // The consensus has failed. FindFault() reports it.
+                // DotNext has hit an internal error. FindFault() reports the error, so it can be ignored here.
                 return false;
             }
         }
@@ -98,8 +98,8 @@ internal sealed class DotNextConsensus : IConsensus
 
     public async Task ReplicateAsync(ReadOnlyMemory<byte> payload, IProposalWaiters callers)
     {
-        // Use the log's term in a single-node group. LeaderTerm is not set there, because a sole member appends no initial entry when it
-        // becomes leader.
+        // The entry normally gets LeaderTerm, which is set when a new leader appends its initial empty entry. A single-node group never
+        // appends that entry, so it uses the log's current term instead.
         ProposedEntry proposal = new(callers);
         CallersEntry entry = new(_context.Members.IsAlone ? _entries.Term : _log.LeaderTerm, payload, proposal);
         try
@@ -108,7 +108,8 @@ internal sealed class DotNextConsensus : IConsensus
         }
         catch (OperationCanceledException) when (proposal.IsInLog && _stopToken.IsCancellationRequested)
         {
-            // The group is stopping. The callers get their result from the applier, or an error when the group has stopped.
+            // The group is stopping, but the entry is already in the log, so do not fail its callers here. They get a result if the entry
+            // is still applied, or an error once the group has stopped.
         }
         catch (Exception e)
         {
@@ -121,7 +122,7 @@ internal sealed class DotNextConsensus : IConsensus
         }
     }
 
-    /// <summary>Sends the commit index. Otherwise the followers would learn it from the next heartbeat.</summary>
+    /// <summary>Sends the commit index to the followers now, so that they need not wait for the next heartbeat to learn it.</summary>
     public void TellCommit()
     {
         if (_context.Members.IsAlone || !Leads)
@@ -181,7 +182,9 @@ internal sealed class DotNextConsensus : IConsensus
         }
     }
 
-    /// <summary>The heartbeat for another node, see <see cref="Heartbeats"/>.</summary>
+    /// <summary>
+    /// Creates this group's heartbeat for the given node. <see cref="Heartbeats"/> sends it in a batch with those of other groups.
+    /// </summary>
     /// <param name="now">The current timestamp.</param>
     /// <returns>The heartbeat, or null if this node is not the leader or no heartbeat is due.</returns>
     public Heartbeat? HeartbeatFor(long node, long now) =>
@@ -200,7 +203,8 @@ internal sealed class DotNextConsensus : IConsensus
         }
         catch (UnreachableException)
         {
-            // The consensus has failed. FindFault() reports it, and another node may become the leader.
+            // DotNext has hit an internal error, which FindFault() reports. Stop sending heartbeats, so that another node can become the
+            // leader.
             return false;
         }
     }
@@ -235,7 +239,9 @@ internal sealed class DotNextConsensus : IConsensus
         throw new IOException("this node has committed entries that its leader does not have; it is fetching the leader's state");
     }
 
-    /// <summary>Accepts the sender as the leader and ignores the rest of its message.</summary>
+    /// <summary>
+    /// Makes DotNext accept the given node as leader without appending any entries, by passing it an empty AppendEntries.
+    /// </summary>
     private ValueTask<AppendReply> FollowAsync(long from, long term, CancellationToken cancellationToken) =>
         _group.OnAppendAsync(from, new AppendRequest(term, 0, 0, 0, []), cancellationToken);
 

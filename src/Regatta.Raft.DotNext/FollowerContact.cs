@@ -1,8 +1,8 @@
 namespace Regatta.Raft.DotNext;
 
 /// <summary>
-/// Records when a follower last confirmed this node's leadership: the send time of the latest message that it answered in the leader's
-/// term. Thread-safe.
+/// Tracks when a follower last confirmed this node's leadership by replying in the leader's term. The recorded time is when the leader sent
+/// the request, not when the reply arrived. Thread-safe.
 /// </summary>
 internal sealed class FollowerContact
 {
@@ -10,8 +10,9 @@ internal sealed class FollowerContact
     private long _term;
     private long _sentAt;
 
+    /// <summary>Records that the follower has answered a request from this leader.</summary>
     /// <param name="term">The leader's term, which the follower's reply has confirmed.</param>
-    /// <param name="sentAt">A time stamp from before the message was sent.</param>
+    /// <param name="sentAt">A timestamp taken before the request was sent.</param>
     public void Note(long term, long sentAt)
     {
         lock (_gate)

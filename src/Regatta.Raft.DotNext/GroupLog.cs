@@ -11,12 +11,12 @@ namespace Regatta.Raft.DotNext;
 
 /// <summary>Adapts a Raft group's <c>EntryLog</c> to the DotNext library's log interface.</summary>
 /// <remarks>
-/// <see cref="IPersistentState"/> has a member with an internal setter, so it can only be implemented by deriving from DotNext's own log
-/// and implementing every member again. That base log acknowledges entries before they are on disk, so it is not used: it stays empty in
-/// the scratch directory and is closed before the group starts.
+/// This class derives from DotNext's <c>WriteAheadLog</c> only because <see cref="IPersistentState"/> has an internal setter, which we
+/// cannot implement ourselves. We reimplement the other members, because the base class acknowledges entries before they are on disk. The
+/// base class's own log stays empty, and is closed before the group starts.
 /// </remarks>
-/// <param name="shellDirectory">Directory of the empty base log; may be deleted between runs.</param>
-/// <param name="flushed">Reads from disk the index of the last entry that the table's files contain.</param>
+/// <param name="shellDirectory">A scratch directory for the base class's empty log. It may be deleted between runs.</param>
+/// <param name="flushed">Returns the index of the last entry that was flushed to the table's files, as read from disk.</param>
 internal sealed class GroupLog(string shellDirectory, EntryLog entries, AppliedProgress progress, Func<long> flushed)
     : WriteAheadLog(new Options { Location = shellDirectory }, NoStateMachine.Instance), IPersistentState
 {
@@ -41,8 +41,9 @@ internal sealed class GroupLog(string shellDirectory, EntryLog entries, AppliedP
     }
 
     /// <summary>
-    /// The term in which this node leads or last led. Proposals use this rather than the log's term, which can advance before DotNext steps
-    /// down; an entry with that newer term would be mistaken for the new leader's.
+    /// The term in which this node was last elected leader. Proposed entries must use this term instead of the log's current term, because
+    /// DotNext stores a new leader's term before it steps down. An entry proposed in between would look as if the new leader had written
+    /// it.
     /// </summary>
     public long LeaderTerm => Volatile.Read(ref _leaderTerm);
 
@@ -86,7 +87,8 @@ internal sealed class GroupLog(string shellDirectory, EntryLog entries, AppliedP
         if (proposal is null)
             entries.Trace?.Won(entries.Group, entry.Term);
         long index = entries.Append(record, proposal);
-        // An entry without a proposal is the one that DotNext appends right after winning an election, so its term is the leader's term.
+        // Remember the term in which this node was elected. The only entry without a client proposal is the one that DotNext appends right
+        // after winning an election.
         if (proposal is null)
             Volatile.Write(ref _leaderTerm, entry.Term);
         return index;
@@ -133,7 +135,8 @@ internal sealed class GroupLog(string shellDirectory, EntryLog entries, AppliedP
             bytes += record.Length;
         }
 
-        // Reserve the bytes for all entries at once. Requests that each held a part of the budget and waited for more could deadlock.
+        // Reserve memory for all entries in one call. If requests reserved it entry by entry, they could deadlock, each holding part of the
+        // shared budget while waiting for more.
         if (count > 0)
             await entries.ReserveAsync(bytes, token).ConfigureAwait(false);
         Task durable = count == 0 ? entries.DurableAt(startIndex - 1) : entries.AppendFromLeader(records.AsSpan(0, count), startIndex);
@@ -142,7 +145,7 @@ internal sealed class GroupLog(string shellDirectory, EntryLog entries, AppliedP
 
     ValueTask<long> IAuditTrail.CommitAsync(long endIndex, CancellationToken token) => entries.CommitAsync(endIndex, token);
 
-    /// <summary>Waits until the entry is applied, as DotNext expects.</summary>
+    /// <summary>Waits until the entry at the given index has been applied to the table.</summary>
     ValueTask IAuditTrail.WaitForApplyAsync(long index, CancellationToken token) => progress.WaitForIndexAsync(index, token);
 
     ValueTask IAuditTrail.WaitForApplyAsync(CancellationToken token) => progress.WaitForNextAsync(token);

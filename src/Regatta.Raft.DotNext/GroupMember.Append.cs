@@ -9,7 +9,8 @@ namespace Regatta.Raft.DotNext;
 internal sealed partial class GroupMember
 {
     /// <summary>
-    /// How many times one broadcast retries a refused AppendEntries with earlier entries. The next broadcast continues where it stopped.
+    /// The maximum number of immediate retries after a follower refuses an AppendEntries. Each retry starts earlier in the log. If all are
+    /// refused, the leader's next broadcast continues the search.
     /// </summary>
     private const int MaxStepsBack = 16;
 
@@ -27,19 +28,19 @@ internal sealed partial class GroupMember
     public long AskedAt => Volatile.Read(ref _askedAt);
 
     /// <summary>
-    /// Whether the member needs a heartbeat. It does unless a request is in flight, or was sent within the last eighth of a heartbeat
-    /// interval. The window is short because skipping a heartbeat leaves the member waiting for another full interval.
+    /// Whether to send the member a heartbeat now. Returns false if another request is in flight, or was sent within the last eighth of a
+    /// heartbeat interval. An older request cannot replace the heartbeat, because the next one is a full interval away.
     /// </summary>
     /// <param name="now">The current timestamp.</param>
     public bool IsDue(long now) =>
         Volatile.Read(ref _underWay) == 0
             && context.Time.GetElapsedTime(Volatile.Read(ref _toldAt), now) >= context.Options.HeartbeatInterval / 8;
 
-    /// <summary>
-    /// Sends AppendEntries to the member, and retries at once with earlier entries if it refuses. DotNext would retry only after all
-    /// members have answered or timed out. Since a new leader's first message is always refused, one unresponsive member of three would
-    /// then block commits until it times out.
-    /// </summary>
+    /// <summary>Sends AppendEntries to the member. If the member refuses, retries at once from an earlier point in the log.</summary>
+    /// <remarks>
+    /// DotNext itself retries only after all members have answered or timed out. With DotNext, a new leader's first AppendEntries is always
+    /// refused. So without our retry, one unresponsive member of three would block a new leader's commits until its request timed out.
+    /// </remarks>
     public async Task<Result<ReplicationStatus>> AppendEntriesAsync<TEntry, TList>(
         long term, TList entries, long prevLogIndex, long prevLogTerm, long commitIndex, CancellationToken token)
         where TEntry : IRaftLogEntry
@@ -59,7 +60,8 @@ internal sealed partial class GroupMember
         // would reject this leader forever.
         if (reply.Term > term)
             context.HeardOfTerm(nodeId, reply.Term);
-        // Start another broadcast at once. Otherwise a lagging member would catch up by only one batch, or one retry, per heartbeat.
+        // If the member still lacks entries, start another broadcast at once. Otherwise each step of its catch-up would have to wait for
+        // the next heartbeat.
         if (reply.Term <= term && (isShort || reply.Result == HeartbeatResult.Rejected))
             context.Lags();
         ReplicationStatus status = new() { Result = Counted(reply.Result, isShort, answer.LastTerm == term), LastIndex = reply.LastIndex };
@@ -72,6 +74,9 @@ internal sealed partial class GroupMember
         return result;
     }
 
+    /// <summary>
+    /// Retries a refused AppendEntries, starting earlier in the log each time, to find where the member's log matches ours.
+    /// </summary>
     /// <returns>
     /// A successful reply if the member now has all entries up to <paramref name="end"/>; otherwise a refusal with the index from which
     /// DotNext should continue.
@@ -127,7 +132,8 @@ internal sealed partial class GroupMember
     private async Task<ReadOnlyMemory<byte>> TellAsync(IPeer other, PeerMethod method, byte[] request, CancellationToken token)
     {
         Volatile.Write(ref _toldAt, context.Time.GetTimestamp());
-        // Take the cached deadline atomically, because requests from an ending term and from the next one can overlap.
+        // Take exclusive ownership of the reusable deadline object, because a request from the previous term can still be running
+        // concurrently.
         AppendDeadline deadline = Interlocked.Exchange(ref _deadline, null) ?? new AppendDeadline(other, context.Options, context.Time);
         Interlocked.Increment(ref _underWay);
         try
@@ -146,30 +152,42 @@ internal sealed partial class GroupMember
     private bool IsSilent(IPeer other) => other.TimeSinceLastMessage >= AppendDeadline.Patience(context.Options);
 
     /// <summary>
-    /// Downgrades a successful reply if it must not count towards a commit. That applies if the batch does not end with an entry of the
-    /// current term (Raft, section 5.4.2). It also applies to a truncated batch in a group of more than three: DotNext commits the median
-    /// index of the replies so far, which a majority might not have.
+    /// Returns the result to report to DotNext for a follower's reply. DotNext counts only <c>ReplicatedWithLeaderTerm</c> towards a
+    /// commit, so this method changes it to <c>Replicated</c> when counting it would be unsafe.
     /// </summary>
+    /// <remarks>
+    /// There are two unsafe cases. In the first, the request did not end with an entry of the current term (Raft paper, section 5.4.2). In
+    /// the second, the size limit cut the request short and the group has more than three members. DotNext commits the median index of the
+    /// replies received so far, and a majority might not have reached that index.
+    /// </remarks>
     private HeartbeatResult Counted(HeartbeatResult result, bool isShort, bool isOfThisTerm) =>
         result == HeartbeatResult.ReplicatedWithLeaderTerm && ((isShort && context.MembersCount > 3) || !isOfThisTerm)
             ? HeartbeatResult.Replicated
             : result;
 
-    /// <summary>A follower's reply to one AppendEntries, with what the leader must know about the request to count the reply.</summary>
-    /// <param name="IsShort">The request carried only part of the entries that DotNext asked for, because of the size limit.</param>
-    /// <param name="LastTerm">Term of the request's last entry; its prevLogTerm if it had no entries.</param>
+    /// <summary>
+    /// A follower's reply to one AppendEntries, plus the details of the request that decide whether the reply counts towards a commit.
+    /// </summary>
+    /// <param name="IsShort">Whether the size limit kept the request from carrying all the entries that DotNext wanted to send.</param>
+    /// <param name="LastTerm">The term of the request's last entry, or its prevLogTerm if it had no entries.</param>
     private readonly record struct Appended(AppendReply Reply, bool IsShort, long LastTerm)
     {
         public bool IsRefused(long term) => Reply.Result == HeartbeatResult.Rejected && Reply.Term <= term;
     }
 
     /// <summary>
-    /// Caches a follower's latest successful AppendEntries reply. The leader uses it to answer DotNext's queued empty requests locally,
-    /// because sending them would put a slow follower even further behind.
+    /// A cached copy of a follower's latest successful AppendEntries reply, which acknowledged the log up to <c>Last</c>.
     /// </summary>
     /// <remarks>
-    /// A reply is cached only if its request ended with an entry of the leader's term. It can be reused for any broadcast whose last index
-    /// is below <c>Last</c>. Such a broadcast began before the request was sent, so the reply confirms both its entries and the leadership.
+    /// <para>
+    /// DotNext queues one request per broadcast for a slow follower. If one request delivers all their entries, the rest become empty, and
+    /// sending them would only delay the follower further. The leader answers them from this cache instead.
+    /// </para>
+    /// <para>
+    /// This is safe for a broadcast whose last index is below <c>Last</c>. That broadcast began before the acknowledged request was sent,
+    /// so the reply confirms both its entries and our leadership. A reply is cached only if its request ended with an entry of the leader's
+    /// term.
+    /// </para>
     /// </remarks>
     private sealed record Acknowledgement(long Term, long Last, Result<ReplicationStatus> Answer)
     {
@@ -178,8 +196,8 @@ internal sealed partial class GroupMember
     }
 
     /// <summary>
-    /// A log reader that sends a follower the entries that it lacks. It sends nothing if the follower needs a snapshot, or if the term has
-    /// changed, because the log may then hold another leader's entries.
+    /// A callback for log reads that sends the entries read to a follower that lacks them. It sends nothing if the entries have been
+    /// compacted. It also sends nothing if the term has changed, because the log may then hold another leader's entries.
     /// </summary>
     private sealed class Missing(GroupMember member, GroupLog log, long term, long previous, long previousTerm, long commit)
         : ILogEntryConsumer<IRaftLogEntry, Appended?>

@@ -22,7 +22,7 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
 
     private IRaftClusterMember.ReplicationState _replication;
 
-    /// <summary>Not used: the transport reports changes of connections.</summary>
+    /// <summary>Never raised. Regatta's transport reports connection changes itself.</summary>
     public event Action<ClusterMemberStatusChangedEventArgs>? MemberStatusChanged
     {
         add { }
@@ -123,8 +123,8 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
         {
             if (peer is not null)
             {
-                // Use a short timeout for a member that has been silent, so that waiting for it does not make the election time out. A
-                // member that is up again answers quickly.
+                // Use a short timeout for a member that has been silent, so that waiting for it does not make the whole election time out.
+                // If the member has recovered, it will answer quickly anyway.
                 TimeSpan timeout = peer.TimeSinceLastMessage < context.Options.ElectionTimeout / 2
                     ? context.Options.VoteTimeout
                     : context.Options.HeartbeatInterval;
@@ -144,12 +144,14 @@ internal sealed partial class GroupMember(long groupId, long nodeId, IPeer? peer
         return reply;
     }
 
+    /// <summary>Caps the term in a reply, so that one corrupt message cannot raise this node's term without limit.</summary>
     /// <param name="term">The term in which this node is the leader.</param>
     private static AppendReply Bounded(in AppendReply reply, long term) => reply with { Term = TermBound.Of(reply.Term, term) };
 
     private IPeer Other() => peer ?? throw new InvalidOperationException($"Node {nodeId} was about to send a Raft message to itself.");
 
-    /// <param name="token">The caller's token, used to tell a cancellation from an expired deadline.</param>
+    /// <summary>Sends a request to the member, and reports a failure or timeout as <c>MemberUnavailableException</c>.</summary>
+    /// <param name="token">The caller's token, used only to distinguish cancellation by the caller from a timeout.</param>
     private async Task<ReadOnlyMemory<byte>> CallAsync(
         IPeer other, PeerMethod method, byte[] request, CancellationToken deadline, CancellationToken token)
     {
@@ -181,7 +183,7 @@ internal sealed record MemberContext(
     /// <summary>The trace of Raft events, or null if tracing is off.</summary>
     public GroupTrace? Trace { get; init; }
 
-    /// <summary>Called before this node starts an election; true postpones it.</summary>
+    /// <summary>Called before this node starts an election. If it returns true, the election is postponed.</summary>
     public Func<bool> DefersElection { get; init; } = static () => false;
 
     /// <summary>Called when a member reports a higher term than this node's. The arguments are the member's node id and its term.</summary>

@@ -5,10 +5,10 @@ using Regatta.RaftLog.Engines;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>
-/// One group's part of a batched heartbeat message. It stands for an empty AppendEntries: term, prevLogIndex, leaderCommit. prevLogTerm
-/// equals the term, because a leader's log ends with an entry of its own term.
+/// One group's heartbeat within a batched message. It is a compact form of an empty AppendEntries. It omits prevLogTerm, which always
+/// equals <c>Term</c> because a leader's log ends with an entry of its own term.
 /// </summary>
-/// <param name="Last">Index of the leader's last entry (prevLogIndex).</param>
+/// <param name="Last">The index of the leader's last entry (prevLogIndex).</param>
 internal readonly record struct Heartbeat(long Group, long Term, long Last, long Commit)
 {
     private const int Fields = 4;

@@ -4,8 +4,8 @@ using Regatta.Transport;
 namespace Regatta.Raft.DotNext;
 
 /// <summary>
-/// Sends and receives batched heartbeats: one request and one reply per node for all idle groups that this node leads. The receiver treats
-/// each heartbeat as an empty AppendEntries, at a tenth of the cost. Thread-safe; one call of <c>Send</c> runs at a time.
+/// Sends and receives heartbeats in batches. One request to each node covers all idle groups that this node leads. A batched heartbeat has
+/// the same effect as an empty AppendEntries, but costs a tenth as much. Thread-safe, but calls to <c>Send</c> must not overlap.
 /// </summary>
 internal sealed class Heartbeats
 {
@@ -33,10 +33,11 @@ internal sealed class Heartbeats
     /// <summary>Passes each heartbeat received from another node to its Raft group.</summary>
     /// <param name="find">Returns the group with the given id, or null if it is not running on this node.</param>
     /// <param name="patience">
-    /// How long to wait for the groups. A slower group gets an empty reply, so that it does not delay the others.
+    /// How long to wait for the groups to answer. If a group takes longer, an empty reply is sent on its behalf, so that it does not delay
+    /// the others.
     /// </param>
     /// <returns>The encoded replies, one per heartbeat.</returns>
-    /// <exception cref="InvalidDataException">The bytes are malformed; nothing was changed.</exception>
+    /// <exception cref="InvalidDataException">The message is malformed. No heartbeat was processed.</exception>
     public static async ValueTask<ReadOnlyMemory<byte>> ReceiveAsync(
         long from, ReadOnlyMemory<byte> message, Func<long, DotNextConsensus?> find, TimeSpan patience, TimeProvider time,
         CancellationToken token)
@@ -60,14 +61,16 @@ internal sealed class Heartbeats
         }
         catch (Exception)
         {
-            // This group is stopping or broken, and gives no reply. The other groups still do.
+            // This group is stopping or broken. Leave its reply empty instead of failing the whole batch.
         }
     }
 
     /// <summary>Sends batched heartbeats to one node, limits the unanswered ones, and passes the replies to the groups.</summary>
     private sealed class PeerSender(IPeer peer, TimeSpan timeout, TimeProvider time)
     {
-        /// <summary>Maximum unanswered batches per node, so that they do not pile up at a paused one.</summary>
+        /// <summary>
+        /// The maximum number of heartbeat batches in flight to one node. This keeps them from piling up if the node hangs.
+        /// </summary>
         private const int MostUnanswered = 3;
 
         private int _unanswered;

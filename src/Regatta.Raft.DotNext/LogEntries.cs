@@ -29,8 +29,11 @@ internal readonly struct LoggedEntry(in StoredEntry entry) : IRaftLogEntry
         where TWriter : IAsyncBinaryWriter => writer.Invoke(_entry.Payload, token);
 }
 
-/// <summary>The entries of one log read, as a list for DotNext. It may hold fewer or more entries than were requested.</summary>
-/// <param name="from">Index of the first entry.</param>
+/// <summary>
+/// Presents the result of one log read to DotNext as a list. The list can end early because of the size limit, or extend past the requested
+/// range to help a follower catch up.
+/// </summary>
+/// <param name="from">The index of the first entry.</param>
 /// <param name="to">The last requested index; less than <c>from</c> if the requested range was empty.</param>
 internal sealed class EntryBatch(List<StoredEntry> entries, long from, long to) : IReadOnlyList<LoggedEntry>
 {
@@ -79,7 +82,8 @@ internal sealed class CallersEntry(long term, ReadOnlyMemory<byte> payload, Prop
     public long Term => term;
 
     /// <summary>
-    /// The link to the waiting callers. The log keeps it with the entry, so that they get their results when the entry is applied.
+    /// Tracks the callers that are waiting for this entry's writes. The log keeps this object with the entry, so that the callers get their
+    /// results when the entry is applied.
     /// </summary>
     public ProposedEntry Proposal => proposal;
 

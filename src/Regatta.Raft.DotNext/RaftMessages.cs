@@ -16,8 +16,8 @@ internal readonly record struct VoteRequest(long Term, long LastIndex, long Last
 internal readonly record struct AppendRequest(long Term, long PreviousIndex, long PreviousTerm, long Commit, ReceivedEntry[] Entries);
 
 /// <summary>
-/// Tells a follower that the leader has compacted entries that it needs: it must fetch a snapshot at <c>Index</c> or later. Sent instead of
-/// Raft's InstallSnapshot; it carries no data.
+/// Tells a follower to fetch a snapshot at <c>Index</c> or later, because the leader has compacted entries that the follower needs. This
+/// message replaces Raft's InstallSnapshot, but carries no snapshot data.
 /// </summary>
 internal readonly record struct SnapshotNotice(long Term, long Index, long IndexTerm);
 
@@ -64,7 +64,10 @@ internal static class RaftMessages
         return new AppendReply(TermBound.Checked(PeerMessages.At(body, 0)), Outcome(PeerMessages.At(body, 1)), PeerMessages.At(body, 2));
     }
 
-    /// <summary>Encodes the reply to a vote request (0 or 1) or a pre-vote request (a <see cref="PreVoteResult"/>).</summary>
+    /// <summary>
+    /// Encodes the reply to a vote or pre-vote request. For a vote, <c>answer</c> is 1 if granted and 0 if refused. For a pre-vote, it is a
+    /// <see cref="PreVoteResult"/>.
+    /// </summary>
     public static byte[] EncodeVoteReply(long term, long answer) => PeerMessages.Numbers(term, answer);
 
     public static (long Term, long Answer) DecodeVoteReply(ReadOnlyMemory<byte> message)

@@ -12,7 +12,10 @@ internal sealed class StallDetector(EntryLog log, TimeSpan patience, TimeProvide
     private long _broadcast;
     private long _since;
 
-    /// <param name="broadcast">Timestamp of the leader's last AppendEntries broadcast.</param>
+    /// <summary>
+    /// Whether a synced entry has been waiting to commit for at least <c>patience</c>, with no commit or broadcast in that time.
+    /// </summary>
+    /// <param name="broadcast">The timestamp of the leader's last AppendEntries broadcast.</param>
     public bool IsStalled(long broadcast)
     {
         long commit = log.Commit;

@@ -15,10 +15,11 @@ internal sealed class VoteTally(int members)
     private int _for;
     private int _against;
 
-    /// <summary>Cancelled when the outcome is certain.</summary>
+    /// <summary>A token that is cancelled as soon as the candidate has won a majority, or can no longer win one.</summary>
     public CancellationToken Decided => _decided.Token;
 
-    /// <returns>False if the member has already been asked for its vote, which means that this request belongs to a new election.</returns>
+    /// <summary>Records that the given member is being asked for its vote.</summary>
+    /// <returns>False if the member was already asked, which means that a new election has begun.</returns>
     public bool TryAsk(long nodeId)
     {
         lock (_gate)
@@ -51,7 +52,7 @@ internal sealed class VoteTallies(int members)
     private readonly Lock _gate = new();
     private VoteTally _current = new(members);
 
-    /// <summary>The tally for the next request to this member.</summary>
+    /// <summary>Registers a vote request to the given member, and returns the tally in which to count the reply.</summary>
     public VoteTally Ask(long nodeId)
     {
         lock (_gate)

@@ -15,8 +15,8 @@ public enum GroupFailure
     Overloaded,
 
     /// <summary>
-    /// The command could add data, and free disk space is below the low-water mark. The request had no effect. Writes resume automatically
-    /// when there is enough space.
+    /// The write was refused because it might use more disk space, and free space is below the low-water mark. The request had no effect.
+    /// Writes resume automatically when there is enough space.
     /// </summary>
     DiskFull,
 
@@ -26,6 +26,6 @@ public enum GroupFailure
     /// <summary>The outcome is unknown. The command might have been applied, or might still be applied later.</summary>
     Unknown,
 
-    /// <summary>The caller cancelled or its deadline passed before anything happened.</summary>
+    /// <summary>The request was cancelled, or its deadline passed, before it had any effect.</summary>
     Cancelled,
 }

@@ -1,8 +1,9 @@
 namespace Regatta.RaftLog;
 
 /// <summary>
-/// A cancellation token that fires after a timeout, or when one of the given tokens does. Use it instead of a timer that calls Cancel: that
-/// callback may run while the source is being disposed, and its exception would end the process. Thread-safe.
+/// Provides a token that is cancelled after a timeout, or when any of the given tokens is cancelled. Use this instead of calling
+/// <c>CancellationTokenSource.Cancel</c> from a timer. Such a call can race with the source's disposal, and the resulting exception would
+/// crash the process. Thread-safe.
 /// </summary>
 public sealed class TimeLimit : IDisposable
 {
@@ -19,7 +20,7 @@ public sealed class TimeLimit : IDisposable
 
     public CancellationToken Token => _any.Token;
 
-    /// <summary>Sets a new timeout, counted from now. <see cref="Timeout.InfiniteTimeSpan"/> suspends it.</summary>
+    /// <summary>Sets a new timeout, counted from now. Pass <see cref="Timeout.InfiniteTimeSpan"/> to stop the timer.</summary>
     public void Restart(TimeSpan duration) => _over.CancelAfter(duration);
 
     public void Dispose()

@@ -18,6 +18,7 @@ public static class CommandMessages
 {
     private static readonly ByteString FromHereOn = ByteString.CopyFrom(0);
 
+    /// <summary>Converts a command to the protobuf message that is sent to follower sites.</summary>
     /// <param name="command">
     /// A command read from the changelog. Such commands contain no compares, range reads or requests for previous values.
     /// </param>
@@ -58,10 +59,11 @@ public static class CommandMessages
     }
 
     /// <summary>
-    /// Reads a command sent by a leader site. Regatta sends the effects of a write, while Go Regatta sends the original request.
+    /// Converts a leader site's protobuf message to a command. If that site runs Regatta, the message holds only the effects of a write. If
+    /// it runs Go Regatta, the message holds the client's original request.
     /// </summary>
     /// <exception cref="InvalidDataException">
-    /// The message is of a kind that leader sites do not send, or lacks what its kind needs.
+    /// The command type is not one that leader sites send, or a required field is missing.
     /// </exception>
     public static TableCommand Read(Command message)
     {
@@ -96,11 +98,12 @@ public static class CommandMessages
 
     public static WireEpoch Of(SiteEpoch epoch) => new() { Number = (ulong)epoch.Number, Site = Id(epoch.Site), By = Id(epoch.By) };
 
-    /// <exception cref="InvalidDataException">An id does not have 16 bytes.</exception>
+    /// <summary>Converts an epoch from its protobuf form. Returns the default epoch for null.</summary>
+    /// <exception cref="InvalidDataException">An id in the message is not 16 bytes long.</exception>
     public static SiteEpoch Read(WireEpoch? epoch) =>
         epoch is null ? default : new SiteEpoch((long)Math.Min(epoch.Number, long.MaxValue), Id(epoch.Site), Id(epoch.By));
 
-    /// <summary>Encodes an id as 16 big-endian bytes, the order in which it is printed.</summary>
+    /// <summary>Encodes an id as 16 big-endian bytes, which matches the byte order of its text form.</summary>
     public static ByteString Id(Guid id) => ByteString.CopyFrom(id.ToByteArray(bigEndian: true));
 
     /// <exception cref="InvalidDataException">The id is not 16 bytes long.</exception>
@@ -118,7 +121,8 @@ public static class CommandMessages
         _ => Bytes(range.End),
     };
 
-    // Unlike a client request, a command describes a range whenever its range end field is present, even if the field is empty.
+    // In a replicated command, only an absent range_end means a single key. This differs from client requests, where an empty range_end
+    // also means a single key.
     private static KeyRange Range(ByteString key, Command message) =>
         !message.HasRangeEnd ? KeyRange.Single(key.Memory)
         : message.RangeEnd == FromHereOn ? KeyRange.From(key.Memory)
@@ -160,12 +164,13 @@ public static class CommandMessages
         [.. operations.Select(static operation => Leased(operation) ?? WireOperations.Operation(operation)
             ?? throw new InvalidDataException("a transaction of the leader site has an operation of an unknown kind"))];
 
-    /// <returns>Null if the operation is not a put with a lease.</returns>
+    /// <summary>Converts a put that has a lease from its protobuf form. Returns null for any other operation.</summary>
     private static TxnOp.Put? Leased(RequestOp operation) => operation.RequestPut is { Lease: not 0, LeaseTtl: > 0 } put
         ? new TxnOp.Put(put.Key.Memory, put.Value.Memory, WantPrevious: false) { Lease = put.Lease, LeaseTtl = put.LeaseTtl }
         : null;
 
-    // Only Go Regatta sends compares. It can only compare values, and treats any other compare as a check that the key exists.
+    // Converts a transaction's compare using the rules of Go Regatta, since only Go Regatta replicates compares. It supports only
+    // comparisons of values, and treats any other kind as a check that the key exists.
     private static Compare GoCompare(WireCompare compare) =>
         compare is { Target: WireCompare.Types.CompareTarget.Value, HasValue: true } && Enum.IsDefined(compare.Result)
             ? WireOperations.Compare(compare)

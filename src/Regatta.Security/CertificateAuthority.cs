@@ -38,7 +38,8 @@ public sealed class CertificateAuthority : IDisposable
         return new CertificateAuthority(request.CreateSelfSigned(now - Overlap, now + lifetime));
     }
 
-    /// <exception cref="CertificateException">The files are not a certificate and its key.</exception>
+    /// <summary>Loads a CA from its certificate and private key files, both in PEM format.</summary>
+    /// <exception cref="CertificateException">The files cannot be read, or do not contain a certificate and its matching key.</exception>
     public static CertificateAuthority Load(string certificateFile, string keyFile)
     {
         try
@@ -67,9 +68,11 @@ public sealed class CertificateAuthority : IDisposable
     }
 
     /// <summary>Issues a certificate in PEM format for a node that has redeemed a join token.</summary>
-    /// <param name="site">The site's name, used as both the common name and the organization.</param>
-    /// <param name="key">The node's ECDSA key.</param>
-    /// <exception cref="CertificateException">This is not a valid CA with an ECDSA key.</exception>
+    /// <param name="site">The name of the node's site, used as both the common name and the organization.</param>
+    /// <param name="key">The node's public ECDSA key.</param>
+    /// <exception cref="CertificateException">
+    /// This CA cannot sign: its certificate is not a currently valid CA certificate, or its key is not an ECDSA key.
+    /// </exception>
     public string IssueJoined(string site, IReadOnlyCollection<string> hosts, PublicKey key, DateTimeOffset now, TimeSpan lifetime)
     {
         ArgumentNullException.ThrowIfNull(hosts);

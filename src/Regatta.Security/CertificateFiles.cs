@@ -17,8 +17,8 @@ public sealed record CertificateFiles
     public string Authorities { get; init; } = "";
 
     /// <summary>
-    /// The file with the CAs that certify nodes that join with a token. They are trusted in addition to <see cref="Authorities"/>. If
-    /// empty, the server refuses such nodes.
+    /// The file with the join CAs, which issue certificates to nodes that join with a token. These CAs are trusted in addition to
+    /// <see cref="Authorities"/>. If the path is empty, the server refuses such nodes.
     /// </summary>
     public string JoinAuthorities { get; init; } = "";
 }

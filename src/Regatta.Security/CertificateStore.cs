@@ -13,7 +13,7 @@ public sealed partial class CertificateStore
     private readonly TrustedConnections _connections = new();
     private readonly ILogger _logger;
 
-    /// <exception cref="CertificateException">The files cannot be used.</exception>
+    /// <exception cref="CertificateException">A certificate or key file is missing or invalid.</exception>
     public CertificateStore(CertificateFiles files, TimeProvider time, ILogger logger)
     {
         ArgumentNullException.ThrowIfNull(files);
@@ -30,7 +30,7 @@ public sealed partial class CertificateStore
     /// <summary>A store that has no certificate of its own and trusts the operating system's CAs.</summary>
     public static CertificateStore OfSystem { get; } = new(new CertificateFiles(), TimeProvider.System, NullLogger.Instance);
 
-    /// <summary>The newest certificates that can be used.</summary>
+    /// <summary>The certificates from the most recent valid version of the files.</summary>
     public Certificates Current => _files.Current;
 
     /// <summary>

@@ -46,9 +46,11 @@ public sealed class Certificates
     /// <summary>When this process's certificate expires, or null if it has no certificate.</summary>
     public DateTimeOffset? NotAfter => _own is null ? null : new DateTimeOffset(_own.TargetCertificate.NotAfter.ToUniversalTime());
 
-    /// <summary>Reads the files.</summary>
-    /// <param name="now">Certificates must be valid at this time.</param>
-    /// <exception cref="CertificateException">A file is missing, damaged or expired, or the key belongs to another certificate.</exception>
+    /// <summary>Loads this process's certificate, its private key and the trusted CAs from PEM files.</summary>
+    /// <param name="now">The time at which the process's certificate must be valid.</param>
+    /// <exception cref="CertificateException">
+    /// A file is missing or damaged, the certificate has expired, or the key belongs to another certificate.
+    /// </exception>
     internal static Certificates Load(CertificateFiles files, DateTimeOffset now, TrustedConnections connections) => new(
         files.Certificate.Length > 0 ? Own(files.Certificate, files.Key, now) : null,
         files.Authorities.Length > 0 ? Read(files.Authorities) : null,
@@ -59,8 +61,11 @@ public sealed class Certificates
     /// <param name="needsClientCertificate">
     /// Whether to refuse clients without a certificate. An invalid certificate is always refused.
     /// </param>
-    /// <param name="refused">Gets the reason when a client's certificate is refused; must not throw.</param>
-    /// <param name="close">Closes the connection, see <see cref="CertificateStore.CloseUntrusted"/>; must not throw.</param>
+    /// <param name="refused">Called with the reason when a client's certificate is refused. Must not throw.</param>
+    /// <param name="close">
+    /// Called by <see cref="CertificateStore.CloseUntrusted"/> to close the connection once the client's CA is no longer trusted. Must not
+    /// throw.
+    /// </param>
     public SslServerAuthenticationOptions ForServer(bool needsClientCertificate, Action<string> refused, Action close)
     {
         SslServerAuthenticationOptions options = new()
@@ -85,13 +90,19 @@ public sealed class Certificates
         return options;
     }
 
-    /// <summary>TLS options of a client. A refused server causes an <see cref="AuthenticationException"/> with the reason.</summary>
-    /// <param name="server">The name or numeric address that the server's certificate must have.</param>
+    /// <summary>
+    /// Builds the TLS options for a client. If the server's certificate is refused, the handshake throws an
+    /// <see cref="AuthenticationException"/> with the reason.
+    /// </summary>
+    /// <param name="server">The host name or IP address that the server's certificate must be valid for.</param>
     public SslClientAuthenticationOptions ForClient(string server) => ForClient(server, static stream => stream.Dispose());
 
     /// <inheritdoc cref="ForClient(string)"/>
-    /// <param name="server">The name or numeric address that the server's certificate must have.</param>
-    /// <param name="close">Closes the connection, see <see cref="CertificateStore.CloseUntrusted"/>; must not throw.</param>
+    /// <param name="server">The host name or IP address that the server's certificate must be valid for.</param>
+    /// <param name="close">
+    /// Called by <see cref="CertificateStore.CloseUntrusted"/> to close the connection once the server's CA is no longer trusted. Must not
+    /// throw.
+    /// </param>
     public SslClientAuthenticationOptions ForClient(string server, Action<SslStream> close) => new()
     {
         TargetHost = server,
@@ -107,8 +118,10 @@ public sealed class Certificates
         },
     };
 
-    /// <summary>Signs data with this process's key: ECDSA or RSA-PSS, with SHA-256.</summary>
-    /// <returns>The certificate and the intermediate ones in PEM format, and the signature; both empty without a certificate.</returns>
+    /// <summary>Signs data with this process's private key, using ECDSA or RSA-PSS with SHA-256.</summary>
+    /// <returns>
+    /// This process's certificate chain in PEM format, and the signature. Both are empty if the process has no certificate.
+    /// </returns>
     public (string Signer, byte[] Signature) Sign(byte[] data)
     {
         if (_own is null)
@@ -120,8 +133,8 @@ public sealed class Certificates
         return (Pem(_own.IntermediateCertificates.Prepend(_own.TargetCertificate)), signature);
     }
 
-    /// <summary>Checks the result of another process's <see cref="Sign"/>.</summary>
-    /// <returns>The signer's certificate, which is valid now and comes from a trusted CA. The caller disposes it.</returns>
+    /// <summary>Verifies a signature that another process created with <see cref="Sign"/>.</summary>
+    /// <returns>The signer's certificate, which is currently valid and comes from a trusted CA. The caller must dispose it.</returns>
     /// <exception cref="CertificateException">The signature or the certificate is not valid.</exception>
     public X509Certificate2 Verify(byte[] data, string signer, byte[] signature)
     {
@@ -147,7 +160,7 @@ public sealed class Certificates
         }
     }
 
-    /// <summary>The trusted root certificate that this process's own certificate leads to, in DER.</summary>
+    /// <summary>Returns the trusted root of this process's certificate chain, in DER format.</summary>
     /// <exception cref="CertificateException">This process has no valid certificate that chains to a trusted CA.</exception>
     public byte[] Root()
     {
@@ -170,8 +183,9 @@ public sealed class Certificates
     /// <summary>Returns why a peer's certificate is refused, or null if it is accepted.</summary>
     /// <param name="expected">The expected server name, or null if the peer is the client.</param>
     /// <remarks>
-    /// Two rules apply beyond the usual TLS checks. The join CA is trusted only for certificates that were issued for a join token.
-    /// Conversely, a server accepts such a certificate only from a join CA, so that a joined node cannot connect as an ordinary client.
+    /// Nodes that join with a token get specially marked certificates from a separate CA, the join CA. That CA is trusted only for marked
+    /// certificates. Conversely, a server accepts a marked certificate only if it comes from a join CA, so that a joined node cannot
+    /// connect as an ordinary client.
     /// </remarks>
     private string? Problem(X509Certificate? certificate, X509Chain? chain, SslPolicyErrors errors, string? expected)
     {
@@ -198,8 +212,8 @@ public sealed class Certificates
         try
         {
             using X509Certificate2 read = X509Certificate2.CreateFromPem(File.ReadAllText(file), File.ReadAllText(keyFile));
-            // Round-trip the key through PKCS #12, because TLS on Windows cannot use a key loaded from PEM. One iteration is enough, since
-            // the export has no password and stays in memory.
+            // Round-trip the key through PKCS #12, because TLS on Windows cannot use a key loaded from PEM. Use the cheapest encryption
+            // settings, since the export has no password and stays in memory.
             PbeParameters cheapest = new(PbeEncryptionAlgorithm.TripleDes3KeyPkcs12, HashAlgorithmName.SHA1, iterationCount: 1);
             certificate = X509CertificateLoader.LoadPkcs12(read.ExportPkcs12(cheapest, password: null), password: null);
         }

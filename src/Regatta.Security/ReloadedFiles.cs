@@ -23,10 +23,10 @@ public sealed class ReloadedFiles<T>
     private ulong? _refusedHash;
     private long _checkedAt;
 
-    /// <param name="files">Paths; empty ones are left out.</param>
-    /// <param name="renewed">Called after changed files have been read.</param>
-    /// <param name="refused">Called if changed files cannot be used.</param>
-    /// <exception cref="CertificateException">The files cannot be used.</exception>
+    /// <param name="files">The paths of the files to check for changes. Empty paths are ignored.</param>
+    /// <param name="renewed">Called with the new value after a successful reload.</param>
+    /// <param name="refused">Called with the error when a reload fails.</param>
+    /// <exception cref="CertificateException">The initial load failed.</exception>
     public ReloadedFiles(string[] files, Func<T> load, Action<T> renewed, Action<CertificateException> refused, TimeProvider time)
     {
         ArgumentNullException.ThrowIfNull(load);

@@ -48,10 +48,14 @@ internal sealed class NextChange
             _signals.Add(signal.Next);
     }
 
-    /// <summary>Also ends the wait when the group reaches a new revision that is at least <paramref name="least"/>.</summary>
+    /// <summary>
+    /// Registers a Raft group, so that the wait ends when the group reaches a new revision of at least <paramref name="least"/>.
+    /// </summary>
     public void Of(ITableGroup group, long least = 0) => _groups.Add((group, Math.Max(least, group.Reader.Revision + 1)));
 
-    /// <summary>Completes at the first change, after <paramref name="longest"/>, or when it is cancelled. Never throws.</summary>
+    /// <summary>
+    /// Waits until a registered source changes, <paramref name="longest"/> elapses, or the token is cancelled. Never throws.
+    /// </summary>
     public async Task WaitAsync(TimeSpan longest, TimeProvider time, CancellationToken cancellationToken)
     {
         if (_groups.Count + _signals.Count == 0)

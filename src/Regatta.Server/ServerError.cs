@@ -6,7 +6,10 @@ using Regatta.Storage;
 
 namespace Regatta.Server;
 
-/// <summary>Why a call failed: a kind for programs, and a message that says what is wrong and what to do. Immutable.</summary>
+/// <summary>
+/// Describes why a call failed, with a machine-readable error kind and a message that tells the user what is wrong and what to do.
+/// Immutable.
+/// </summary>
 internal sealed record ServerError(ErrorKind Kind, string Message)
 {
     public static readonly ServerError Stopping = Unavailable("the node is stopping; try another one");
@@ -29,7 +32,7 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
     public static readonly ServerError TableMustBeSet = Invalid("table must be set");
     public static readonly ServerError TableNotFound = new(ErrorKind.TableNotFound, "table not found");
 
-    /// <summary>Values that a client needs, so that it does not have to parse the message.</summary>
+    /// <summary>Details of the error as name-value pairs, so that clients do not have to parse the message.</summary>
     public ImmutableSortedDictionary<string, string> Metadata { get; init; } = ImmutableSortedDictionary<string, string>.Empty;
 
     /// <summary>The broad category that <see cref="Kind"/> belongs to, such as NotFound for TableNotFound.</summary>
@@ -80,7 +83,10 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
 
     public ServerError With(string name, long value) => With(name, value.ToString(CultureInfo.InvariantCulture));
 
-    /// <summary>Adds a line number in the user's input file, such as a release plan, to the error. Adds nothing if the line is 0.</summary>
+    /// <summary>
+    /// Returns a copy of this error that points to a line of the user's input file, such as a release plan. Returns the error unchanged if
+    /// the line number is 0.
+    /// </summary>
     public ServerError AtLine(uint line) =>
         line == 0 ? this : With("line", line).With("problem", Message) with { Message = $"line {line}: {Message}" };
 

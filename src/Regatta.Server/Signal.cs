@@ -1,8 +1,8 @@
 namespace Regatta.Server;
 
 /// <summary>
-/// An asynchronous event that wakes all tasks waiting for a change. Take <see cref="Next"/> before reading the state, or a change can be
-/// missed. Thread-safe.
+/// An asynchronous event that wakes all waiting tasks when some state changes. To avoid missing a change, first get the <see cref="Next"/>
+/// task, then check the state, and then await the task. Thread-safe.
 /// </summary>
 internal sealed class Signal
 {
@@ -11,7 +11,7 @@ internal sealed class Signal
     /// <summary>Completes at the next <see cref="Raise"/>.</summary>
     public Task Next => Volatile.Read(ref _next).Task;
 
-    /// <summary>Waits until a condition on the signalled state holds.</summary>
+    /// <summary>Waits until the condition is true, checking it again each time the signal is raised.</summary>
     public Task UntilAsync(Func<bool> holds, TimeProvider time, CancellationToken cancellationToken) => NextChange.UntilAsync(
         next =>
         {

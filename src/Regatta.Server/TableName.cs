@@ -16,7 +16,7 @@ internal static class TableName
     private static readonly SearchValues<char> Allowed = SearchValues.Create(
         "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-");
 
-    /// <summary>An error message for the client; null if the name is valid.</summary>
+    /// <summary>Validates a table name. Returns an error message for the client, or null if the name is valid.</summary>
     public static string? Problem(string name)
     {
         if (name.Length > MaxLength)

@@ -5,15 +5,14 @@ using Regatta.Core;
 namespace Regatta.Server;
 
 /// <summary>
-/// Converts bytes and hashes to fields of protobuf messages and back. A hash is encoded as 16 bytes, big endian, the order in which it is
-/// printed.
+/// Converts bytes and hashes to and from protobuf fields. A hash is encoded as 16 big-endian bytes, which matches its printed form.
 /// </summary>
 internal static class WireBytes
 {
     /// <summary>Wraps the memory without copying it.</summary>
     public static ByteString Bytes(ReadOnlyMemory<byte> bytes) => bytes.IsEmpty ? ByteString.Empty : UnsafeByteOperations.UnsafeWrap(bytes);
 
-    /// <summary>Encodes a chain hash. An unknown (null) hash becomes an empty field.</summary>
+    /// <summary>Encodes the running hash of a table's history. An unknown (null) hash becomes an empty field.</summary>
     public static ByteString Hash(ChainHash? chain) => chain is { } known ? Hash(known.Value) : ByteString.Empty;
 
     public static ByteString Hash(UInt128 value)
@@ -23,7 +22,7 @@ internal static class WireBytes
         return UnsafeByteOperations.UnsafeWrap(bytes);
     }
 
-    /// <exception cref="IOException">The field does not have 16 bytes.</exception>
+    /// <exception cref="IOException">The field is not exactly 16 bytes long.</exception>
     public static UInt128 HashOf(ByteString bytes) => bytes.Length == ChainHash.Bytes
         ? BinaryPrimitives.ReadUInt128BigEndian(bytes.Span)
         : throw new IOException("a node's answer holds a malformed hash");

@@ -10,15 +10,16 @@ internal static partial class WorkLoop
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
-    /// <summary>Runs passes until cancelled. An error is logged and does not end the loop.</summary>
-    /// <param name="pass">Does the work, and returns the longest time until the next pass.</param>
+    /// <summary>Calls <c>pass</c> repeatedly until cancelled. Errors are logged and do not end the loop.</summary>
+    /// <param name="pass">Does the work once, and returns the maximum time to wait before the next pass.</param>
     /// <param name="signals">Raising any of these signals starts the next pass early.</param>
     public static Task RunAsync(
         Func<CancellationToken, Task<TimeSpan>> pass, Signal[] signals, TimeProvider time, ILogger logger, CancellationToken stopping) =>
         RunAsync((_, token) => pass(token), signals, time, logger, stopping);
 
     /// <summary>
-    /// Runs passes until cancelled, logging any errors. Each pass can register additional changes that start the next pass early.
+    /// Calls <c>pass</c> repeatedly until cancelled, logging any errors. Through its <c>NextChange</c> argument, <c>pass</c> can subscribe
+    /// to further signals or Raft groups. A change in any of them wakes the loop early.
     /// </summary>
     public static async Task RunAsync(
         Func<NextChange, CancellationToken, Task<TimeSpan>> pass, Signal[] signals, TimeProvider time, ILogger logger,
@@ -43,7 +44,7 @@ internal static partial class WorkLoop
         }
     }
 
-    /// <summary>Starts a pass once per interval, until cancelled.</summary>
+    /// <summary>Calls <c>pass</c> once per interval, until cancelled.</summary>
     public static Task RunAsync(
         Func<CancellationToken, Task> pass, TimeSpan interval, TimeProvider time, ILogger logger, CancellationToken stopping) => RunAsync(
         async token =>

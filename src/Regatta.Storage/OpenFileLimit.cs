@@ -28,13 +28,13 @@ public sealed record OpenFileLimit(long Files)
     /// </summary>
     public int WantedTables { get; init; }
 
-    /// <summary>Tables that the node can open, not counting the catalogue; at least 1.</summary>
+    /// <summary>The maximum number of tables that the node can open, not counting the catalogue. At least 1.</summary>
     public int MaxTables => (int)Math.Clamp(
         WantedTables == 0 ? Shared * 3 / 4 / UsualPerTable : Math.Min(WantedTables, Shared * 7 / 8 / LeastPerTable), 1, int.MaxValue);
 
     /// <summary>
-    /// The maximum number of open connections over all ports. They get a quarter of the unreserved file descriptors, or as little as an
-    /// eighth if the table limit is high.
+    /// The maximum number of open connections across all ports. Connections normally get a quarter of the file descriptors that they share
+    /// with tables. A high table limit can reduce this to an eighth.
     /// </summary>
     public int Connections => (int)Math.Clamp(Math.Min(Shared / 4, Shared - ((long)MaxTables * PerTable)), 1, int.MaxValue);
 
@@ -48,15 +48,20 @@ public sealed record OpenFileLimit(long Files)
 
     private int PerTable => (int)Math.Clamp(Shared * 3 / 4 / MaxTables, LeastPerTable, UsualPerTable);
 
-    /// <summary>The limit of this process: the hard limit, because .NET raises the soft limit to it at start.</summary>
+    /// <summary>
+    /// Returns this process's open-file limit. This is the hard limit, because .NET raises the soft limit to match it at startup.
+    /// </summary>
     public static OpenFileLimit OfProcess() => new(ThisProcess.MaxOpenFiles());
 
     /// <summary>Returns one node's share of the limit, for a process that runs several nodes.</summary>
     public OpenFileLimit DividedAmong(int nodes) => this with { Files = Files / nodes };
 
     /// <summary>
-    /// Returns how many file descriptors the open tables can borrow from the reserve for future tables. The number is capped at
-    /// <see cref="Connections"/>, so that any shortage after more tables are created affects only connections, never tables.
+    /// Returns how many extra file descriptors the open tables may borrow from those reserved for tables that do not exist yet.
     /// </summary>
+    /// <remarks>
+    /// If those tables are created later, descriptors can run short. The result is capped at <see cref="Connections"/>, so that the
+    /// connections' share can cover the whole shortage and tables are not affected.
+    /// </remarks>
     internal long SpareFiles(int openTables) => Math.Min(Connections, Shared - Connections - ((long)openTables * PerTable));
 }

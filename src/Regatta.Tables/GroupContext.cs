@@ -55,7 +55,7 @@ internal readonly record struct SnapshotNeed(long GroupId, long LeaderNodeId, lo
 {
     /// <summary>
     /// Whether this node's copy has diverged from the leader's. If so, the snapshot replaces the copy even if the copy has a higher index.
-    /// After a timeout, a snapshot below <c>LeastIndex</c> is accepted too.
+    /// If no snapshot that reaches <c>LeastIndex</c> arrives in time, an older one is accepted.
     /// </summary>
     public bool IsOtherHistory { get; init; }
 }

@@ -9,9 +9,7 @@ namespace Regatta.Tables;
 /// </summary>
 public interface ITableGroup : IAsyncDisposable
 {
-    /// <summary>
-    /// The group's id, which is never reused within the site. Group 1 is the catalogue, the system table that lists all tables.
-    /// </summary>
+    /// <summary>The group's id, which is never reused within the site. Group 1 is the catalogue.</summary>
     long GroupId { get; }
 
     /// <summary>Reads this node's copy of the table, which can be stale but is always a prefix of the table's history.</summary>
@@ -50,15 +48,15 @@ public interface ITableGroup : IAsyncDisposable
     Task WaitForCompactionAsync(long revision, CancellationToken cancellationToken);
 
     /// <summary>
-    /// Waits for the first log entry that reaches <paramref name="revision"/>, and opens a view of the table right after that entry. The
-    /// view is the same on every node. The only cost to writers is that one apply batch ends early.
+    /// Waits until a log entry brings the table to <paramref name="revision"/> or beyond, and opens a view of the table as of that entry.
+    /// The view is the same on every node. Writes are barely affected: the batch of entries being applied just ends at that entry.
     /// </summary>
     /// <returns>The view, which the caller disposes; or null if this node's table is already past the requested revision.</returns>
-    /// <exception cref="OperationCanceledException">Cancelled; nothing stays open.</exception>
+    /// <exception cref="OperationCanceledException">The call was cancelled. No view is left open.</exception>
     /// <exception cref="TableClosedException">The group has stopped.</exception>
     ValueTask<ExactView?> OpenViewAsync(long revision, CancellationToken cancellationToken);
 
-    /// <summary>Transfers the leadership to a node of the site. Can be called on any node; writes wait meanwhile.</summary>
+    /// <summary>Makes the given node the group's Raft leader. Can be called on any node. Writes wait during the transfer.</summary>
     /// <returns>Null if the target node is now the leader; otherwise the reason for the failure.</returns>
     ValueTask<string?> MoveLeaderAsync(long nodeId, CancellationToken cancellationToken);
 
@@ -74,8 +72,9 @@ public interface ITableGroup : IAsyncDisposable
     string? Fault { get; }
 
     /// <summary>
-    /// Why this node must not serve the table: its copy has diverged from the leader's, or has not been checked since the node started.
-    /// Null if serving is allowed. As cheap as <see cref="Term"/>. <see cref="Status"/> reports the reason as a fault.
+    /// The reason why this node must not serve the table, or null if it may. Either its copy has diverged from the leader's, or the two
+    /// have not been compared since the node started. As cheap to read as <see cref="Term"/>. <see cref="Status"/> reports the reason as a
+    /// fault.
     /// </summary>
     string? Withheld { get; }
 

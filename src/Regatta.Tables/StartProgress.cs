@@ -6,16 +6,18 @@ public sealed class StartProgress
     private volatile Func<string> _waitsFor = static () => "opening its log";
     private volatile ISiteLink? _site;
 
-    /// <summary>Text that follows "the node is starting: ". Names each unreachable node and the reason.</summary>
+    /// <summary>
+    /// The status text to show after "the node is starting: ". It says what the node is waiting for, which nodes it cannot reach, and why.
+    /// </summary>
     public string WaitsFor => string.Join("; ", [_waitsFor(), .. _site?.Unreachable ?? []]);
 
-    /// <param name="site">The link to the other nodes, used to name the unreachable ones in the status text.</param>
+    /// <summary>Makes the status text also list the nodes that this node cannot reach.</summary>
+    /// <param name="site">The connections to the other nodes of the site.</param>
     public void Needs(ISiteLink site) => _site = site;
 
     public void Say(string what) => _waitsFor = () => what;
 
-    /// <param name="what">
-    /// Returns the current status text. Called on any thread whenever the status is read; must be fast and must not throw.
-    /// </param>
+    /// <summary>Sets a callback that provides the status text.</summary>
+    /// <param name="what">Called on any thread whenever the status is read. Must be fast and must not throw.</param>
     public void Say(Func<string> what) => _waitsFor = what;
 }

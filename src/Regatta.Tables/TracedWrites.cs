@@ -4,9 +4,10 @@ using Regatta.Core;
 namespace Regatta.Tables;
 
 /// <summary>
-/// Remembers the distributed-tracing context of recent traced writes by table and revision, so that replication to other sites can continue
-/// their traces. One list serves all nodes of a process, because a revision has the same trace everywhere. Thread-safe.
+/// Remembers the distributed-tracing context of recent writes by table and revision, so that replication to other sites can continue their
+/// traces. Thread-safe.
 /// </summary>
+/// <remarks>Nodes that run in the same process can share this static state, because a revision has the same trace on all nodes.</remarks>
 public static class TracedWrites
 {
     /// <summary>Name of the <see cref="ActivitySource"/>.</summary>

@@ -13,7 +13,8 @@ internal sealed class CallAdmission(long limit)
 
     public int Waiting => _waiting.Count;
 
-    /// <returns>Whether the call may be sent at once; otherwise it waits.</returns>
+    /// <summary>Admits a call if it fits within the in-flight limit and no other call is waiting. Otherwise, queues the call.</summary>
+    /// <returns>True if the call may be sent at once.</returns>
     public bool Enter(OutgoingCall call)
     {
         if (_waiting.Count == 0 && TryTake(call))
@@ -25,7 +26,8 @@ internal sealed class CallAdmission(long limit)
     /// <summary>Returns a finished call's bytes to the in-flight budget.</summary>
     public void Leave(OutgoingCall call) => _taken -= call.Cost;
 
-    /// <returns>Whether the call was still waiting.</returns>
+    /// <summary>Removes a call from the wait queue.</summary>
+    /// <returns>False if the call was not in the queue.</returns>
     public bool Withdraw(OutgoingCall call)
     {
         if (call.Place is null)

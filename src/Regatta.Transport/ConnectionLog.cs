@@ -31,6 +31,7 @@ internal sealed partial class ConnectionLog(ILogger logger, TimeProvider time)
 
     public void Down(long nodeId, string reason) => LogDown(nodeId, reason);
 
+    /// <summary>Logs a failed connection attempt, unless the reason is the same as last time or the rate limit is reached.</summary>
     /// <param name="nodeId">The member's node id, or null for an unknown client.</param>
     /// <param name="isDialled">
     /// True for an outgoing connection. Each direction is tracked separately, because both can fail at once: a member can be unreachable
@@ -61,7 +62,10 @@ internal sealed partial class ConnectionLog(ILogger logger, TimeProvider time)
             LogLeftOut(leftOut);
     }
 
-    /// <returns>Why a member is not connected, worded to follow its name ("is refused: ..."). Null if unknown.</returns>
+    /// <summary>
+    /// Returns why a node is not connected, or null if that is unknown. The text is a phrase to append to the node's name, such as "is
+    /// refused: ...".
+    /// </summary>
     public string? Reason(long nodeId)
     {
         lock (_gate)

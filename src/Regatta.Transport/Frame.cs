@@ -3,13 +3,13 @@ using System.Buffers.Binary;
 
 namespace Regatta.Transport;
 
-/// <summary>The type of a frame in the protocol between nodes. Numbers are on the wire and never change.</summary>
+/// <summary>The type of a frame in the protocol between nodes. The values are part of the wire format and must not change.</summary>
 internal enum FrameKind : byte
 {
     Hello = 1,
     Accepted = 2,
 
-    /// <summary>Carries an error message; the connection ends.</summary>
+    /// <summary>Rejects the peer's handshake with an error message. The connection is then closed.</summary>
     Refused = 3,
     Ping = 4,
     Pong = 5,
@@ -19,7 +19,7 @@ internal enum FrameKind : byte
     /// <summary>A reply that carries the message of an exception.</summary>
     Failure = 8,
 
-    /// <summary>The caller has cancelled: the rest of the request is not sent.</summary>
+    /// <summary>Tells the receiver to discard a partly sent request, because the caller has cancelled it.</summary>
     Abandoned = 9,
 
     /// <summary>A one-way message, which gets no reply.</summary>
@@ -46,7 +46,7 @@ internal readonly record struct Frame(int Length, long Group, uint Call, FrameKi
 
     public static Frame Of(FrameKind kind, int length = 0) => new(length, 0, 0, kind, HasMore: false, 0);
 
-    /// <summary>Removes the next frame from the buffer if it is complete.</summary>
+    /// <summary>Reads the next frame and advances the buffer past it. Returns false if the whole frame has not arrived yet.</summary>
     /// <exception cref="MalformedFrameException">The data is not a valid frame.</exception>
     public static bool TryRead(ref ReadOnlySequence<byte> buffer, int maxBytes, out Frame frame, out ReadOnlySequence<byte> body)
     {

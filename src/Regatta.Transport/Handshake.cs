@@ -27,7 +27,8 @@ internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
     /// <summary>The first byte of a TLS connection.</summary>
     private const byte TlsHandshake = 0x16;
 
-    /// <param name="expected">The node that was dialled.</param>
+    /// <summary>Performs the handshake on an outgoing connection.</summary>
+    /// <param name="expected">The id of the node that was dialled.</param>
     public async Task<HandshakeOutcome> DialAsync(long expected, CancellationToken cancellationToken)
     {
         SiteKey? key = options.Key();
@@ -57,9 +58,10 @@ internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
         return new HandshakeOutcome(expected, null);
     }
 
-    /// <param name="remote">The remote address.</param>
+    /// <summary>Performs the handshake on an incoming connection.</summary>
+    /// <param name="remote">The peer's address.</param>
     /// <param name="certificate">
-    /// The peer's certificate, already validated except for its host names. Null if the connection has no TLS.
+    /// The peer's certificate, already validated except for its host names. Null if the connection does not use TLS.
     /// </param>
     public async Task<HandshakeOutcome> ListenAsync(
         EndPoint? remote, X509Certificate2? certificate, UnprovenMembers unproven, CancellationToken cancellationToken)
@@ -198,7 +200,7 @@ internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
         }
         catch (MalformedFrameException)
         {
-            // The data is not a frame. Return its first byte, so that the caller can recognize TLS when it refuses the peer.
+            // The data is not a valid frame. Return its first byte, from which the caller can tell whether the peer is trying to use TLS.
             (frame, body) = (default, [buffer.FirstSpan[0]]);
             pipe.Input.AdvanceTo(buffer.End);
             return true;

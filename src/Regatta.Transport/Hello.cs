@@ -25,7 +25,7 @@ internal sealed record Hello(string Site, long NodeId, long Expected, string Eng
     private const int ProofPart = 1 + SiteKey.ProofBytes;
     private const int FixedBytes = 4 + 2 + 2 + 8 + 8 + NonceBytes + ProofPart;
 
-    /// <summary>The message as bytes, with a new nonce.</summary>
+    /// <summary>Encodes a hello message with a new random nonce.</summary>
     public static byte[] Encode(string site, long nodeId, long expected, SiteKey? key, string engine = "")
     {
         byte[] name = Encoding.UTF8.GetBytes($"{site}\0{engine}");
@@ -45,7 +45,7 @@ internal sealed record Hello(string Site, long NodeId, long Expected, string Eng
         return bytes;
     }
 
-    /// <summary>The message, or the reason why it is invalid.</summary>
+    /// <summary>Decodes a hello message. Returns either the message or the reason why it is invalid.</summary>
     public static (Hello? Hello, string? Fault) Decode(ReadOnlySpan<byte> bytes)
     {
         if (bytes.Length < 6 || BinaryPrimitives.ReadUInt32LittleEndian(bytes) != Magic)

@@ -60,7 +60,8 @@ internal interface IPeerHandler
 }
 
 /// <summary>
-/// The RPC methods between the nodes of a site. Numbers are on the wire and never change. The transport does not interpret them.
+/// The RPC methods between the nodes of a site. The transport does not interpret them. The values are part of the wire format and must not
+/// change.
 /// </summary>
 internal enum PeerMethod : byte
 {
@@ -80,16 +81,20 @@ internal enum PeerMethod : byte
     /// <summary>Asks the leader whether its history of a table matches the caller's at a given point.</summary>
     Compare = 9,
 
-    /// <summary>Asks a node what it knows about the site, and for its Raft terms. Sent with group id 0.</summary>
+    /// <summary>
+    /// With group id 0, asks a node which site it belongs to. With any other id, asks for that Raft group's term or members.
+    /// </summary>
     Site = 16,
 
-    /// <summary>Tells a node that the site has been founded. Sent with group id 0.</summary>
+    /// <summary>Tells a node during bootstrap that the new site has been created. Sent with group id 0.</summary>
     Found = 17,
 
     /// <summary>Carries the commit indexes of the Raft groups that the sender leads. Sent with group id 0.</summary>
     Commits = 19,
 
-    /// <summary>A request for the layers above Raft, rather than for a Raft group. Sent with group id 0.</summary>
+    /// <summary>
+    /// A request to the node itself rather than to a Raft group. The layers above Raft define its content. Sent with group id 0.
+    /// </summary>
     Node = 18,
 
     /// <summary>Carries the heartbeats of the Raft groups that the sender leads. Sent with group id 0.</summary>
@@ -106,12 +111,12 @@ internal enum PeerMethod : byte
     SnapshotClose = 26,
 
     /// <summary>
-    /// Asks the receiver to fetch a snapshot that the sender has ready to install, identified by the hash of its files (16 bytes,
-    /// little-endian). The reply is 1 once the receiver has the snapshot, and 0 until then.
+    /// Asks the receiver to download a snapshot that the sender is ready to install. The request contains the hash of the snapshot's files
+    /// (16 bytes, little-endian). The reply is 1 if the receiver already has the snapshot, otherwise 0.
     /// </summary>
     Stage = 27,
 
-    /// <summary>Asks the Raft leader of the catalogue (the list of tables) to add or remove a node. Sent with group id 0.</summary>
+    /// <summary>Asks the catalogue's Raft leader to add a node to the site or to remove one. Sent with group id 0.</summary>
     ChangeNodes = 28,
 
     /// <summary>

@@ -10,7 +10,8 @@ internal sealed class Inbox(PeerNetworkOptions options, Outbox outbox, RequestSe
 {
     private readonly Dictionary<long, IncomingMessage> _parts = [];
 
-    /// <exception cref="MalformedFrameException">The frame is invalid: the connection is unusable.</exception>
+    /// <summary>Handles one received frame.</summary>
+    /// <exception cref="MalformedFrameException">The frame is invalid, so the connection must be closed.</exception>
     public void Take(Frame frame, ReadOnlySequence<byte> body)
     {
         switch (frame.Kind)

@@ -8,9 +8,10 @@ public static class ListenFailure
     /// <summary>Whether an exception means that the operating system refused the address or port.</summary>
     public static bool Is(Exception e) => e is IOException or SocketException;
 
-    /// <param name="option">The option that names the address.</param>
+    /// <summary>Builds the error message for an address on which the server could not listen.</summary>
+    /// <param name="option">The name of the configuration option that sets the address, such as <c>raft.address</c>.</param>
     /// <param name="address">The configured address.</param>
-    /// <param name="e">An exception that <see cref="Is"/> accepts.</param>
+    /// <param name="e">An exception for which <see cref="Is"/> returns true.</param>
     public static string Describe(string option, object address, Exception e)
     {
         ArgumentNullException.ThrowIfNull(e);

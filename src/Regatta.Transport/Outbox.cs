@@ -34,7 +34,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
         }
     }
 
-    /// <summary>Calls of a group that wait because the group has too many bytes in flight.</summary>
+    /// <summary>Returns how many calls of a Raft group are waiting because the group has too many bytes in flight.</summary>
     public int Waiting(long group)
     {
         lock (_gate)
@@ -65,7 +65,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
         return call.Task;
     }
 
-    /// <summary>The outcome of a call for which there is no connection.</summary>
+    /// <summary>Returns a failed task for a call that cannot be sent because there is no usable connection.</summary>
     public static Task<ReadOnlyMemory<byte>> Unavailable(long nodeId, string reason)
     {
         TransportMetrics.PeerCallsFailed.Add(1);
@@ -100,7 +100,7 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
 
     /// <summary>
     /// Sends a one-way message without blocking, or drops it if the connection is down. If the connection is idle, the message is sent at
-    /// once on the caller's thread. Waiting for more messages would not help, because callers already batch them.
+    /// once on the caller's thread. It is not delayed for batching, because callers already batch their messages.
     /// </summary>
     public void Post(PeerMethod method, ReadOnlyMemory<byte> message) => Reply(FrameKind.Message, 0, 0, method, message);
 
@@ -137,7 +137,9 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
         wake?.SetResult(false);
     }
 
-    /// <summary>Whether a reply with this number is expected.</summary>
+    /// <summary>
+    /// Whether a request with this group and call id was sent and awaits its reply. Always true once the outbox is closed.
+    /// </summary>
     public bool Expects(long group, uint id)
     {
         lock (_gate)
@@ -168,10 +170,10 @@ internal sealed class Outbox(long nodeId, PeerNetworkOptions options)
             Fail(call, new PeerCallException(Encoding.UTF8.GetString(reply)));
     }
 
-    /// <summary>Writes the next frame, if there is one.</summary>
+    /// <summary>Writes the next queued frame to the output. Returns false if there is nothing to write.</summary>
     /// <param name="ready">
-    /// If there is nothing to write, receives a task that completes when a frame is queued. The write loop then resumes on the thread that
-    /// queued the frame. The task's result is true if the loop may write on that thread, and false if it must yield first.
+    /// If there is nothing to write, set to a task that completes when a frame is queued. Awaiting it resumes the caller on the thread that
+    /// queued the frame. A result of true allows the caller to write on that thread; false means that it must yield first.
     /// </param>
     public bool TryWrite(IBufferWriter<byte> output, out int bytes, out Task<bool>? ready)
     {

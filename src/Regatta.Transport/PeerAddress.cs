@@ -3,7 +3,7 @@ using System.Net;
 
 namespace Regatta.Transport;
 
-/// <summary>Parses the configured addresses of nodes: HOST:PORT, with a numeric IPv6 address in brackets.</summary>
+/// <summary>Parses node addresses of the form HOST:PORT. An IPv6 address is written in brackets.</summary>
 internal static class PeerAddress
 {
     /// <exception cref="ArgumentException">The text is not a valid address.</exception>
@@ -13,9 +13,8 @@ internal static class PeerAddress
         return IPAddress.TryParse(host, out IPAddress? ip) ? new IPEndPoint(ip, port) : new DnsEndPoint(host, port);
     }
 
-    /// <exception cref="ArgumentException">
-    /// The text is not a valid address, or contains a host name: names are for dialling, not for listening.
-    /// </exception>
+    /// <summary>Parses an address to listen on.</summary>
+    /// <exception cref="ArgumentException">The address is malformed, or its host is neither an IP address nor localhost.</exception>
     public static IPEndPoint ToListen(string address)
     {
         (string host, int port) = Split(address);

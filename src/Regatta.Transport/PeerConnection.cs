@@ -4,8 +4,8 @@ using System.IO.Pipelines;
 namespace Regatta.Transport;
 
 /// <summary>
-/// An established connection to another node: runs its read, write and keepalive loops. Calls and <see cref="Close"/> may come from any
-/// thread.
+/// Runs the read, write and keepalive loops of an established connection to another node. Any thread may send RPCs or call
+/// <see cref="Close"/>.
 /// </summary>
 internal sealed class PeerConnection : IDisposable
 {
@@ -86,13 +86,13 @@ internal sealed class PeerConnection : IDisposable
         {
             Task<string> running = Task.Run(loop);
             await ((Task)running).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            // Yield first: the write loop might have ended on a thread that called Post, and that thread must not run the connection's
-            // teardown.
+            // Switch to the thread pool before closing. The write loop can run inline on a thread that called Outbox.Post, and that thread
+            // must not tear down the connection.
             Close(await running.ConfigureAwait(ConfigureAwaitOptions.ForceYielding));
         }
         catch (OperationCanceledException) when (_down.IsCancellationRequested)
         {
-            // Closed already.
+            // The loop was cancelled because the connection is already closed.
         }
         catch (Exception e)
         {

@@ -19,7 +19,7 @@ internal sealed class PeerDialer(long nodeId, PeerNetworkOptions options, PeerSe
                 bool wasUp = false;
                 foreach (string address in options.AddressesOf(nodeId))
                     wasUp = wasUp || await TryOnceAsync(address, stopping).ConfigureAwait(false);
-                // A connection that breaks at once counts as a failure.
+                // Reset the backoff only if the connection stayed up for a while. One that breaks at once counts as a failed attempt.
                 bool wasGood = wasUp && time.GetElapsedTime(started) >= options.MaxBackOff;
                 ceiling = wasGood ? options.MinBackOff : Min(2 * ceiling, options.MaxBackOff);
                 await Task.Delay(BackOff(ceiling), time, stopping).ConfigureAwait(false);

@@ -26,7 +26,8 @@ internal sealed class PeerLink(long nodeId, Action<PeerLink> changed) : IPeer
     public void Post(PeerMethod method, ReadOnlyMemory<byte> message) => Volatile.Read(ref _connection)?.Outbox.Post(method, message);
 
     /// <summary>
-    /// Makes a connection the current one and closes the previous one. A node only dials again if it considers the old connection dead.
+    /// Switches to a new connection and closes the previous one. The new one always wins, because a node only reconnects if it considers
+    /// the old connection dead.
     /// </summary>
     public void Attach(PeerConnection connection)
     {

@@ -9,7 +9,8 @@ namespace Regatta.Transport;
 internal sealed class PeerListener(IPEndPoint address, Func<PeerSocket, Task> serve, ConnectionLog journal, TimeProvider time)
 {
     /// <summary>
-    /// The limit on accepted connections, far above a site's number of nodes. A stalled handshake times out and frees its place.
+    /// The maximum number of open incoming connections, which is far more than a site needs. Stalled handshakes time out, so they do not
+    /// count against the limit for long.
     /// </summary>
     private const int MaxConnections = 256;
 

@@ -56,7 +56,9 @@ internal sealed class PeerNetwork : IAsyncDisposable
     /// </summary>
     public event Action<PeerLink>? PeerChanged;
 
-    /// <summary>The address that this node listens on. If port 0 was requested, it has the assigned port after the start.</summary>
+    /// <summary>
+    /// The address that this node listens on. If port 0 was requested, <c>StartAsync</c> replaces it with the assigned port.
+    /// </summary>
     public IPEndPoint ListensAt => _listener.Address;
 
     public IEnumerable<PeerLink> Peers => _links.Values;
@@ -76,8 +78,10 @@ internal sealed class PeerNetwork : IAsyncDisposable
                 + $"{_journal.Reason(link.NodeId) ?? "is not connected"}"),
     ];
 
-    /// <summary>Starts to listen and to dial. Does not wait for connections. Does nothing if it has started.</summary>
-    /// <exception cref="IOException">The node cannot listen on the address.</exception>
+    /// <summary>
+    /// Starts listening and dialling the other nodes, without waiting for them to connect. Does nothing if already started.
+    /// </summary>
+    /// <exception cref="IOException">The node cannot listen on its address.</exception>
     public async Task StartAsync(CancellationToken cancellationToken)
     {
         await Turn.WaitAsync(cancellationToken).ConfigureAwait(false);

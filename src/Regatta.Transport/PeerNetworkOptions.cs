@@ -12,12 +12,12 @@ internal sealed record PeerNetworkOptions
     public required IReadOnlyDictionary<long, string> Members { get; init; }
 
     /// <summary>
-    /// HOST:PORT of the nodes according to the configuration. If an address differs from the one in <see cref="Members"/>, both are
-    /// dialled, because either could be out of date.
+    /// The HOST:PORT of each node according to this node's configuration. If the site's current membership (<see cref="Members"/>) lists a
+    /// different address for a node, both are tried, because either could be out of date.
     /// </summary>
     public IReadOnlyDictionary<long, string> Configured { get; init; } = new Dictionary<long, string>();
 
-    /// <summary>ADDRESS:PORT with a numeric address or localhost; port 0 lets the system choose.</summary>
+    /// <summary>The HOST:PORT to listen on. The host must be an IP address or localhost. Port 0 lets the operating system choose.</summary>
     public required string ListenAddress { get; init; }
 
     public required string SiteName { get; init; }
@@ -63,7 +63,7 @@ internal sealed record PeerNetworkOptions
 
     public TimeSpan MaxBackOff { get; init; } = TimeSpan.FromSeconds(1);
 
-    /// <summary>The timeout that applies separately to connecting and to the handshake.</summary>
+    /// <summary>How long the handshake may take. Opening the TCP connection has a separate timeout of the same length.</summary>
     public TimeSpan HandshakeTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
     /// <summary>
@@ -92,6 +92,7 @@ internal sealed record PeerNetworkOptions
         : Configured.TryGetValue(nodeId, out string? configured) && configured != known ? [known, configured]
         : [known];
 
-    /// <param name="address">One of <see cref="AddressesOf"/>.</param>
+    /// <summary>Returns the endpoint to dial for a node: the parsed address, unless a test overrides it with <c>AddressOf</c>.</summary>
+    /// <param name="address">One of the addresses that <see cref="AddressesOf"/> returns for the node.</param>
     public EndPoint DialAddress(long nodeId, string address) => AddressOf is null ? PeerAddress.ToDial(address) : AddressOf(nodeId);
 }

@@ -2,8 +2,8 @@
 namespace Regatta.Transport;
 
 /// <summary>
-/// Runs each connection between nodes, incoming or outgoing: TLS, handshake, then traffic until it closes. Errors of the other side are
-/// logged, never thrown.
+/// Runs each incoming or outgoing connection between nodes: sets up TLS, performs the handshake, then serves traffic until the connection
+/// closes. Errors caused by the peer are logged, never thrown.
 /// </summary>
 internal sealed class PeerSessions(
     PeerNetworkOptions options, IReadOnlyDictionary<long, PeerLink> links, IPeerHandler handler, IncomingCallCount served,
@@ -12,6 +12,7 @@ internal sealed class PeerSessions(
     private readonly UnprovenMembers _unproven = new(options, links);
     private readonly PendingHandshakes _pending = new(options.MaxPendingHandshakes);
 
+    /// <summary>Performs the handshake on a socket, then serves the connection until it closes.</summary>
     /// <param name="dialled">The id of the node that was dialled, or null for an incoming connection.</param>
     /// <param name="host">The host name that the peer's certificate must match, or null for an incoming connection.</param>
     /// <returns>Whether the handshake succeeded.</returns>

@@ -22,10 +22,11 @@ internal sealed class PeerTls : IAsyncDisposable
     /// <summary>The certificate of the other node, which is valid and signed by a trusted CA.</summary>
     public X509Certificate2 Remote => (X509Certificate2)_stream.RemoteCertificate!;
 
+    /// <summary>Performs the TLS handshake, and checks that the peer's certificate belongs to this site.</summary>
     /// <param name="certificates">This node's certificate and trusted CAs.</param>
     /// <param name="site">The name of this node's site.</param>
-    /// <param name="dialled">The dialled host, which the peer's certificate must name; null if the peer dialled.</param>
-    /// <exception cref="AuthenticationException">One side refuses the other's certificate, or the other does not use TLS.</exception>
+    /// <param name="dialled">The host name that the peer's certificate must match, or null for an incoming connection.</param>
+    /// <exception cref="AuthenticationException">Either side rejected the other's certificate, or the peer does not use TLS.</exception>
     public static async Task<PeerTls> StartAsync(
         PeerSocket socket, Certificates certificates, string site, string? dialled, CancellationToken cancellationToken)
     {
@@ -71,9 +72,8 @@ internal sealed class PeerTls : IAsyncDisposable
 
     /// <summary>Whether a peer's certificate belongs to this site, rather than to another server with the same CA and host.</summary>
     /// <remarks>
-    /// A certificate is accepted if it names the site as an organization. Otherwise, it must have the same organizations as this node's
-    /// certificate, or the same whole subject if it is a wildcard certificate. Wildcards need the stricter rule because they identify no
-    /// host.
+    /// The certificate is accepted if its organization (O) fields include the site's name. Otherwise, they must equal those of this node's
+    /// certificate. A wildcard certificate identifies no single host, so its whole subject is compared instead.
     /// </remarks>
     private static bool IsOfSameSite(X509Certificate2 remote, X509Certificate2 own, string site)
     {

@@ -1,22 +1,25 @@
 namespace Regatta.Transport;
 
 /// <summary>
-/// Limits the number of incoming connections that are still in the handshake, by closing the oldest. A real node completes its handshake in
-/// a few round trips, so idle connections cannot lock it out. Thread-safe.
+/// Limits the number of incoming connections that are still in the handshake. At the limit, the oldest one is closed, so that idle
+/// connections cannot lock out a real node, which needs only a few round trips. Thread-safe.
 /// </summary>
 internal sealed class PendingHandshakes(int most)
 {
     private readonly Lock _gate = new();
     private readonly LinkedList<CancellationTokenSource> _pending = new();
 
-    /// <param name="end">Cancelled to abort the handshake. The caller must not dispose it before calling <see cref="Leave"/>.</param>
+    /// <summary>Registers a new handshake, and aborts the oldest one if the limit is reached.</summary>
+    /// <param name="end">
+    /// The source to cancel if the new handshake must be aborted later. Do not dispose it before calling <see cref="Leave"/>.
+    /// </param>
     public LinkedListNode<CancellationTokenSource> Enter(CancellationTokenSource end)
     {
         lock (_gate)
         {
             if (_pending.Count >= most)
             {
-                // CancelAsync runs the callbacks later, without the lock.
+                // Use CancelAsync, so that the cancellation callbacks do not run under this lock.
                 _ = _pending.First!.Value.CancelAsync();
                 _pending.RemoveFirst();
             }

@@ -17,8 +17,8 @@ internal sealed class RequestServer(
     private readonly Dictionary<long, IncomingGroup> _groups = [];
 
     /// <summary>
-    /// The maximum bytes of unanswered requests per Raft group. It is twice the sender's limit, because nodes can have different limits
-    /// while the option is being changed.
+    /// The maximum total size of one Raft group's unanswered requests. It is twice what this node would send itself, because the peer can
+    /// have a different limit while a configuration change is rolled out.
     /// </summary>
     private readonly long _limit = 2 * PeerNetworkOptions.CostOf(Math.Max(options.GroupBytesInFlight, options.MaxMessageBytes));
 

@@ -40,11 +40,12 @@ internal sealed class RoundRobinQueue(int frameBytes)
 
     /// <summary>Writes the next frame.</summary>
     /// <param name="ended">
-    /// The message that has left the queue, because its last frame was written or it was cancelled before its first. Otherwise null.
+    /// The message that this call removed from the queue, or null. A message is removed after its last frame, or if it was cancelled before
+    /// sending began.
     /// </param>
     /// <returns>
-    /// The number of bytes written. 0 means that a cancelled message was dropped if <paramref name="ended"/> is set, and that the queue is
-    /// empty otherwise.
+    /// The number of bytes written. This is 0 if the queue is empty, or if the call only dropped a cancelled message, in which case
+    /// <paramref name="ended"/> is set.
     /// </returns>
     public int Write(IBufferWriter<byte> output, out OutgoingMessage? ended)
     {

@@ -4,8 +4,8 @@ using System.Security.Cryptography;
 namespace Regatta.Transport;
 
 /// <summary>
-/// The handshake step that a proof (an HMAC with the site's shared secret) is for, so that it cannot be replayed in another step. The
-/// numeric values are input to the HMAC and must never change.
+/// Identifies a step of the handshake. In each step, a node proves that it knows the site's shared secret by sending an HMAC. The HMAC
+/// covers this value, so that it cannot be replayed in another step. The values must never change.
 /// </summary>
 internal enum ProofPurpose : byte
 {
@@ -21,8 +21,8 @@ internal enum ProofPurpose : byte
 
 /// <summary>The shared secret with which the nodes of a site authenticate each other. Immutable.</summary>
 /// <remarks>
-/// The key is derived from two random ids: the leader site's history id, and the id of the founding node's data directory. It is never
-/// sent. Instead, a node proves that it knows the key with an HMAC-SHA-256 of the handshake.
+/// The key is derived from two random ids. One identifies the leader site's history, and the other identifies the data directory of the
+/// node that created this site. The key is never sent. Instead, a node proves that it knows the key with an HMAC-SHA-256 of the handshake.
 /// </remarks>
 internal sealed class SiteKey
 {
@@ -32,7 +32,10 @@ internal sealed class SiteKey
 
     private SiteKey(byte[] key) => _key = key;
 
-    /// <param name="founders">The data directory ids of the founding nodes, starting with the node that created the site.</param>
+    /// <summary>Derives the site's shared secret.</summary>
+    /// <param name="founders">
+    /// The data directory ids of the site's initial nodes. Only the first is used: that of the node that created the site.
+    /// </param>
     /// <returns>The site's key, or null if the site has not been created yet.</returns>
     public static SiteKey? Of(Guid history, ImmutableArray<Guid> founders)
     {
@@ -42,6 +45,7 @@ internal sealed class SiteKey
         return new SiteKey(SHA256.HashData(known));
     }
 
+    /// <summary>Computes the HMAC with which this node proves that it knows the key.</summary>
     /// <param name="transcript">The handshake messages exchanged so far.</param>
     public byte[] Prove(ProofPurpose what, ReadOnlySpan<byte> transcript) => HMACSHA256.HashData(_key, (byte[])[(byte)what, .. transcript]);
 

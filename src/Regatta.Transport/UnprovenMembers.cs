@@ -12,8 +12,9 @@ namespace Regatta.Transport;
 /// </remarks>
 internal sealed class UnprovenMembers(PeerNetworkOptions options, IReadOnlyDictionary<long, PeerLink> links)
 {
+    /// <summary>Checks whether to accept a peer that cannot be authenticated with the site's shared secret.</summary>
     /// <param name="nodeId">The id of the member that the peer claims to be.</param>
-    /// <param name="hasCertificate">The peer has a certificate for that member's host.</param>
+    /// <param name="hasCertificate">Whether the peer presented a certificate for that member's host.</param>
     /// <returns>The reason for refusing the peer, or null if it is accepted.</returns>
     public async Task<string?> ObjectionAsync(long nodeId, EndPoint? remote, bool hasCertificate, CancellationToken cancellationToken)
     {

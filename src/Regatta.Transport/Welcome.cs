@@ -12,7 +12,8 @@ internal static class Welcome
     private const int NonceBytes = 16;
     private const int Bytes = NonceBytes + 1 + SiteKey.ProofBytes;
 
-    /// <param name="hello">The message to answer.</param>
+    /// <summary>Encodes a welcome message with a new random nonce.</summary>
+    /// <param name="hello">The encoded hello message to answer.</param>
     /// <param name="key">The site's shared secret, or null if this node has an empty disk and so does not know it.</param>
     public static byte[] Encode(ReadOnlySpan<byte> hello, SiteKey? key)
     {
@@ -25,10 +26,11 @@ internal static class Welcome
         return bytes;
     }
 
-    /// <summary>
-    /// Validates a welcome message. Returns null if it is valid, or else the problem, worded to follow the peer's name in a log line.
-    /// </summary>
-    /// <param name="key">The site's shared secret. If null (this node's disk is empty), the peer's proof is not checked.</param>
+    /// <summary>Validates a welcome message.</summary>
+    /// <param name="key">The site's shared secret. If null (this node's disk is empty), the peer's HMAC is not checked.</param>
+    /// <returns>
+    /// Null if the message is valid. Otherwise, an error phrase for the log, such as "does not know the key of this site".
+    /// </returns>
     public static string? Fault(ReadOnlySpan<byte> bytes, ReadOnlySpan<byte> hello, SiteKey? key)
     {
         if (bytes.Length != Bytes || bytes[NonceBytes] > 1)

@@ -6,12 +6,15 @@ using Microsoft.AspNetCore.Routing;
 
 namespace Regatta.WebConsole;
 
-/// <summary>Serves the web console: the files of wwwroot, which are embedded in the assembly. The console calls the API as JSON.</summary>
+/// <summary>
+/// Serves the web console's static files, which are embedded in the assembly from wwwroot. The console uses the JSON API.
+/// </summary>
 public static class ConsoleFiles
 {
     private const string Resources = "console/";
 
-    /// <param name="tokenEndpoint">Returns the URL at which the console gets ID tokens; empty if sign-in is off.</param>
+    /// <summary>Adds a route for each file of the web console.</summary>
+    /// <param name="tokenEndpoint">Returns the URL from which the console gets ID tokens, or an empty string if sign-in is off.</param>
     public static void Map(IEndpointRouteBuilder routes, Func<string> tokenEndpoint)
     {
         Assembly assembly = typeof(ConsoleFiles).Assembly;
@@ -26,7 +29,8 @@ public static class ConsoleFiles
         }
     }
 
-    // The Content-Security-Policy: the console loads everything except ID tokens from this node, and cannot be framed by another page.
+    // Builds the Content-Security-Policy. The console may contact only this node and the server that issues ID tokens, and other pages may
+    // not embed it in a frame.
     private static string Policy(string tokenEndpoint)
     {
         string issuer = Uri.TryCreate(tokenEndpoint, UriKind.Absolute, out Uri? url) ? $" {url.Scheme}://{url.IdnHost}:{url.Port}" : "";

@@ -35,9 +35,10 @@ internal static class EtcdAdmission
 
     public static ServerError? Check(DeleteRangeRequest request) => request.Key.IsEmpty ? KeyIsEmpty : null;
 
+    /// <summary>Validates a transaction. Returns the first error, or null if the transaction is valid.</summary>
     /// <param name="most">
-    /// The maximum number of compares, and of operations in each branch. For a nested transaction, the limit is reduced by the largest of
-    /// these counts in its parent.
+    /// The maximum length of each of the compare, success and failure lists. A nested transaction's limit is its parent's limit minus the
+    /// length of the parent's longest list.
     /// </param>
     public static ServerError? Check(TxnRequest request, int most) => CheckOperations(request, most) ?? Written.Check(request);
 

@@ -28,7 +28,8 @@ internal sealed class EtcdForwardedService(EtcdServices services, FollowerReques
         }
         catch (ServerException e) when (HasEtcdText(e.Error) && tables.Find(request.Table) is not null)
         {
-            // Return the error inside the reply, so that the follower site can pass on the exact text that etcd's clients compare.
+            // Return the error inside the reply, so that the follower site can pass it on unchanged. etcd's clients recognize errors by
+            // their exact text.
             await call.EndAsync(e.Error);
             Status status = EtcdErrors.StatusOf(e.Error);
             reply = new()
@@ -37,7 +38,8 @@ internal sealed class EtcdForwardedService(EtcdServices services, FollowerReques
             };
         }
 
-        // Report UNKNOWN rather than UNAVAILABLE, which would tell the client that the write is safe to retry.
+        // If the table was closed during the call, a write might still have been applied. Report UNKNOWN, because UNAVAILABLE would tell
+        // the client that it is safe to retry.
         ServedTable table = tables.Find(request.Table)
             ?? throw new ServerException(ErrorKind.Unknown, $"the table was closed while the call ran: {Failures.FateUnknown}");
         // Omit the revision from an error reply, because the client might not be authorized to see it.
@@ -45,8 +47,8 @@ internal sealed class EtcdForwardedService(EtcdServices services, FollowerReques
         return reply;
     }
 
-    // Whether to return the error inside the reply, using etcd's error text. Other errors, including "table not found", fail the gRPC call
-    // as they do in regatta.v1.
+    // Whether the error is returned inside the reply, with etcd's error text. All other errors, including "table not found", are returned
+    // as the status of the gRPC call, as in the native API.
     private static bool HasEtcdText(ServerError error) => error.Kind == ErrorKind.InvalidArgument
         || (error.Kind != ErrorKind.TableNotFound && EtcdErrors.Table.GetValueOrDefault(error.Kind) is not null);
 

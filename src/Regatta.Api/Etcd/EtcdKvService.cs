@@ -52,7 +52,8 @@ internal sealed class EtcdKvService(EtcdTable table, WritePipeline writes, ReadP
     }
 
     /// <summary>
-    /// Makes reads at earlier revisions fail from now on. Disk space is reclaimed separately and automatically; see changelog.max-bytes.
+    /// Marks the history before the requested revision as compacted, so that it can no longer be read. Disk space is reclaimed separately
+    /// and automatically; see the changelog.max-bytes option.
     /// </summary>
     public override async Task<CompactionResponse> Compact(CompactionRequest request, ServerCallContext context) =>
         new() { Header = table.Header((await WriteAsync(new CompactCommand(request.Revision), context)).Header) };

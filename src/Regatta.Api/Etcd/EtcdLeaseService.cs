@@ -28,7 +28,7 @@ internal sealed class EtcdLeaseService(EtcdTable table, LeaseOperations leases, 
             (header, id, ttl, token) => responseStream.WriteAsync(Renewed(header, id, ttl), token),
             open));
 
-    /// <summary>Renews the leases of a call that a follower site has forwarded.</summary>
+    /// <summary>Handles a keep-alive forwarded by a follower site: renews the given leases and returns their TTLs.</summary>
     public async Task<Protocol.V1Ext.EtcdReply> KeepAliveAsync(IReadOnlyList<long> ids, ServerCallContext context)
     {
         LeaseRenewals renewed = await leases.RenewAsync(GrpcCall.Of(context), table.Name, ids);

@@ -35,7 +35,10 @@ internal sealed class EtcdMaintenanceService(EtcdTable table, TableMaintenance m
         };
     }
 
-    /// <summary>There are no alarms: a node that is low on disk space refuses writes, and resumes automatically.</summary>
+    /// <summary>
+    /// Always returns an empty list. Regatta needs no alarms: a node that is low on disk space refuses writes, and accepts them again
+    /// automatically once space is available.
+    /// </summary>
     public override async Task<AlarmResponse> Alarm(AlarmRequest request, ServerCallContext context)
     {
         bool needsAdmin = request.Action != AlarmRequest.Types.AlarmAction.Get;

@@ -28,7 +28,7 @@ internal sealed class EtcdServices(
 
     public EtcdLeaseService Leases(ByteString table) => new(Table(table), leases, streams);
 
-    /// <summary>Adds the services of a table to its port.</summary>
+    /// <summary>Registers all etcd gRPC services for the named table on the given port.</summary>
     public void AddTo(IServicePort port, string name)
     {
         EtcdTable table = Table(ByteString.CopyFromUtf8(name));

@@ -14,8 +14,8 @@ internal sealed class EtcdTable(ByteString name, LocalTerms terms, ServerOptions
     public ByteString Name => name;
 
     /// <summary>
-    /// Builds etcd's response header. Only the revision is copied from the given header, because the node and term in the header of a
-    /// forwarded call belong to the leader site.
+    /// Builds etcd's response header from the given header's revision and this node's own ids and Raft term. The rest of the given header
+    /// is ignored, because it describes the leader site if the call was forwarded.
     /// </summary>
     public ResponseHeader Header(in ReplyHeader header)
     {

@@ -46,8 +46,8 @@ internal sealed class EtcdWatchClient(
     private const int FragmentBytes = 1 << 20;
 
     /// <summary>
-    /// The maximum bytes of events that a watch buffers while it waits for the rest of a revision. Only a large range delete produces more
-    /// than this in a single write.
+    /// The size limit of a watch's event buffer, which collects the events of a revision until all have arrived. Only a large range delete
+    /// produces enough events in one write to exceed the limit.
     /// </summary>
     private long MostBytes => watches.MostRevisionBytes;
 
@@ -120,8 +120,9 @@ internal sealed class EtcdWatchClient(
 
     public void Dispose() => Writing.Dispose();
 
+    /// <summary>Validates a request to create a watch, and registers the watch with this stream.</summary>
     /// <param name="refusal">The responses to send if the watch is rejected; otherwise empty.</param>
-    /// <returns>Null if the watch is rejected.</returns>
+    /// <returns>The command that starts the watch, or null if the watch is rejected.</returns>
     private WatchCommand.Create? Create(WatchCreateRequest request, out WatchResponse[] refusal)
     {
         ByteString key = request.Key.IsEmpty ? Zero : request.Key;
@@ -196,7 +197,9 @@ internal sealed class EtcdWatchClient(
         PrevKv = previous,
     };
 
-    /// <summary>Serializes events once for all the watches that share them. Shared events never carry previous values.</summary>
+    /// <summary>
+    /// Serializes a batch of events, so that several watches can send the same bytes. Such shared batches never include prev_kv.
+    /// </summary>
     private static byte[] Encode(ImmutableArray<WatchEvent> events) =>
         new WatchResponse { Events = { events.Select(static change => EventOf(change, previous: null)) } }.ToByteArray();
 
@@ -282,7 +285,8 @@ internal sealed class EtcdWatchClient(
         /// <summary>Whether events can be sent unchanged: the watch has no filters, no fragments and no buffered events.</summary>
         public bool TakesAll => _events.Count == 0 && _wantsPuts && _wantsDeletes && !request.Fragment;
 
-        /// <returns>False if the buffered events now exceed the size limit.</returns>
+        /// <summary>Buffers the events that pass the watch's filters.</summary>
+        /// <returns>False if the buffer now exceeds the size limit.</returns>
         public bool Add(ImmutableArray<WatchEvent> events, long mostBytes)
         {
             foreach (WatchEvent change in events)

@@ -54,7 +54,8 @@ internal sealed class EtcdHttpApi(
         http.Request.ContentType?.StartsWith("application/grpc", StringComparison.Ordinal) == true;
 
     /// <summary>
-    /// Returns the error for an unsupported etcd method, naming the CLI command to use instead. Null if there is no such command.
+    /// Returns an UNIMPLEMENTED error for an unsupported method of etcd's Auth or Cluster service. The message names the <c>regatta</c>
+    /// command to use instead. Returns null for other services.
     /// </summary>
     private static RpcException? Unsupported(string path) => path.Split('/') switch
     {

@@ -12,8 +12,8 @@ internal static class HttpAdmission
             + "`regatta access token create NAME` makes one");
 
     /// <summary>
-    /// Returns an error if the HTTP caller is unauthenticated; otherwise null. This check applies when the gRPC port requires client
-    /// certificates, so that HTTP cannot be used to bypass authentication.
+    /// Returns an error if the HTTP caller is unauthenticated; otherwise null. Used when the gRPC port requires client certificates, so
+    /// that clients cannot avoid authentication by switching to HTTP.
     /// </summary>
     public static ServerError? Objection(Caller caller) =>
         caller.IsKnown ? null : caller.Problem is { } problem ? new ServerError(ErrorKind.IdentityRefused, problem) : NoName;

@@ -26,11 +26,12 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
     : ServiceBinderBase, IServicePort
 {
     /// <summary>
-    /// Maximum number of requests in one stream's body. A parsed request can need a hundred times the memory of its JSON.
+    /// The maximum number of requests in the body of one streaming call. This bounds memory use, because a parsed request can be a hundred
+    /// times larger than its JSON.
     /// </summary>
     private const int MostRequests = 10_000;
 
-    /// <summary>A double represents every integer of up to this many digits exactly.</summary>
+    /// <summary>The maximum number of decimal digits for which every integer fits in a double without rounding.</summary>
     private const int ExactDigits = 15;
 
     /// <summary>The only method that is always open to anonymous callers, who need it to get a token.</summary>
@@ -88,7 +89,10 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
             guarded.RunAsync(async () => await replies.WriteAsync(await handler!(new SentRequests<TRequest>(sent), call)), call));
     }
 
-    /// <summary>Reads all requests before it sends replies, because HTTP/1.1 is not full duplex.</summary>
+    /// <summary>
+    /// Registers a bidirectional streaming method. HTTP/1.1 is not full duplex, so a call reads all of its requests before it sends any
+    /// reply.
+    /// </summary>
     public override void AddMethod<TRequest, TResponse>(
         Method<TRequest, TResponse> method, DuplexStreamingServerMethod<TRequest, TResponse>? handler)
     {
@@ -138,7 +142,7 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
             }
             catch (RpcException)
             {
-                // The client is gone.
+                // The client has disconnected, so the error cannot be sent.
             }
         });
 

@@ -12,15 +12,15 @@ using Regatta.Server.Sites.Reports;
 namespace Regatta.Api.Http;
 
 /// <summary>
-/// The handlers of the HTTP port for operators (readiness, metrics, JSON API), which exist only once the node has started.
+/// The handlers for readiness, metrics and the APIs on the node's HTTP port. They are available only after the node has started.
 /// </summary>
 /// <param name="Stalest">
-/// Returns the staleness of the most stale tables as text, which /readyz appends at a follower site. For information only: staleness does
+/// Returns text that lists the stalest tables and their staleness. At a follower site, /readyz appends it to the response. Staleness does
 /// not affect readiness.
 /// </param>
-/// <param name="Metrics">Answers /metrics.</param>
+/// <param name="Metrics">Handles /metrics.</param>
 /// <param name="Kv">Handles the key-value API under /v1/.</param>
-/// <param name="TokenEndpoint">Returns the URL at which the console gets ID tokens, or null if it is not known.</param>
+/// <param name="TokenEndpoint">Returns the URL from which the web console requests ID tokens, or null if it is not known.</param>
 internal sealed record RestHandlers(
     Readiness Readiness, Func<string> Stalest, RequestDelegate Metrics, JsonApi Json, RequestDelegate Kv, Authorizer Access,
     Func<string?> TokenEndpoint)

@@ -24,7 +24,8 @@ internal static class EtcdErrors
         [ErrorKind.DiskFull] = new(StatusCode.ResourceExhausted, "etcdserver: mvcc: database space exceeded"),
         [ErrorKind.TableFull] = new(StatusCode.ResourceExhausted, "etcdserver: mvcc: database space exceeded"),
         [ErrorKind.Overloaded] = new(StatusCode.ResourceExhausted, "etcdserver: too many requests"),
-        // Use UNKNOWN, because in Regatta UNAVAILABLE promises that nothing was written. etcd's clients match on the text.
+        // The write might have been applied, so use UNKNOWN: in Regatta, UNAVAILABLE promises that nothing was written. etcd's clients
+        // still recognize the error by its text.
         [ErrorKind.ProposalLost] = new(StatusCode.Unknown, "etcdserver: request timed out, possibly due to previous leader failure"),
         [ErrorKind.KeyNotFound] = new(StatusCode.InvalidArgument, "etcdserver: key not found"),
         [ErrorKind.FutureRevision] = new(StatusCode.OutOfRange, "etcdserver: mvcc: required revision is a future revision"),
@@ -50,8 +51,8 @@ internal static class EtcdErrors
     }.ToFrozenDictionary();
 
     /// <summary>
-    /// Returns the cancel reason of a watch. Access errors are formatted the way Go prints a gRPC status, because etcd's clients compare
-    /// them with that text.
+    /// Converts an error to the cancel_reason of a watch response. Authentication and permission errors are formatted the way Go prints a
+    /// gRPC status, because etcd's clients expect exactly that text.
     /// </summary>
     public static string ReasonOf(ServerError error) =>
         error.General is ErrorKind.Unauthenticated or ErrorKind.PermissionDenied && StatusOf(error) is var status

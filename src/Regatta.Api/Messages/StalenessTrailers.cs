@@ -20,7 +20,7 @@ internal sealed class StalenessTrailers(ServerOptions options)
     // Prebuilt trailers for 0 to 1023 ms. They cover almost all replies, which avoids allocating a string for each.
     private static readonly Metadata.Entry[] Usual = [.. Enumerable.Range(0, 1024).Select(static milliseconds => Entry(milliseconds))];
 
-    // Percent-encoded like gRPC's status messages: trailers can only contain printable ASCII.
+    // The trailer with this site's name. Trailers allow only printable ASCII, so the name is percent-encoded if necessary.
     private readonly Metadata.Entry _site = new(
         SiteName,
         options.ClusterName.All(static c => c is > ' ' and <= '~') ? options.ClusterName : Uri.EscapeDataString(options.ClusterName));

@@ -20,7 +20,10 @@ namespace Regatta.Api.Messages;
 /// </summary>
 internal static class V1Requests
 {
-    /// <summary>Whether both branches contain only reads. An empty operation counts as a write, and is rejected later.</summary>
+    /// <summary>
+    /// Whether both branches of the transaction contain only reads. An operation with no request set counts as a write here, and is
+    /// rejected later.
+    /// </summary>
     public static bool IsReadOnly(TxnRequest request) =>
         request.Success.Concat(request.Failure).All(static operation => operation.RequestRange is not null);
 

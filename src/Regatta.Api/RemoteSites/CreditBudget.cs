@@ -5,7 +5,8 @@ namespace Regatta.Api.RemoteSites;
 /// Thread-safe.
 /// </summary>
 /// <remarks>
-/// A lagging table's share depends only on how many tables are lagging, so a single lagging table can saturate a high-latency link.
+/// A table's share is normally the budget divided by the number of tables. For a table that is catching up, the divisor counts only the
+/// lagging tables. This larger share lets a single lagging table saturate a high-latency link.
 /// </remarks>
 internal sealed class CreditBudget(long bytes)
 {
@@ -21,12 +22,12 @@ internal sealed class CreditBudget(long bytes)
     private SemaphoreSlim Turns { get; } = new((int)Math.Clamp(bytes / MostWindow, 1, int.MaxValue));
 
     /// <summary>
-    /// Waits for a turn to unpack a large update. Only a few are unpacked at a time, to limit memory use. Flow control alone is not enough,
-    /// because a revision is always sent whole, even if it exceeds the table's credit.
+    /// Waits until the caller is allowed to decode a large replication update. Only a few are decoded at a time, to limit memory use. Flow
+    /// control alone is not enough, because a revision is always sent whole, even if it exceeds the table's flow-control window.
     /// </summary>
     /// <returns>
-    /// A handle that ends the turn when disposed. The turn also expires after a few seconds, so that a stalled table does not block the
-    /// others.
+    /// A permit that the caller must dispose when it is done. The permit also expires after a few seconds, so that a stalled table does not
+    /// block the others.
     /// </returns>
     public async Task<IDisposable> TakeTurnAsync(TimeProvider time, CancellationToken cancellationToken)
     {
@@ -72,10 +73,13 @@ internal sealed class CreditBudget(long bytes)
         private long _credit;
         private bool _lags;
 
+        /// <summary>
+        /// Deducts a processed update from the table's credit, and tops the credit up to the table's flow-control window.
+        /// </summary>
         /// <param name="used">The size in bytes of the update that was just processed, or 0 for the initial grant.</param>
         /// <param name="lags">True if the sender has more changes waiting for this table.</param>
         /// <returns>
-        /// The additional credit to grant, in bytes. 0 if more than three quarters of the table's window are still unused.
+        /// The additional credit to grant to the sender, in bytes. Zero if less than a quarter of the window has been used.
         /// </returns>
         public uint Refill(int used, bool lags)
         {

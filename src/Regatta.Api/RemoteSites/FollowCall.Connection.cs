@@ -4,7 +4,7 @@ using Regatta.Protocol.Replication;
 
 namespace Regatta.Api.RemoteSites;
 
-// Sends and receives the messages, and ends a call that has stalled or is no longer needed.
+// The send and receive loops of the replication stream, and a watchdog that ends the stream when it stalls or is no longer needed.
 internal sealed partial class FollowCall
 {
     private const int MostMergedRequests = 256;
@@ -85,8 +85,8 @@ internal sealed partial class FollowCall
 
             if (Interlocked.Increment(ref _ticksSinceProbe) >= ProbeTicks)
                 Probe(answer: null);
-            // Any received byte shows that the node is alive. On a slow link, the reply to a probe can be stuck for a long time while a
-            // large revision or a snapshot is transferred.
+            // Treat any received byte as a sign that the upstream node is alive. Waiting for the reply to a probe would be unreliable: on a
+            // slow link, a large revision or a snapshot can delay that reply for a long time.
             long now = activity.Reads;
             (reads, silentTicks) = (now, now == reads ? silentTicks + 1 : 0);
         }

@@ -9,8 +9,8 @@ using Regatta.Replication.Pull;
 namespace Regatta.Api.RemoteSites;
 
 /// <summary>
-/// One replication stream (<c>Log.Follow</c>) to one upstream node. When it ends, all its table subscriptions and pending freshness probes
-/// fail. Thread-safe.
+/// A replication stream (<c>Log.Follow</c>) from one node of the upstream site. It carries a subscription for each table, and the probe
+/// requests that measure staleness. When the stream ends, all subscriptions and pending probes fail. Thread-safe.
 /// </summary>
 internal sealed partial class FollowCall : IDisposable
 {
@@ -58,8 +58,8 @@ internal sealed partial class FollowCall : IDisposable
                 if (update.Failure is { } failure)
                     throw Failed(failure);
                 int size = update.CalculateSize();
-                // Large updates take turns, so that only a few are processed at once. The catalogue, which lists the tables, skips this
-                // queue. It could otherwise deadlock with tables that hold a turn while they wait for a catalogue update.
+                // A semaphore limits how many large updates are processed at once. The catalogue is exempt to avoid a deadlock: other
+                // tables can hold the semaphore while they wait for a catalogue update.
                 bool takesTurn = size >= CreditBudget.LargeBytes && from.Table.ToStringUtf8() != LeaderSiteTables.Catalogue;
                 using (takesTurn ? await budget.TakeTurnAsync(_time, cancellationToken) : null)
                     yield return PullMessages.Item(update);
@@ -104,7 +104,7 @@ internal sealed partial class FollowCall : IDisposable
 
     private static RpcException Broken(string cause) => new(new Status(StatusCode.Unavailable, cause, new IOException(cause)));
 
-    /// <returns>False if the call has already ended.</returns>
+    /// <summary>Queues a request for sending. Returns false if the stream has already ended.</summary>
     private bool Send(FollowRequest request) => _requests.Writer.TryWrite(request);
 
     private ulong Probe(TaskCompletionSource<ProbeResponse?>? answer)
@@ -128,8 +128,8 @@ internal sealed partial class FollowCall : IDisposable
         if (message.Watermarks is not { } delta)
             return;
         _watermarks.Apply(delta);
-        // The reply answers the probe numbered delta.Probe and all earlier ones. Later probes must keep waiting, because using this reply
-        // for them could make the data look fresher than it is (guarantee G5).
+        // Complete the pending staleness probes with numbers up to delta.Probe. Later probes must wait for a newer reply, because this one
+        // could make the data look fresher than it is (guarantee G5).
         foreach ((_, TaskCompletionSource<ProbeResponse?> answer) in _probes.Where(probe => probe.Key <= delta.Probe))
         {
             if (delta.Failure is { } failure)

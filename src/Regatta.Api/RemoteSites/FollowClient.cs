@@ -6,11 +6,12 @@ using Regatta.Replication.Pull;
 namespace Regatta.Api.RemoteSites;
 
 /// <summary>
-/// The client of <c>Log.Follow</c>: carries the changes and watermarks of all tables on one stream, which it opens on demand. Thread-safe.
+/// The client of <c>Log.Follow</c>. Receives the changes and staleness information of all tables over one shared stream, which it opens on
+/// demand. Thread-safe.
 /// </summary>
 /// <remarks>
-/// If an upstream node fails for one table, later requests go to the next node, while the other tables keep using the existing stream. So
-/// there can be one stream for each node of the upstream site.
+/// If an upstream node fails to serve one table, new requests go to the next node, while the other tables stay on the existing stream.
+/// Several streams can therefore be open, at most one to each upstream node.
 /// </remarks>
 /// <param name="upstream">The nodes to replicate from. If a node is removed from this set, its stream ends within half a second.</param>
 /// <param name="budgetBytes">The number of bytes allowed in flight for all tables together; see <see cref="CreditBudget"/>.</param>
@@ -29,8 +30,8 @@ internal sealed class FollowClient(ChannelSet upstream, TimeProvider time, long 
         Current().PullAsync(PullMessages.Request(table, position), _budget, cancellationToken);
 
     /// <summary>
-    /// Fetches each table's freshness watermark, which is used to calculate staleness. To avoid understating staleness, the caller must
-    /// measure elapsed time from before this call, not from its return.
+    /// Fetches each table's freshness watermark: a revision that includes all writes committed before a known time. To calculate staleness
+    /// from it, the caller must start timing before this call. Timing from the reply would understate the staleness.
     /// </summary>
     /// <exception cref="LeaderSiteException">
     /// The stream is broken, or the upstream node is not serving follower sites at the moment.

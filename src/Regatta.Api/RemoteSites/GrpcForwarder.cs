@@ -170,8 +170,8 @@ internal sealed class GrpcForwarder(LeaderSiteCalls calls, ServerOptions setting
         : reply;
 
     /// <summary>
-    /// Returns the reply's outer header, but takes the revision from the nested etcd response. The outer revision is the table's newest,
-    /// which can be later than the revision at which the operation ran.
+    /// Returns the reply's header, with the revision at which the operation ran. That revision comes from the etcd response inside the
+    /// reply, because the reply's own header reports the table's newest revision, which can be later.
     /// </summary>
     private static ReplyHeader HeaderOf(EtcdReply reply) =>
         (reply.Range?.Header ?? reply.Put?.Header ?? reply.Txn?.Header ?? reply.LeaseRevoke?.Header) is { } inner

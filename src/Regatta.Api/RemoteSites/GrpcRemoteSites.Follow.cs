@@ -6,8 +6,8 @@ using Metadata = Regatta.Protocol.Replication.Metadata;
 
 namespace Regatta.Api.RemoteSites;
 
-// Replicates the changes and freshness watermarks of all tables over one shared Log.Follow stream. The exception is a forced promotion of
-// this site, which makes a separate call for each table.
+// Pulls changes and staleness information from the upstream site. Normally all tables share one Log.Follow stream. During a forced
+// promotion of this site, each table is pulled with a separate call.
 internal sealed partial class GrpcRemoteSites
 {
     private readonly FollowClient _stream = new(endpoints, time, options.ReplicationBudgetBytes);

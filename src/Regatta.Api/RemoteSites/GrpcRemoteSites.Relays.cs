@@ -9,11 +9,12 @@ using Metadata = Regatta.Protocol.Replication.Metadata;
 
 namespace Regatta.Api.RemoteSites;
 
-// Calls that choose which site to replicate from, and calls that can reach the leader site through a relay. The Offer and Trace RPCs use
-// the gossip connections. On the replication connection, a slow snapshot transfer could delay them and make the other site look dead.
+// The calls for choosing a site to replicate from, and for reaching the leader site through a relay. Offer asks a site which tables it can
+// supply, and Trace detects replication cycles. Both use the gossip connections: on the replication connection, a slow snapshot transfer
+// could delay them and make the other site look dead.
 internal sealed partial class GrpcRemoteSites
 {
-    /// <summary>Tells whether this site reaches the leader site through a relay site. If null, no relay is used.</summary>
+    /// <summary>The state used to decide whether calls to the leader site go through a relay. If null, they never do.</summary>
     public SiteLeadership? Leadership { private get; init; }
 
     public Uri UpstreamNode => endpoints.Current.Address;

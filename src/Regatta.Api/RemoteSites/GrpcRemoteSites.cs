@@ -29,8 +29,8 @@ internal sealed partial class GrpcRemoteSites(
     private const int GossipBytes = 1 << 20;
     private static readonly TimeSpan AnswerTimeout = RoundTrips.Longest;
 
-    // The connect timeout is long, because a replaced leader site must learn of its successor even over a link that is too slow for
-    // replication.
+    // Gossip uses a longer connect timeout than replication. A leader site that has been replaced must learn of its successor, even over a
+    // link that is too slow for replication.
     private readonly GossipChannels _gossip = new(
         node => LeaderSiteEndpoints.Open(
             [node], GossipBytes, first: 0, isPatient: false, certificates, options, time, open, connectSeconds: 6),
@@ -71,7 +71,7 @@ internal sealed partial class GrpcRemoteSites(
 
     public async Task<bool> BreakAsync(string table, Guid history, long above, CancellationToken cancellationToken)
     {
-        // Do not ask the other site for a history break during a promotion, which creates one itself.
+        // A promotion creates its own history break, so there is no need to request one from the other site.
         if (IsForPromotion)
             return false;
         BreakRequest request =
@@ -155,7 +155,8 @@ internal sealed partial class GrpcRemoteSites(
     }
 
     /// <summary>
-    /// Calls one node of any site. A failure counts as Refused only if that node itself rejected the call, and otherwise as Unreachable.
+    /// Makes a call to a node of any site, and converts a failure to a <c>LeaderSiteException</c>. The failure is classified as Refused if
+    /// the node itself rejected the call, and as Unreachable otherwise.
     /// </summary>
     private static async Task<TReply> AskAsync<TReply>(Func<AsyncUnaryCall<TReply>> call, CancellationToken cancellationToken)
     {
@@ -177,7 +178,8 @@ internal sealed partial class GrpcRemoteSites(
         }
     }
 
-    /// <param name="isUnreachable">Whether an error means that the next request should go to the next node.</param>
+    /// <summary>Makes one call to the currently selected node, without retrying.</summary>
+    /// <param name="isUnreachable">Returns true for errors after which later calls should fail over to the next node.</param>
     private static async Task<TReply> CallAsync<TReply>(
         ChannelSet nodes, Func<CallInvoker, AsyncUnaryCall<TReply>> call, Func<RpcException, bool> isUnreachable,
         CancellationToken cancellationToken)

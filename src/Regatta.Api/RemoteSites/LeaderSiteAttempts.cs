@@ -34,7 +34,10 @@ internal sealed class LeaderSiteAttempts(ChannelSet relay, ChannelSet leaderSite
     /// <summary>Returns the route to the next node of the same site, or null if the site has only one node.</summary>
     public ChannelRoute? After(ChannelRoute route) => Nodes.Count > 1 ? WithOrder(Nodes.After(route)) : null;
 
-    /// <summary>Makes later calls use the next node instead of this route. Called when the next node has answered faster.</summary>
+    /// <summary>
+    /// Switches later calls from the given route's node to the next node. Used when a hedged request was sent to both, and the next node
+    /// answered first.
+    /// </summary>
     public void Skip(ChannelRoute route) => Nodes.Leave(route);
 
     /// <summary>Records that the route's node is unreachable or not serving, and moves on to the next route.</summary>

@@ -2,16 +2,16 @@ using Regatta.Protocol.Channels;
 
 namespace Regatta.Api.RemoteSites;
 
-// Hedged requests for lease renewals. Keepalive pings take ten seconds to detect a node that is paused or has lost power, and many leases
-// would expire in that time.
+// Hedges lease renewals: if a node is slow to answer, the renewal is also sent to a second node. Connection keepalive pings take ten
+// seconds to detect a node that is paused or has lost power, and many leases would expire in that time.
 internal sealed partial class LeaderSiteCalls
 {
     private static readonly TimeSpan HedgeDelay = TimeSpan.FromSeconds(1);
 
     /// <summary>
-    /// Sends an idempotent call, and also sends it to the next node if the first one is slow. The first attempt keeps running, because the
-    /// link might just be slow. If the next node succeeds sooner, later calls go there. Only errors from <paramref name="route"/> are
-    /// reported.
+    /// Sends an idempotent call to <paramref name="route"/>, and also to a second node if the reply is slow. The first attempt keeps
+    /// running, because the link might just be slow. If the second node succeeds first, its reply is returned and later calls go to it.
+    /// Errors from the second node are ignored.
     /// </summary>
     private async Task<T> HedgeAsync<T>(
         Func<ChannelRoute, CancellationToken, Task<T>> send, ChannelRoute route, LeaderSiteAttempts attempts, CancellationToken token)

@@ -10,6 +10,7 @@ namespace Regatta.Api.RemoteSites;
 // The part that runs at a relay site: forwards other sites' calls to the leader site, and returns its replies.
 internal sealed partial class LeaderSiteCalls
 {
+    /// <summary>Relays another site's call to the leader site, and passes the replies back.</summary>
     /// <param name="send">Sends a reply to the caller. A unary call is treated as a stream with one reply.</param>
     /// <exception cref="ServerException">The leader site returned an error or did not answer.</exception>
     public async Task PassOnAsync<TRequest, TReply>(

@@ -11,22 +11,21 @@ using Regatta.Server.Sites.Routing;
 namespace Regatta.Api.RemoteSites;
 
 /// <summary>
-/// Sends the calls that a follower site forwards to the leader site, with failover between that site's nodes. A write is retried only if it
-/// certainly had no effect; a read is retried on the next node if one is unavailable. Thread-safe.
+/// Forwards calls from a follower site to the leader site, and fails over between the leader site's nodes. A read is retried whenever a
+/// node is unavailable. A write is retried only if it certainly had no effect. Thread-safe.
 /// </summary>
 /// <remarks>
-/// Every call carries a session token that says which data the caller expects. The token has the history id, which identifies the leader
-/// site's data set. If the session has seen the table, it also has the table's incarnation, which changes when the table is recreated. If
-/// either differs, the leader site rejects the call without executing it (guarantee G7 in docs/reference/guarantees.md). Go Regatta ignores
-/// the token.
+/// Every call carries a session token, so that it cannot run against the wrong data. The token contains the id of the data set that this
+/// site replicates (the history id). If the session has used the table before, the token also contains the table's incarnation number,
+/// which changes when the table is recreated. If either value differs from the leader site's own, the leader site rejects the call without
+/// executing it (guarantee G7 in docs/reference/guarantees.md). Go Regatta ignores the token.
 /// </remarks>
 internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeadership leadership, TimeProvider time)
 {
     private const string HereInstead = "local reads still work";
 
-    /// <exception cref="ServerException">
-    /// The write failed. The error says whether it might still have been applied; such a write is never retried.
-    /// </exception>
+    /// <summary>Forwards a write to the leader site. Never retries a write that might have been applied.</summary>
+    /// <exception cref="ServerException">The call failed. The error says whether the write might have been applied anyway.</exception>
     public async Task<TReply> WriteAsync<TReply>(
         ForwardedCall call, Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> method, CallDeadline deadline)
     {
@@ -133,7 +132,8 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
     }
 
     /// <summary>
-    /// Whether the trailers have a session token, which shows that a Regatta node answered rather than a proxy or Go Regatta.
+    /// Whether the response came from a Regatta node, which puts a session token in its trailers. Proxies and Go Regatta (jamf/regatta) do
+    /// not.
     /// </summary>
     private static bool IsAnswer(Metadata trailers) => trailers.Get(SessionToken.MetadataName) is not null;
 
@@ -198,8 +198,8 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
                     + "`regatta status` shows the state of this site's replication").ToException();
             }
 
-            // The leader site has recreated the table, or discarded writes that the session has seen. Update the session from the leader
-            // site's token, because this node might not know of the change yet.
+            // If the leader site has recreated the table, or discarded writes that the client has seen, the client's session is out of
+            // date. Update it from the token in the leader site's reply, because this node might not know of the change yet.
             if (theirs.Find(call.History, call.Table.Span) is { } restart
                 && (restart.Number, restart.Revision).CompareTo((Seen(call).Number, Seen(call).Revision)) > 0)
                 call.Client.Session = call.Client.Session?.With(call.Table.Span, restart);
@@ -208,6 +208,7 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
         return new ServerException(error with { Message = "leader error: " + error.Message }, WriteOutcomes.Of(e));
     }
 
+    /// <summary>Fails over to the next route if the error shows that the node is unavailable.</summary>
     /// <returns>True if the node is unavailable and there is another route to try.</returns>
     private static bool LeaveIfGone(RpcException e, ChannelRoute route, LeaderSiteAttempts attempts) =>
         (e.StatusCode == StatusCode.Unavailable || BrokenCall.NeverSent(e) || BrokenCall.Broke(e)) && attempts.Leave(route, e);

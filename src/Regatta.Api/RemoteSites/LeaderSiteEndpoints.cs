@@ -43,7 +43,7 @@ internal static class LeaderSiteEndpoints
             },
             first);
 
-    /// <summary>Converts a failed request for the table list or for changes to the exception that the replication loop handles.</summary>
+    /// <summary>Wraps the gRPC error of a replication request in the exception type that the replication loop handles.</summary>
     public static LeaderSiteException Failure(RpcException e, Uri address) => new(KindOf(e), Describe(e, address), e);
 
     /// <summary>

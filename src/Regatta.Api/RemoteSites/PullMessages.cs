@@ -43,8 +43,8 @@ internal static class PullMessages
     }
 
     /// <summary>
-    /// Clears an update's commands so that their memory can be freed. Enumerators and streams keep a reference to the update until the next
-    /// one arrives.
+    /// Removes the commands from a processed update, and returns an item for the emptied update. This lets the commands be garbage
+    /// collected, although enumerators and streams still reference the update until the next one arrives.
     /// </summary>
     public static PulledItem WithoutCommands(TableUpdate update)
     {

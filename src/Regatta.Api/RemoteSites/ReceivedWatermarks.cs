@@ -5,7 +5,8 @@ using Regatta.Protocol.Replication;
 namespace Regatta.Api.RemoteSites;
 
 /// <summary>
-/// Maintains the freshness watermarks of all tables by applying the deltas that arrive on one replication stream. Not thread-safe.
+/// Tracks each table's freshness watermark: a revision that includes all writes committed before a known time. The replication stream sends
+/// only deltas, which this class accumulates. Not thread-safe.
 /// </summary>
 internal sealed class ReceivedWatermarks
 {
@@ -26,8 +27,8 @@ internal sealed class ReceivedWatermarks
     }
 
     /// <summary>
-    /// Returns the watermarks of all tables. Their ages are relative to the time when the upstream node received the probe that it answered
-    /// most recently.
+    /// Returns the freshness watermarks of all tables, as of the upstream node's latest reply. Each age says how old the watermark was when
+    /// that node received our request.
     /// </summary>
     public ProbeResponse All()
     {

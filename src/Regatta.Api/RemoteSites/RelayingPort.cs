@@ -6,8 +6,8 @@ using Regatta.Server.Sites.Relays;
 namespace Regatta.Api.RemoteSites;
 
 /// <summary>
-/// Wraps the replication port, so that a call with a <see cref="RelayOrder"/> is forwarded to the leader site instead of being served
-/// locally.
+/// Adds relaying to the services of the replication port. If a call's headers ask for relaying (see <see cref="RelayOrder"/>), the call is
+/// forwarded to the leader site instead of being served locally.
 /// </summary>
 internal sealed class RelayingPort(IServicePort port, RelayedCalls relayed, LeaderSiteCalls leaderSite) : IServicePort
 {

@@ -18,7 +18,9 @@ internal sealed class BatchedOutput(PipeReader input, PipeWriter output) : IDupl
 
     public PipeWriter Output => output;
 
-    /// <summary>Serves a connection until it ends and everything is sent.</summary>
+    /// <summary>
+    /// Runs the connection's handler with batched output. Completes when the handler has finished and all its output is sent.
+    /// </summary>
     public static async Task ServeAsync(ConnectionContext context, ConnectionDelegate next)
     {
         IDuplexPipe encrypted = context.Transport;

@@ -3,8 +3,8 @@ using Grpc.Core;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Detects that a gRPC call has already ended, because its deadline passed or its client cancelled it. The exception that the gRPC library
-/// throws on a later send can then be treated as a cancellation instead of a bug.
+/// Detects whether a gRPC call has already ended, because its deadline passed or its client cancelled it. The gRPC library throws if we
+/// send on such a call. This check lets us treat that exception as a cancellation instead of a bug.
 /// </summary>
 internal static class CallEnd
 {

@@ -13,9 +13,9 @@ using ReadResult = System.IO.Pipelines.ReadResult;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Charges the memory of one API call to the budgets of its connection and its listening port. A pending call costs <see cref="Least"/>
-/// bytes plus the size of its large messages. This class also wraps the request body, so that a large request is read only once there is
-/// memory for all of it.
+/// Charges the memory of one API call to the budgets of its connection and its listening port. Each pending call is charged a fixed amount
+/// (<see cref="Least"/>), plus the size of any message larger than that amount. This class also wraps the request body, to delay reading a
+/// large request until memory is reserved for all of it.
 /// </summary>
 /// <remarks>Used by one thread at a time, except for <see cref="Held"/>, <see cref="Since"/> and <see cref="WaitsForOthers"/>.</remarks>
 internal sealed class CallMemory(ClientConnection connection, HttpContext context, PipeReader body)
@@ -38,7 +38,7 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     /// <summary>The number of bytes currently charged to this call.</summary>
     public long Held => Volatile.Read(ref _held);
 
-    /// <summary>The timestamp at which the call, or its latest large message, began.</summary>
+    /// <summary>The timestamp of the most recent update to the amount of memory charged to this call.</summary>
     public long Since => Volatile.Read(ref _since);
 
     /// <summary>Whether the call's connection has so few calls that it cannot be the cause of a memory shortage.</summary>
@@ -62,7 +62,7 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     public static RequestDelegate Counting(RequestDelegate call, Func<HttpContext, RpcException, Task> refuse) =>
         context => CountAsync(context, call, static (http, serve) => serve(http), refuse);
 
-    /// <summary>Runs a single call with the same memory accounting as <see cref="Counting"/>.</summary>
+    /// <summary>Runs one call and tracks its memory. Refuses the call if there is no memory for it.</summary>
     public static Task CountAsync<TState>(
         HttpContext context, TState state, Func<HttpContext, TState, Task> call, Func<HttpContext, RpcException, Task> refuse)
     {
@@ -102,8 +102,8 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     }
 
     /// <summary>
-    /// Waits for memory for a reply. Releases the call's earlier reservation first, because calls could otherwise deadlock. The caller must
-    /// not keep the reply in memory while it waits.
+    /// Reserves memory for a reply, waiting if too little is free. If the call's existing reservation is too small, it is released before
+    /// the wait, so that waiting calls cannot deadlock. The caller must not keep the reply in memory during the wait.
     /// </summary>
     /// <exception cref="RpcException">RESOURCE_EXHAUSTED if other connections hold all of the port's memory.</exception>
     public async ValueTask TakeReplyAsync(long bytes, CancellationToken cancellationToken)
@@ -116,8 +116,8 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     }
 
     /// <summary>
-    /// Whether other replies on this connection are waiting for memory. If so, a large read should wait too, because its result would have
-    /// to be discarded and read again later.
+    /// Whether other calls on this connection are waiting for reply memory. If so, a large read should not start yet: there would be no
+    /// memory for its result, so it would have to be repeated.
     /// </summary>
     public bool HasReplyQueue => connection.Replies.IsWaitedFor;
 
@@ -126,8 +126,8 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     public LargeReads.OfConnection Reads => connection.Reads;
 
     /// <summary>
-    /// Runs a read after waiting for a turn from <see cref="LargeReads"/>. If other replies on this connection are waiting for memory, the
-    /// read waits for memory instead of for a turn.
+    /// Runs a potentially large read through <see cref="LargeReads"/>, which limits how many run at once. If calls on this connection are
+    /// already waiting for reply memory, the read joins that queue instead, and runs once it has reserved memory.
     /// </summary>
     /// <exception cref="RpcException">RESOURCE_EXHAUSTED if other connections hold all of the port's memory.</exception>
     public async Task<T> ReadInTurnAsync<T>(Func<Task<T>> read, CancellationToken cancellationToken)
@@ -154,7 +154,7 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     public ValueTask TakeToReadAsync(CancellationToken cancellationToken) =>
         TakeReplyAsync(connection.All.Limits.Bytes / ClientConnection.Share / 4, cancellationToken);
 
-    /// <summary>Releases reserved memory except for <paramref name="needed"/> bytes.</summary>
+    /// <summary>Shrinks the reply's memory reservation to at most <paramref name="needed"/> bytes.</summary>
     public void TrimReply(long needed)
     {
         long bytes = _reply - needed;
@@ -177,7 +177,7 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
         _hasLargeReply = true;
     }
 
-    /// <summary>Counts the additional memory of a compressed request.</summary>
+    /// <summary>Charges the call for the memory that its request occupies after decompression.</summary>
     public void TakeDecompressed(long bytes)
     {
         connection.All.Take(bytes);
@@ -227,8 +227,8 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     public override void Complete(Exception? exception = null) => body.Complete(exception);
 
     /// <summary>
-    /// Returns the size of the request message at the start of the buffer. For an oversized message, returns only the bytes received so
-    /// far, because the gRPC library rejects it immediately.
+    /// Returns how many bytes to reserve for the request message at the start of the buffer, normally its declared size. If the message
+    /// exceeds the request size limit, only the bytes received so far count, because the gRPC library rejects it immediately.
     /// </summary>
     private long SizeOf(in ReadOnlySequence<byte> received)
     {

@@ -21,13 +21,14 @@ internal static class CallSpans
     public static bool AreWanted => Source.HasListeners();
 
     /// <summary>
-    /// Begins the span of a call. Call it from an async method, so that <see cref="Activity.Current"/> is reset when that returns.
+    /// Starts the span of an API call. The calling method must be async, so that .NET restores <see cref="Activity.Current"/> when the
+    /// calling method returns.
     /// </summary>
     /// <returns>Null if the call is not traced.</returns>
     public static Activity? Start(object request, ServerCallContext call)
     {
         HttpContext http = HttpCall.Of(call);
-        // Drop the web server's own activity, which is not recorded.
+        // The web server's own activity is not recorded, so keep it from becoming the parent of our span.
         Activity.Current = null;
         _ = ActivityContext.TryParse(
             http.Request.Headers.TraceParent, http.Request.Headers.TraceState, isRemote: true, out ActivityContext client);

@@ -9,7 +9,8 @@ namespace Regatta.Api.Transport;
 /// The metrics of gRPC calls (counts and durations), with the same names and histogram buckets as Go Regatta (jamf/regatta). Thread-safe.
 /// </summary>
 /// <remarks>
-/// The counts are plain integers that are read when metrics are collected, so only the duration histogram processes labels on each call.
+/// Counting a call only increments an integer; the labels are attached when metrics are collected. Only the duration histogram pays the
+/// cost of processing labels on every call.
 /// </remarks>
 internal sealed class CallStatistics
 {
@@ -38,7 +39,8 @@ internal sealed class MethodStatistics(IMethod method, Histogram<double> duratio
     private readonly long[] _handled = new long[17];
     private long _started;
 
-    /// <returns>The timestamp for <see cref="Handled"/>.</returns>
+    /// <summary>Records that a call has started.</summary>
+    /// <returns>The start timestamp, to pass to <see cref="Handled"/> when the call ends.</returns>
     public long Started()
     {
         Interlocked.Increment(ref _started);
@@ -53,7 +55,7 @@ internal sealed class MethodStatistics(IMethod method, Histogram<double> duratio
 
     public Measurement<long> MeasureStarted() => new(Interlocked.Read(ref _started), _tags);
 
-    /// <summary>One value for each status code that has occurred.</summary>
+    /// <summary>Returns the number of completed calls for each status code that has occurred.</summary>
     public IEnumerable<Measurement<long>> MeasureHandled() =>
         from code in Enum.GetValues<StatusCode>()
         let count = Interlocked.Read(ref _handled[(int)code])

@@ -15,7 +15,9 @@ namespace Regatta.Api.Transport;
 /// </summary>
 internal sealed class ClientConnection(ClientConnections all, ConnectionContext context)
 {
-    /// <summary>A single connection's calls and replies are limited to the port's memory budget divided by this number.</summary>
+    /// <summary>
+    /// One connection can use 1/Share of the port's memory budget for its replies, and the same amount for its pending calls.
+    /// </summary>
     public const int Share = 8;
 
     /// <summary>How long a client has to react to a graceful close (GOAWAY) before its connection is dropped.</summary>
@@ -101,8 +103,8 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
     }
 
     /// <summary>
-    /// The bytes held by calls whose latest message began at least <paramref name="age"/> ago. Excludes calls that are waiting for other
-    /// connections to free memory.
+    /// Returns the total bytes held by calls whose memory reservation has not changed for at least <paramref name="age"/>. Excludes calls
+    /// that are waiting for other connections to free memory.
     /// </summary>
     public long HeldFor(TimeSpan age, TimeProvider time)
     {
@@ -111,7 +113,8 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
     }
 
     /// <summary>
-    /// Reserves memory for a message from one of the connection's budgets and from the port's. False if there is not enough.
+    /// Tries to reserve memory in both the given budget of this connection and the port's overall budget. Returns false, and reserves
+    /// nothing, if either has too little free.
     /// </summary>
     public bool TryTake(ByteBudget budget, long bytes)
     {
@@ -140,8 +143,9 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
     }
 
     /// <summary>
-    /// Reserves memory for an incoming request. Fails instead of waiting for the connection's other requests, which could deadlock: this
-    /// request's unread bytes fill the flow control window, so the others could not finish arriving.
+    /// Reserves memory for an incoming request. Waits if the port's budget is exhausted, but fails immediately if the connection's is.
+    /// Waiting for the connection's budget could deadlock: this request's unread bytes would fill the flow-control window, so the requests
+    /// that hold the budget could never finish arriving.
     /// </summary>
     /// <param name="received">The number of bytes of the request that have already been received.</param>
     /// <exception cref="RpcException">RESOURCE_EXHAUSTED if the connection or the port has no memory for the request.</exception>

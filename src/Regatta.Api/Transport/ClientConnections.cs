@@ -7,17 +7,20 @@ using Regatta.Server;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Limits the number of connections of a port and the memory of their calls, so that no client can starve the others. At the connection
-/// limit, it closes a connection that was not used recently. At the memory limit, it closes the connection that has held the most memory
-/// for more than a second. Thread-safe.
+/// Limits how many connections a port accepts and how much memory their calls use, so that no client can starve the others. Thread-safe.
 /// </summary>
+/// <remarks>
+/// At the connection limit, it closes a connection that was not used recently. At the memory limit, it closes the connection that holds the
+/// most memory, counting only memory held for more than a second.
+/// </remarks>
 internal sealed partial class ClientConnections(ConnectionLimits limits, TimeProvider time, ILogger<ClientConnections> logger)
 {
-    // When memory is short, a connection can be closed if one of its calls has held memory for this long. On any usable link, a message
-    // makes progress in less time.
+    // When memory is low, we may close a connection if one of its calls has held memory for this long. On a usable network link, a message
+    // never stalls for this long.
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
 
-    // The maximum time that a call waits for memory. It leaves enough time to free memory by closing many connections in turn.
+    // The maximum time that a call waits for memory. It is long enough for us to free memory by closing many connections, one after
+    // another.
     private static readonly TimeSpan LongestWait = 5 * Patience;
 
     // The minimum time between searches for a connection to close, so that those already closed can release their memory first.
@@ -59,7 +62,8 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
     public long Now => time.GetTimestamp();
 
     /// <summary>
-    /// Whether no memory is left even for a small call. If so, the getter also tries to free memory by closing a connection.
+    /// Whether memory use is so far over the limit that there is no room even for a small call. If so, reading this property also tries to
+    /// free memory by closing a connection.
     /// </summary>
     public bool IsFull
     {
@@ -94,7 +98,8 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
     }
 
     /// <summary>
-    /// Reserves memory for a large message if there is enough. If no other memory is held, a message of any size is accepted.
+    /// Tries to reserve memory for a large message. Returns false if that would exceed the limit. If no other memory is reserved, it
+    /// succeeds for a message of any size.
     /// </summary>
     public bool TryTake(long bytes)
     {
@@ -135,7 +140,7 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
         $"the open calls use {Held} bytes of memory, and limits.max-call-bytes is {limits.Bytes}: nothing was written; try again later")
         .ToRpcException();
 
-    /// <summary>Counts bytes without checking the limit.</summary>
+    /// <summary>Reserves memory unconditionally, even if that exceeds the port's limit.</summary>
     public void Take(long bytes) => Interlocked.Add(ref _held, bytes);
 
     public void Release(long bytes) => Interlocked.Add(ref _held, -bytes);
@@ -202,8 +207,8 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
     }
 
     /// <summary>
-    /// Frees memory by closing the connection that has held the most for over a second. Does nothing if the connections that are already
-    /// closing will free enough.
+    /// Closes the connection that holds the most memory, counting only memory held for more than a second. Does nothing if the connections
+    /// that are already closing will free enough.
     /// </summary>
     private void MakeRoom()
     {
@@ -230,8 +235,8 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
                 largest = Math.Max(largest, connection.HeldFor(TimeSpan.Zero, time));
             }
 
-            // Spare this connection if another one holds over twice as much memory and just has not held it long enough to be chosen. Also
-            // spare it if enough memory is already being freed.
+            // Do not close the chosen connection if another one holds more than twice as much memory, counting recent reservations too.
+            // Also do not close it if the connections that are already closing will free enough.
             if (worst is null || most < largest / 2 || left <= limits.Bytes / 2)
                 return;
             BeginClosing(worst);

@@ -7,14 +7,17 @@ namespace Regatta.Api.Transport;
 /// <param name="RequestBytes">Maximum size of a request, in bytes.</param>
 internal sealed record ConnectionLimits(int Connections, long Bytes, int Streams, long RequestBytes)
 {
-    /// <summary>The memory budgeted for an idle connection, which was measured to use 25 KB.</summary>
+    /// <summary>The memory budgeted for each idle connection. The measured usage is 25 KB.</summary>
     private const long ConnectionBytes = 32 << 10;
 
     /// <summary>Maximum number of sockets, including connections that are being closed to make room.</summary>
     public int Sockets => Connections + (Connections / 8) + 8;
 
-    /// <summary>Derives a port's limits from its share of memory and file descriptors.</summary>
-    /// <param name="connections">The connection limit, or 0 for as many as the file descriptors and half of the memory allow.</param>
+    /// <summary>Computes a port's limits from the memory and file descriptors available to it.</summary>
+    /// <param name="connections">
+    /// The connection limit. If 0, the limit is the number of file descriptors or the number of idle connections that fit in half of the
+    /// memory, whichever is smaller.
+    /// </param>
     /// <param name="streams">The maximum number of concurrent calls per connection. Reduced if there is not enough memory.</param>
     public static ConnectionLimits Of(long bytes, long files, long connections, long streams, long requestBytes)
     {

@@ -5,8 +5,8 @@ using Grpc.Core;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Registers the methods of a port's services with the gRPC library, so that one instance of each service handles all calls instead of a
-/// new instance per call.
+/// Registers the methods of a port's services with the gRPC library. One instance of each service handles all calls, whereas the library
+/// would by default create an instance per call.
 /// </summary>
 internal sealed class EndpointMethods(Port port, ShortPath shortPath)
     : IServicePort, IServiceMethodProvider<GrpcEndpoint>, IGrpcServiceActivator<GrpcEndpoint>
@@ -23,7 +23,7 @@ internal sealed class EndpointMethods(Port port, ShortPath shortPath)
     public void OnServiceMethodDiscovery(ServiceMethodProviderContext<GrpcEndpoint> context) =>
         _services.ForEach(bind => bind(new UntypedBinder(new Binder(context, port, shortPath))));
 
-    // Avoids a dependency injection scope per call.
+    // Returns the same placeholder object for every call. The default activator would need a dependency injection scope for each call.
     public GrpcActivatorHandle<GrpcEndpoint> Create(IServiceProvider serviceProvider) =>
         new(Endpoint, created: false, state: null);
 
@@ -38,8 +38,8 @@ internal sealed class EndpointMethods(Port port, ShortPath shortPath)
         {
             GuardedMethod guarded = port.Method(method);
             context.AddUnaryMethod(GuardedMarshaller.Of(method), [], (_, request, call) => guarded.RunAsync(handler!, request, call));
-            // Do not use the fast path on the replication port: relaying a call needs the request metadata that only the gRPC library
-            // provides.
+            // Range and Put also get a fast path that bypasses the gRPC library. The replication port cannot use it, because relaying a
+            // call needs request metadata that only the library provides.
             if (method.Name is "Range" or "Put" && !port.IsForSites)
                 shortPath.Add(method, guarded, handler!);
         }

@@ -9,8 +9,8 @@ using Regatta.Server.Calls;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Exposes a gRPC or JSON call to the server as a protocol-independent <c>Call</c>: caller, deadline and session token. Metadata is parsed
-/// only on demand.
+/// Adapts a gRPC or JSON request to the server's protocol-independent <c>Call</c> class, which provides the caller's identity, the deadline
+/// and the session token. Headers are parsed only when needed.
 /// </summary>
 internal sealed class GrpcCall : Call
 {
@@ -23,7 +23,9 @@ internal sealed class GrpcCall : Call
     private SessionToken? _session;
     private bool _isSessionRead;
 
-    /// <summary>Begins a call. Services find it with <see cref="Of"/>.</summary>
+    /// <summary>
+    /// Creates the call and attaches it to the request's context, so that services can retrieve it with <see cref="Of"/>.
+    /// </summary>
     public GrpcCall(Port port, ServerCallContext context)
     {
         (_port, _context, _http) = (port, context, HttpCall.Of(context));

@@ -27,15 +27,17 @@ internal static class GrpcServer
     private const int ConnectionWindowBytes = 4 << 20;
     private const int StreamWindowBytes = 1 << 20;
 
-    // The maximum number of bytes buffered from the socket ahead of the HTTP parser.
+    // The maximum number of bytes that have been read from the socket but not yet consumed by the HTTP parser.
     private const int SocketBufferBytes = 128 << 10;
 
-    // Pings detect clients that disappeared without closing the connection, so that their calls and open table views are released.
+    // HTTP/2 keep-alive pings detect clients that disappeared without closing the connection. We can then end their calls and release the
+    // table snapshots that those calls were reading.
     private static readonly TimeSpan PingAfterSilence = TimeSpan.FromMinutes(1);
     private static readonly TimeSpan PingTimeout = TimeSpan.FromSeconds(20);
 
-    /// <param name="option">The name of the option that sets the address, for error messages.</param>
-    /// <param name="tls">Null if the port does not use TLS.</param>
+    /// <summary>Builds the server for one port, without starting it.</summary>
+    /// <param name="option">The name of the configuration option that sets the address. Used in error messages.</param>
+    /// <param name="tls">The TLS settings, or null if the port does not use TLS.</param>
     /// <param name="addServices">Registers the port's gRPC services.</param>
     /// <param name="http">The fallback handler for HTTP/1.1 requests and unknown gRPC methods. Null if the port serves only gRPC.</param>
     public static WebServer Build(
@@ -96,7 +98,7 @@ internal static class GrpcServer
 
     public static void AddMetadata(IHeaderDictionary headers, Metadata metadata)
     {
-        // Not foreach, which would allocate an enumerator.
+        // Use an index, because foreach would allocate an enumerator.
         for (int i = 0; i < metadata.Count; i++)
             headers.Append(metadata[i].Key, metadata[i].IsBinary ? Convert.ToBase64String(metadata[i].ValueBytes) : metadata[i].Value);
     }

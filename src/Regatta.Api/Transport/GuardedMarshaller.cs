@@ -6,8 +6,9 @@ using Regatta.Protocol;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Wraps the serializers of a gRPC method: a request that cannot be parsed gets INVALID_ARGUMENT instead of a server error, and a reply
-/// is sent with its <see cref="IHasEncodedFields.EncodedFields"/>.
+/// Wraps the serializers of a gRPC method to make two changes. A request that cannot be parsed fails with INVALID_ARGUMENT instead of a
+/// server error. If a reply has pre-serialized fields (<see cref="IHasEncodedFields.EncodedFields"/>), they are appended to the serialized
+/// message.
 /// </summary>
 internal static class GuardedMarshaller
 {

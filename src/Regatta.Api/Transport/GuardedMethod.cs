@@ -50,7 +50,7 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
         request is RangeRequest or Protocol.Etcd.RangeRequest or IPlainRequest { IsRead: true }
         || (request is TxnRequest txn && V1Requests.IsReadOnly(txn));
 
-    // This is a separate method so that calls that do not need the closure do not allocate it.
+    // Binds the handler to its arguments. The lambda is in a separate method so that its closure is allocated only when needed.
     private static Func<Task<TResponse>> Bind<TRequest, TResponse>(
         UnaryServerMethod<TRequest, TResponse> handler, TRequest request, ServerCallContext context)
         where TRequest : class
@@ -76,7 +76,8 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
         }
     }
 
-    // Fast path: a call that completes synchronously, as most reads do, needs neither a task nor a state machine here.
+    // Serves a unary call. This method is deliberately not async: most reads complete synchronously, and then need no extra task or state
+    // machine.
     private Task<TResponse> ServeAsync<TRequest, TResponse>(
         UnaryServerMethod<TRequest, TResponse> handler, TRequest request, ServerCallContext context)
         where TRequest : class
@@ -107,8 +108,9 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
         return reply;
     }
 
+    /// <summary>The slow path of a unary call: awaits the handler, reserves memory for the reply, and selects its compression.</summary>
     /// <param name="pending">
-    /// The task of the running handler, or null if the call is a read that must be scheduled before its handler starts.
+    /// The handler's task. Null if the handler has not started, because the call is a read that must first wait in a queue.
     /// </param>
     private async Task<TResponse> FinishAsync<TRequest, TResponse>(
         Task<TResponse>? pending, UnaryServerMethod<TRequest, TResponse> handler, TRequest request, GrpcCall call,
@@ -130,7 +132,8 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
             }
             else if (bytes > 0 && !call.Memory.TryTakeReply(bytes))
             {
-                // Drop the reply and repeat the read once memory is available, so that a waiting call holds no reply in memory.
+                // There is not enough memory for this reply. Discard it so that it uses no memory while we wait, and run the read again
+                // once the memory is reserved.
                 (pending, reply) = (null, null);
                 await call.Memory.TakeReplyAsync(bytes, context.CancellationToken);
                 context.ResponseTrailers.Clear();

@@ -5,8 +5,8 @@ using Regatta.Server;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Wraps the reply stream of a call. It reserves memory for large messages, and converts the <see cref="InvalidOperationException"/> that
-/// the gRPC library throws after the call has ended to a cancellation.
+/// Wraps the reply stream of a call to reserve memory for large messages. A write after the call has ended is reported as a cancellation,
+/// instead of the gRPC library's <see cref="InvalidOperationException"/>.
 /// </summary>
 internal sealed class GuardedWriter<T>(IServerStreamWriter<T> inner, ServerCallContext context) : IServerStreamWriter<T>
 {

@@ -5,10 +5,14 @@ namespace Regatta.Api.Transport;
 /// <summary>The server of one listening port.</summary>
 internal interface IPortServer : IAsyncDisposable
 {
-    /// <summary>The bound address, with the actual port number and with https if TLS is on. Valid after <see cref="StartAsync"/>.</summary>
+    /// <summary>
+    /// The address that the server listens on, including the actual port number. The scheme is https if TLS is enabled. Valid only after
+    /// <see cref="StartAsync"/>.
+    /// </summary>
     ListenAddress Address { get; }
 
-    /// <exception cref="IOException">The address cannot be used.</exception>
+    /// <summary>Starts listening for connections.</summary>
+    /// <exception cref="IOException">The server cannot listen on the address.</exception>
     Task StartAsync(CancellationToken cancellationToken);
 
     /// <summary>Stops accepting connections and calls, and waits for running calls to finish. Cancelling the token aborts them.</summary>

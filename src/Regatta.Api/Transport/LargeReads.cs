@@ -26,13 +26,15 @@ internal sealed class LargeReads(TimeProvider time)
     private void Note() => Volatile.Write(ref _latest, time.GetTimestamp());
 
     /// <summary>
-    /// Predicts whether a connection's next read is large. The counter is not synchronized, because a lost update is harmless.
+    /// Predicts whether a connection's next read will be large, by counting its reads since the last large one. The counter is not
+    /// synchronized, because a lost update is harmless.
     /// </summary>
     internal sealed class OfConnection(LargeReads port)
     {
         private int _sinceLarge;
 
-        /// <returns>True if this read might be large and must go through the read scheduler.</returns>
+        /// <summary>Records the start of a read on this connection.</summary>
+        /// <returns>True if the read might be large, and must therefore be queued instead of running immediately.</returns>
         public bool Begin()
         {
             if (_sinceLarge >= ManyReads)

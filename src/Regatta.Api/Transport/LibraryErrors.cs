@@ -8,24 +8,28 @@ using Regatta.Server;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>
-/// Translates the errors that the gRPC library raises while reading a request into server errors. Without this, a malformed frame would be
-/// reported as a damaged file, a broken connection or UNKNOWN. UNKNOWN would wrongly tell the client that its write might have been
-/// applied.
-/// </summary>
+/// <summary>Converts the exceptions that the gRPC library throws while reading a request to Regatta's own errors.</summary>
+/// <remarks>
+/// For a malformed frame, the library throws general exceptions that would be mistaken for file corruption or a broken connection, or be
+/// reported as UNKNOWN. UNKNOWN would wrongly tell the client that its write might have been applied.
+/// </remarks>
 internal static class LibraryErrors
 {
     // The text of the gRPC library's IOException for a message length above 2^31-1. Its other IOExceptions are connection errors.
     private const string TooLarge = "Message too large";
 
-    /// <param name="exception">The exception that the gRPC library threw while reading a request.</param>
-    /// <returns>Null if the request did not cause the exception, or if the exception already carries error details.</returns>
+    /// <summary>Returns the error to send to the client for a request that could not be read.</summary>
+    /// <param name="exception">The exception that the gRPC library threw while reading the request.</param>
+    /// <returns>Null if the exception was not caused by a bad request, or if it already carries error details.</returns>
     public static ServerError? Of(Exception? exception) =>
         exception is InvalidDataException || (exception is IOException && exception.Message.StartsWith(TooLarge, StringComparison.Ordinal))
             ? ServerError.Invalid($"the request is not a valid gRPC message: {exception.Message}")
             : exception is RpcException { Trailers.Count: 0 } refusal ? Of(refusal.StatusCode, refusal.Status.Detail) : null;
 
-    /// <summary>Wraps an endpoint to correct the errors that the gRPC library returns before the method's handler runs.</summary>
+    /// <summary>
+    /// Wraps an endpoint to handle requests that the gRPC library rejects before our handler runs. The wrapper corrects the status code
+    /// and, except on an etcd port, adds Regatta's error details.
+    /// </summary>
     public static RequestDelegate Explaining(RequestDelegate call, Port port) => context =>
     {
         Task done = call(context);

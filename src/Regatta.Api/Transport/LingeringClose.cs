@@ -17,7 +17,8 @@ internal sealed class LingeringClose(IDuplexPipe socket) : PipeReader, IDuplexPi
     public PipeWriter Output => socket.Output;
 
     /// <summary>
-    /// Serves a connection, and then waits until the client closes it, at most for <see cref="ClientConnection.CloseTime"/>.
+    /// Serves a connection. If the node requested the close, then waits up to <see cref="ClientConnection.CloseTime"/> for the client to
+    /// close its end.
     /// </summary>
     public static async Task ServeAsync(ConnectionContext context, ConnectionDelegate next, TimeProvider time)
     {
@@ -32,7 +33,8 @@ internal sealed class LingeringClose(IDuplexPipe socket) : PipeReader, IDuplexPi
             context.Transport = socket;
         }
 
-        // Linger only if the node asked for the close, so that a client cannot hold a socket by violating the protocol.
+        // Wait for the client only if this node requested the close. If we also waited after protocol errors, a client could tie up sockets
+        // by causing such errors.
         if (context.Features.Get<IConnectionLifetimeNotificationFeature>() is { ConnectionClosedRequested.IsCancellationRequested: true })
             await Task.Delay(ClientConnection.CloseTime, time, context.ConnectionClosed)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);

@@ -14,6 +14,7 @@ internal sealed class ParsedTokens
 
     private readonly Slot?[] _slots = new Slot?[Slots];
 
+    /// <summary>Parses the values of a request's session header, and merges them into one token.</summary>
     /// <exception cref="ServerException">A header value is not a valid session token.</exception>
     public SessionToken Parse(StringValues values)
     {

@@ -4,7 +4,8 @@ namespace Regatta.Api.Transport;
 internal interface IPlainRequest
 {
     /// <summary>
-    /// Whether the request is read-only. If so, it can safely be run again later when there is no memory for its reply now.
+    /// Whether the request is read-only. When memory is low, the server can discard the reply to such a request and run the request again
+    /// later.
     /// </summary>
     bool IsRead { get; }
 }
@@ -12,6 +13,6 @@ internal interface IPlainRequest
 /// <summary>What <see cref="GuardedMethod"/> needs to know about a reply that is not a protobuf message.</summary>
 internal interface IPlainReply
 {
-    /// <summary>The approximate memory that the reply holds until the client has received it.</summary>
+    /// <summary>The approximate memory, in bytes, that the reply occupies until the client has received it.</summary>
     long Bytes { get; }
 }

@@ -6,7 +6,8 @@ using Regatta.Server.Calls;
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// The settings that all calls on one listening port share: error handling, and whether it serves other sites or etcd's clients.
+/// The settings shared by all calls on one listening port, such as how errors are reported and who the callers are (native clients, etcd
+/// clients or other sites).
 /// </summary>
 /// <param name="StatusOf">Maps a server error to the gRPC status that this port's API (native or etcd) uses for it.</param>
 internal sealed record Port(CallGuard Guard, Func<ServerError, Status> StatusOf)
@@ -26,7 +27,8 @@ internal sealed record Port(CallGuard Guard, Func<ServerError, Status> StatusOf)
     public IdTokens? IdTokens { get; init; }
 
     /// <summary>
-    /// Waits until the call's OpenID Connect token, if any, is ready to be validated. Almost always completes at once. Never throws.
+    /// Refreshes the OpenID Connect issuer's signing keys if the call's token was signed with an unknown key. This is rare, so the task
+    /// almost always completes immediately. Never throws.
     /// </summary>
     public Task PrepareAsync(ServerCallContext context) =>
         IdTokens is not null && GrpcCall.BearerTokenOf(HttpCall.Of(context).Request.Headers, this) is { } token

@@ -3,11 +3,11 @@ using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>A logger factory that reduces the logging of libraries (ASP.NET Core, gRPC) to warnings and errors.</summary>
+/// <summary>A logger factory that lets ASP.NET Core and gRPC log only warnings and errors.</summary>
 /// <remarks>
-/// Messages about single requests and connections are dropped at every level: client mistakes do not belong in the node's log, and ASP.NET
-/// Core creates a logging scope and an <c>Activity</c> for each call if its request logger is enabled. Messages about a failed start are
-/// dropped, too, since the caller gets an exception.
+/// Their messages about individual requests and connections are dropped entirely, because client mistakes do not belong in the node's log.
+/// This also stops ASP.NET Core from creating a logging scope and an <c>Activity</c> for each call. Messages about startup failures are
+/// dropped too, because those failures are also thrown as exceptions.
 /// </remarks>
 internal sealed class QuietLoggers(ILoggerFactory loggers) : ILoggerFactory
 {

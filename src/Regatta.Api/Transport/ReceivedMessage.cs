@@ -3,7 +3,7 @@ using Grpc.Core;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>Presents the bytes of a message to a method's marshaller.</summary>
+/// <summary>Wraps the bytes of a received message so that a gRPC marshaller can deserialize them.</summary>
 internal sealed class ReceivedMessage(ReadOnlySequence<byte> bytes) : DeserializationContext
 {
     public override int PayloadLength => (int)bytes.Length;

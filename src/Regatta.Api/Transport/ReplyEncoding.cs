@@ -5,14 +5,15 @@ using Regatta.Protocol.Compression;
 
 namespace Regatta.Api.Transport;
 
-/// <summary>Compresses replies with the encoding of the request, if the client accepts it.</summary>
+/// <summary>Compresses a reply with the same algorithm as its request, if the client accepts that algorithm for replies.</summary>
 internal static class ReplyEncoding
 {
     // The gRPC library's internal header that selects a reply's compression. It is not sent to the client.
     private const string LibraryHeader = "grpc-internal-encoding-request";
 
     /// <summary>
-    /// Returns the request's compression if the client also accepts it for the reply; otherwise null. Cheap for uncompressed requests.
+    /// Returns the name of the algorithm that the request was compressed with, if the client also accepts it for the reply. Otherwise
+    /// returns null. The check is cheap for uncompressed requests.
     /// </summary>
     public static string? InKind(ServerCallContext context)
     {

@@ -20,7 +20,7 @@ internal sealed class ShortPath(ClientConnections connections)
 {
     private const string ContentType = "application/grpc";
 
-    // Each message is preceded by a compression flag and its length.
+    // The size of the prefix of each gRPC message: a 1-byte compression flag and a 4-byte message length.
     private const int FrameHeader = 5;
 
     private readonly List<(string Path, Func<HttpContext, DateTime, RequestDelegate, Task> Serve)> _methods = [];
@@ -56,7 +56,8 @@ internal sealed class ShortPath(ClientConnections connections)
                 : library(http)));
     }
 
-    /// <param name="library">The gRPC library's handler, which serves the requests that this fast path does not.</param>
+    /// <summary>Serves a request on the fast path if possible, and otherwise passes it to the gRPC library.</summary>
+    /// <param name="library">The gRPC library's request handler.</param>
     public Task ServeAsync(HttpContext http, RequestDelegate library)
     {
         HttpRequest request = http.Request;
@@ -88,9 +89,8 @@ internal sealed class ShortPath(ClientConnections connections)
     private bool IsPlain(HttpRequest request) => HttpMethods.IsPost(request.Method) && HttpProtocol.IsHttp2(request.Protocol)
         && request.ContentType == ContentType && request.Headers.GrpcEncoding.Count == 0 && (request.ContentLength ?? 0) <= _mostBytes;
 
-    /// <returns>
-    /// The deadline from the grpc-timeout header. Null if the header is malformed or uses a rare unit (minutes or hours).
-    /// </returns>
+    /// <summary>Converts the value of the grpc-timeout header to a deadline.</summary>
+    /// <returns>Null if the value is malformed or uses a rare unit (minutes or hours). The gRPC library then handles the request.</returns>
     private DateTime? DeadlineOf(string? timeout)
     {
         if (timeout is null)

@@ -16,7 +16,10 @@ internal static class SiteMetadata
     /// <summary>A client header that allows a read to be forwarded to the leader site if this site's data is too stale.</summary>
     public const string Forward = "regatta-forward";
 
-    /// <summary>A client header with a percent-encoded note on a write, which appears in the key's history.</summary>
+    /// <summary>
+    /// The header in which a client describes a write, like a commit message. The text is percent-encoded, and appears in the key's
+    /// history.
+    /// </summary>
     public const string Message = "regatta-message";
 
     /// <summary>
@@ -25,17 +28,23 @@ internal static class SiteMetadata
     /// </summary>
     public const string Observer = "regatta-observer";
 
-    /// <summary>A client header with the percent-encoded name under which the application accepts or rejects staged releases.</summary>
+    /// <summary>
+    /// The header in which a client sends its application name, percent-encoded. The name identifies the application when it accepts or
+    /// rejects a staged release.
+    /// </summary>
     public const string Application = "regatta-application";
 
-    // The original client's identity. A binary header, because names can contain any character. Trusted only on the replication port.
+    // The header that identifies the original client of a forwarded call. It is binary, because names can contain any character. It is
+    // trusted only on the replication port.
     private const string CallerName = "regatta-caller-bin";
 
-    // The state of the follower site's copy of the table, as INCARNATION.REVISION.CHAIN. CHAIN is the history hash in hexadecimal.
+    // The header that tells the leader site how far the follower site has replicated the table. Its format is INCARNATION.REVISION.CHAIN.
+    // INCARNATION distinguishes tables that had the same name, and CHAIN is the hexadecimal hash of all changes up to REVISION.
     private const string StateName = "regatta-followed-state";
 
-    // The header that carries a RelayOrder, as RELAYS.KIND.EPOCH.SITE.BY. KIND is "repeatable" or "once". The last three fields are the
-    // Number, Site and By properties of its SiteEpoch.
+    // The header that asks a site to relay a call to the leader site. Its format is RELAYS.KIND.EPOCH.SITE.BY. RELAYS counts the relays
+    // passed so far. KIND is "repeatable" if the call is safe to retry, and otherwise "once". The last three fields describe the latest
+    // epoch known to the originating site: its number, its leader site, and the site that started it.
     private const string OrderName = "regatta-relay";
     private const string Repeatable = "repeatable";
 
@@ -84,7 +93,9 @@ internal static class SiteMetadata
             : throw ServerError.Invalid($"the header {OrderName} is malformed").ToException();
     }
 
-    /// <summary>Parses the header with the state of the follower site's copy of the table. Null if the header is absent.</summary>
+    /// <summary>
+    /// Parses the header that says how far the calling follower site has replicated the table. Returns null if the header is absent.
+    /// </summary>
     public static FollowedState? ReadState(IHeaderDictionary headers)
     {
         if (!headers.TryGetValue(StateName, out StringValues values))

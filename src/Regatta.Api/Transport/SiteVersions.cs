@@ -13,11 +13,12 @@ internal static class SiteVersions
         FormatVersion.Mismatch(site, version) is { } mismatch ? $"{mismatch}: run the same build at all sites" : null;
 
     /// <summary>
-    /// Checks the format version of a call from another site. Go Regatta sends no version, so the methods that it calls do not require one.
+    /// Throws if the calling site uses a different format version. The version is optional for the methods that Go Regatta (jamf/regatta)
+    /// calls, because it never sends one.
     /// </summary>
     /// <param name="method">The method's name, such as <c>Log.Follow</c>.</param>
     /// <param name="stated">The value of <see cref="FormatVersionHeader"/>, or null if the header is absent.</param>
-    /// <exception cref="ServerException">The calling site has a different format version.</exception>
+    /// <exception cref="ServerException">The calling site uses a different format version.</exception>
     public static void Admit(string method, string? stated)
     {
         if (stated is null && IsOfGoRegatta(method))

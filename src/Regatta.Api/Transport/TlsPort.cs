@@ -10,7 +10,8 @@ namespace Regatta.Api.Transport;
 internal sealed record PortSecurity(CertificateStore Certificates, bool NeedsClientCertificate);
 
 /// <summary>
-/// Adds TLS to a port. Each handshake uses the newest certificates. The reason for a refused client is logged, at most every ten seconds.
+/// Adds TLS to a port. Each handshake uses the most recently loaded certificates. When a client is rejected, the reason is logged, at most
+/// once every ten seconds.
 /// </summary>
 internal sealed partial class TlsPort(string option, PortSecurity security, TimeProvider time, ILogger<TlsPort> logger)
 {

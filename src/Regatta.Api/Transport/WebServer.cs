@@ -20,7 +20,8 @@ internal sealed class WebServer(string option, ListenAddress address, WebApplica
 {
     public ListenAddress Address { get; private set; } = address;
 
-    /// <param name="tls">Null if the port does not use TLS.</param>
+    /// <summary>Creates an application builder with Kestrel configured to listen on the given address.</summary>
+    /// <param name="tls">The TLS settings, or null if the port does not use TLS.</param>
     public static WebApplicationBuilder NewBuilder(
         ListenAddress address, TlsPort? tls, HttpProtocols protocols, ClientConnections connections, ILoggerFactory loggers,
         Action<KestrelServerLimits> limit)
@@ -39,7 +40,7 @@ internal sealed class WebServer(string option, ListenAddress address, WebApplica
         builder.WebHost.ConfigureKestrel(kestrel =>
         {
             kestrel.AddServerHeader = false;
-            // Only a plaintext port needs the router. With TLS, the handshake (ALPN) selects the HTTP version.
+            // A plaintext port must detect the HTTP version from each connection's first bytes. With TLS, the handshake (ALPN) selects it.
             PrefaceRouter? router = protocols == HttpProtocols.Http1AndHttp2 && tls is null ? new(kestrel) : null;
             kestrel.Listen(address.EndPoint, listen =>
             {

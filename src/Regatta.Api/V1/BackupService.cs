@@ -36,8 +36,8 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
             using RemoteFiles files = new(requestStream, responseStream, time);
             long incarnation = await restores.RestoreAsync(call, table, files.ReadAsync, token);
             await call.EndAsync(error: null);
-            // The table is already restored, so use a token that a node shutdown does not cancel. The client would otherwise be told that
-            // nothing was written.
+            // Send the reply with a cancellation token that ignores node shutdown. The table is already restored, so a shutdown error would
+            // wrongly tell the client that nothing was written.
             await responseStream.WriteAsync(
                 new RestoreResponse { Restored = new RestoredTable { Incarnation = (ulong)incarnation, Revision = table.Files.Revision } },
                 context.CancellationToken);

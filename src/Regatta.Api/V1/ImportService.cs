@@ -7,7 +7,10 @@ using Regatta.Server.Operations.Imports;
 
 namespace Regatta.Api.V1;
 
-/// <summary>Implements the gRPC service regatta.v1ext.Import: fills a table from another store, with that store's revisions.</summary>
+/// <summary>
+/// Implements the gRPC service regatta.v1ext.Import, which loads data from another key-value store into a table and preserves the original
+/// revision numbers.
+/// </summary>
 internal sealed class ImportService(TableImports imports, ImportLoads loads, OpenStreams streams, TimeProvider time)
     : Import.ImportBase
 {
@@ -31,6 +34,7 @@ internal sealed class ImportService(TableImports imports, ImportLoads loads, Ope
     private async Task<T> NextAsync<T>(IAsyncStreamReader<T> requests, CancellationToken token) =>
         await requests.MovesOnAsync(time, token) ? requests.Current : throw Incomplete.ToException();
 
+    /// <summary>Runs the handler of a streaming import call, and sends its final status to the client.</summary>
     /// <param name="serve">The handler. It receives the first request, and a function that asks the client for the next one.</param>
     private Task ServeAsync<T>(
         IAsyncStreamReader<T> requests, IServerStreamWriter<ImportStatus> replies, ServerCallContext context,

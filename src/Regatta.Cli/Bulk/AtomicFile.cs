@@ -38,7 +38,8 @@ internal sealed class AtomicFile : IDisposable
 
     public Stream Stream => _stream;
 
-    /// <exception cref="CommandException">The file cannot be created; the message names it and the reason.</exception>
+    /// <summary>Opens a file for writing that will replace the one at the given path when it is committed.</summary>
+    /// <exception cref="CommandException">The file cannot be created. The message gives the path and the reason.</exception>
     public static AtomicFile Create(string path)
     {
         try
@@ -51,7 +52,10 @@ internal sealed class AtomicFile : IDisposable
         }
     }
 
-    /// <exception cref="IOException">The file could not be made durable. The target is either the old or the complete new file.</exception>
+    /// <summary>Syncs the temporary file to disk and renames it over the target.</summary>
+    /// <exception cref="IOException">
+    /// The file could not be made durable. The target holds either its old content or the complete new content.
+    /// </exception>
     public void Commit()
     {
         if (_temporary is null)

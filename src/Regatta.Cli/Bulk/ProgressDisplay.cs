@@ -4,16 +4,17 @@ using Spectre.Console;
 
 namespace Regatta.Cli.Bulk;
 
-/// <summary>Shows a progress bar on standard error during a long operation, if that is a terminal.</summary>
+/// <summary>Shows a progress bar on standard error during a long operation. Shows nothing if standard error is not a terminal.</summary>
 internal static class ProgressDisplay
 {
     private static readonly TimeSpan Period = TimeSpan.FromMilliseconds(100);
 
+    /// <summary>Runs an operation, and shows a progress bar until it finishes.</summary>
     /// <param name="command">Provides the terminal on which the progress bar is drawn.</param>
-    /// <param name="total">Total units of work; null if unknown.</param>
-    /// <param name="done">Returns the completed units. Like <c>describe</c>, it is called concurrently with the work.</param>
-    /// <param name="describe">Returns the progress text that is shown next to the bar.</param>
-    /// <param name="work">The operation.</param>
+    /// <param name="total">The total units of work, or null if unknown.</param>
+    /// <param name="done">Returns the number of units completed. Called concurrently with the operation.</param>
+    /// <param name="describe">Returns the text to show next to the bar. Called concurrently with the operation.</param>
+    /// <param name="work">The operation to run.</param>
     public static Task<T> RunAsync<T>(CommandContext command, long? total, Func<long> done, Func<string> describe, Func<Task<T>> work)
     {
         if (!command.ErrorIsTerminal)

@@ -29,7 +29,7 @@ internal sealed class RecordReader(Stream input, long fromLine, bool skipMalform
 
     public long BytesRead => Interlocked.Read(ref _bytesRead);
 
-    /// <summary>The first malformed line, or the first 100 if malformed lines are skipped.</summary>
+    /// <summary>The errors for malformed lines. Holds at most one error, or the first 100 if <c>skipMalformed</c> is set.</summary>
     public IReadOnlyList<LineError> Errors => _errors;
 
     /// <summary>The number of lines read so far, including skipped ones.</summary>
@@ -76,7 +76,8 @@ internal sealed class RecordReader(Stream input, long fromLine, bool skipMalform
             _isInsideLine = false;
             return true;
         }
-        // A line that is too long is read in pieces; the first piece is reported as an error.
+        // The buffer contains no line break. Wait for more input, unless the input has ended or the line is already too long. An overlong
+        // line is returned in pieces: the caller reports an error for the first piece and skips the others.
         line = rest;
         if (rest.IsEmpty || !(end || rest.Length > MaxLineBytes))
             return false;

@@ -92,7 +92,9 @@ internal static class BackupRestoreCommand
     private static bool HasDraftOrRing(HashSet<string> tables, string name) =>
         tables.Any(other => other.StartsWith(name + '@', StringComparison.Ordinal));
 
-    /// <summary>Asks the site whether it would replace each table, so that a refusal comes before the first change.</summary>
+    /// <summary>
+    /// Does a dry run of each table's replacement, so that the command fails before changing anything if the site would refuse one of them.
+    /// </summary>
     private static async Task CheckAsync(Invocation run, BackupSet backups, IEnumerable<Step> steps, CancellationToken token)
     {
         RestoreCall call = (table, read, cancelled) => run.Client.Backups.RestoreAsync(new(table) { DryRun = true }, read, cancelled);
@@ -120,7 +122,8 @@ internal static class BackupRestoreCommand
             yield return "no backup here records access rules: unless this site has rules, everybody can read the tables";
     }
 
-    /// <returns>True if <paramref name="backup"/> has access rules and the site has none, so that the backup's rules are used.</returns>
+    /// <summary>Installs the backup's access rules, unless the site already has rules.</summary>
+    /// <returns>True if rules were installed or, in a dry run, would be installed.</returns>
     private static async Task<bool> RestoreAccessAsync(Invocation run, StoredBackup? backup, bool isDryRun, CancellationToken token)
     {
         if (backup?.Manifest.Catalogue is not { Rules.Length: > 0 } catalogue)
@@ -146,6 +149,7 @@ internal static class BackupRestoreCommand
         return names.Length == 0 ? backup.Manifest.Tables : [.. backup.Manifest.Tables.Where(table => names.Contains(table.Name))];
     }
 
+    /// <summary>Describes the planned restore for the operator to confirm.</summary>
     /// <param name="rules">The backup from which the access rules will be restored, if any.</param>
     private static async Task<List<string>> PlanAsync(
         Invocation run, StoredBackup backup, string[] caveats, StoredBackup? rules, Step[] steps, CancellationToken token)
@@ -197,8 +201,8 @@ internal static class BackupRestoreCommand
     }
 
     /// <summary>
-    /// Builds the error for a restore that failed partway, listing which tables were restored. If the restore has already changed the site,
-    /// replaces any exit code that would imply that nothing was changed.
+    /// Builds the error for a restore that failed partway. The message lists the tables that were restored. If the site has already been
+    /// changed, an exit code that means "nothing was changed" is replaced with <c>ExitCode.Applied</c>.
     /// </summary>
     private static CommandException Stopped(
         (int Code, string Message, string Hint) failure, StoredBackup backup, string[] names, int done, bool hasChanged)

@@ -3,7 +3,7 @@ using Regatta.Cli.Files;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary>Prints a list of changes: as a diff by default, and without values if --output is given.</summary>
+/// <summary>Prints a list of changes as a diff. With --output, prints only each key and the kind of change.</summary>
 internal sealed class ChangeReport(Invocation run, KeyFolder folder, IReadOnlyList<Change> changes)
 {
     public string Summary => changes.Count == 0
@@ -17,7 +17,7 @@ internal sealed class ChangeReport(Invocation run, KeyFolder folder, IReadOnlyLi
         : run.Context.PrintAsync(output => Encoding.UTF8.GetBytes(Text(run.Context.OutputIsTerminal), output));
 
     /// <summary>Shows the changes and the plan, and asks for confirmation if <paramref name="ask"/> is set.</summary>
-    /// <returns>False for a dry run.</returns>
+    /// <returns>True if the caller should make the changes, or false for a dry run.</returns>
     public async Task<bool> ConfirmAsync(Confirmation confirmation, IEnumerable<string> plan, bool ask, CancellationToken token)
     {
         if (confirmation.IsDryRun(run))

@@ -137,8 +137,8 @@ internal sealed class CommonOptions(CommandContext context)
         return ExitCode.Ok;
     });
 
-    /// <summary>The settings of a client, from the parsed options.</summary>
-    /// <exception cref="CommandException">An option's value is wrong.</exception>
+    /// <summary>Builds the client's settings from the parsed command line.</summary>
+    /// <exception cref="CommandException">An option's value is invalid.</exception>
     public ClientOptions Connection(ParseResult parsed)
     {
         ClientOptions options;
@@ -202,8 +202,8 @@ internal sealed class CommonOptions(CommandContext context)
 
     private static string ReadToken(string file) => file.Length > 0 ? UserFile.ReadText(file).Trim() : "";
 
-    // Loads the selected context. Reads the environment variable directly if --context has no value, because the parser might not have
-    // computed that option's default yet.
+    // Loads the saved connection settings that --context selects. The parser might not have computed that option's default yet, so if it
+    // has no value, read its environment variable directly.
     private static SavedContext Saved(CommandContext context, SymbolResult result) => SavedContexts.Load(context.Environment).Find(
         result.GetValue<string>("--context") is { Length: > 0 } name ? name : Variable(context, SavedContexts.Variable, ""),
         context.Environment);
@@ -236,8 +236,8 @@ internal sealed class CommonOptions(CommandContext context)
     }
 
     /// <summary>
-    /// Computes an option's default. The order of precedence is: the saved context named by --context, the option's environment variable,
-    /// and the saved context that is otherwise active.
+    /// Computes an option's default from its environment variable and the active saved context (see <c>regatta context</c>). The variable
+    /// takes precedence, unless the user chose the context explicitly with --context.
     /// </summary>
     private static string Default(
         CommandContext context, SymbolResult result, string variable, Func<SavedContext, string?> setting, string otherwise)

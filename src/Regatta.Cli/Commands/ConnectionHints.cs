@@ -31,12 +31,15 @@ internal sealed class ConnectionHints(ParseResult parsed, CommonOptions common, 
     /// <summary>Returns the command-line options that connect to any node in the given node's site.</summary>
     public string ToSite(string endpoint) => To(endpoint, nodes => nodes.Intersect(Addresses(endpoint)).Any());
 
-    /// <returns>Null if the leader site has not reported its address.</returns>
+    /// <summary>Returns the command-line options that connect to the leader site, or null if it has not reported its address.</summary>
     public string? ToLeaderSite(SitesResponse known) => known.Sites[0].Leads ? Here
         : known.Sites.FirstOrDefault(static site => site.Leads) is { Endpoint.Length: > 0 } leader ? ToSite(leader.Endpoint)
         : null;
 
-    /// <summary>Returns a --context option for each known context that shares no endpoint with the current command.</summary>
+    /// <summary>
+    /// Returns the --context options to suggest when no node answers: one for each known context that shares no endpoint with the current
+    /// command.
+    /// </summary>
     public string[] OtherContexts() => [.. Contexts(nodes => !nodes.Intersect(Addresses(parsed.GetValue(common.Endpoints)!)).Any())];
 
     private static IEnumerable<string> Addresses(string endpoints) => CommaList.Split(endpoints).Select(static one => one.Split("://")[^1]);

@@ -16,7 +16,7 @@ internal sealed class Invocation(ParseResult parsed, CommonOptions common, Comma
     /// <exception cref="CommandException">The value of a connection option is wrong.</exception>
     public ClientOptions Connection => common.Connection(parsed) with { TokenSource = TokenSource };
 
-    /// <summary>Returns the current ID token; null if the command does not use a sign-in.</summary>
+    /// <summary>Supplies the current OpenID Connect ID token. Null unless the command uses a sign-in from <c>regatta login</c>.</summary>
     public Func<string>? TokenSource { get; init; }
 
     /// <summary>The client for <see cref="Connection"/>; created at its first use.</summary>
@@ -35,7 +35,7 @@ internal sealed class Invocation(ParseResult parsed, CommonOptions common, Comma
 
     public T Get<T>(Argument<T> argument) => parsed.GetValue(argument)!;
 
-    /// <summary>The format of --output.</summary>
+    /// <summary>Returns the format selected with --output, or the given default.</summary>
     public OutputFormat Format(OutputFormat otherwise = OutputFormat.Simple) => common.Format(parsed, otherwise);
 
     /// <summary>Prints a list; by default as a table.</summary>

@@ -13,7 +13,7 @@ namespace Regatta.Cli.Commands;
 /// <summary><c>regatta lock</c>: acquires a distributed lock and runs a command while holding it.</summary>
 internal static class LockCommand
 {
-    /// <summary>How long the child process gets to exit after Ctrl-C, which it receives too, before it is killed.</summary>
+    /// <summary>How long to wait after Ctrl-C before killing the child process. It receives Ctrl-C too, so it may exit by itself.</summary>
     private static readonly TimeSpan TimeToEnd = TimeSpan.FromSeconds(10);
 
     public static Command Create(CommonOptions common)

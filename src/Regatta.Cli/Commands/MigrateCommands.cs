@@ -95,7 +95,7 @@ internal sealed class MigrateCommands(CommonOptions common)
         common.Runs(command, async (run, token) =>
         {
             using EtcdConnection etcd = new(Source(run), Login(run));
-            // Disable sessions. The migration's reads are linearizable anyway, and restarting the copy would invalidate the session.
+            // Disable sessions. The migration's reads are linearizable anyway, and `migrate start --restart` would invalidate the session.
             ClientOptions options = run.Connection;
             using RegattaClient client = new(options with { Timeout = Patient(options), Session = Session.None });
             try

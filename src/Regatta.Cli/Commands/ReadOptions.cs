@@ -15,7 +15,7 @@ internal sealed class ReadOptions
     private readonly ValueOption<string?> _maxStaleness = new(
         "--max-staleness", "DURATION", "See every write that was acknowledged more than this long ago, such as 50ms.");
 
-    /// <param name="defaultText">Describes the command's default consistency in its help.</param>
+    /// <param name="defaultText">The text that --help shows as the default of --consistency.</param>
     public ReadOptions(Command command, CommonOptions common, string defaultText)
     {
         _consistency = new("--consistency", "local|site|global",

@@ -9,7 +9,10 @@ namespace Regatta.Cli.Commands;
 /// <summary>Keeps a session (read-your-writes, monotonic reads) across commands: saves its token to a file after each change.</summary>
 internal static class SessionFile
 {
-    /// <param name="errors">Receives a warning if the file cannot be written. The request itself has completed by then.</param>
+    /// <summary>Resumes the session saved in the file, or starts a new one if the file does not exist.</summary>
+    /// <param name="errors">
+    /// Receives a warning if the session token cannot be saved after a request. The request itself is not affected.
+    /// </param>
     /// <exception cref="CommandException">The file does not contain a session token.</exception>
     public static Session Open(string path, TextWriter errors)
     {

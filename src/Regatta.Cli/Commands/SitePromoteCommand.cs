@@ -92,8 +92,8 @@ internal static class SitePromoteCommand
                 run.Warn(
                     $"table {table.Name}: "
                         + $"revisions {table.Revision + 1} to {table.FormerLeaderRevision} of the former leader site are missing here");
-            // Missing revisions fail the command only in a takeover from Go Regatta. In a forced promotion, the operator has already
-            // accepted the loss.
+            // Treat missing revisions as a failure only when migrating from Go Regatta (jamf/regatta). In a forced promotion, the operator
+            // has already accepted the loss.
             return request.FromGoRegatta && lacking.Length > 0 ? ExitCode.Failed : ExitCode.Ok;
         });
     }

@@ -41,7 +41,7 @@ internal static class TableCommands
             string table = run.Get(name);
             string? id = await FindIdAsync();
             KeyCount keys = await KeyCount.ReadAsync(run, table, KeySelection.All, Consistency.Global, token);
-            // The server refuses to delete a staged table unless it is damaged, so a dry run must not promise the deletion.
+            // Fail a dry run if the real deletion would fail. The server refuses to delete a staged table unless the table is damaged.
             string staged = table.Split('@')[0];
             if (confirmation.IsDryRun(run) && keys.IsKnown && await run.IsStagedAsync(staged, token))
             {

@@ -6,7 +6,9 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta table purge</c>: removes a table's history from the disks of all sites, and lists what is left.</summary>
+/// <summary>
+/// <c>regatta table purge</c>: removes a table's history from the disks of all sites, and lists the places that may still hold a copy.
+/// </summary>
 internal static class TablePurgeCommand
 {
     private const string RunAgain = "the nodes keep purging in the background, and it is safe to run the command again";

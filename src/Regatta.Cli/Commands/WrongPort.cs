@@ -47,7 +47,7 @@ internal static class WrongPort
         string scheme = endpoint.UsesTls ?? options.Certificates is not null ? Uri.UriSchemeHttps : Uri.UriSchemeHttp;
         try
         {
-            // No token is sent, because the port may belong to another program.
+            // Do not send the user's access token, because the port may belong to another program.
             using StringContent body = new("{}", Encoding.UTF8, "application/json");
             using HttpResponseMessage reply =
                 await http.PostAsync(new Uri($"{scheme}://{endpoint}/regatta.v1.Cluster/MemberList"), body, token);

@@ -15,11 +15,14 @@ internal sealed class NameCompletion(RootCommand root, ParserConfiguration parse
     private const string Directive = "[suggest:";
     private const int MostNames = 1000;
 
-    /// <summary>Marks the word under the cursor. No real argument contains it.</summary>
+    /// <summary>
+    /// A marker inserted into the command line at the cursor, to find the word being completed. Real arguments never contain it.
+    /// </summary>
     private const string Cursor = "\0";
 
-    /// <param name="arguments">What the completion scripts pass: <c>[suggest:POSITION]</c> and the command line.</param>
-    /// <returns>False if the arguments do not ask for a table or a key.</returns>
+    /// <summary>Prints the table names or keys that complete the word at the cursor.</summary>
+    /// <param name="arguments">The arguments from the completion script: <c>[suggest:POSITION]</c> and the command line.</param>
+    /// <returns>False if this is not a request to complete a table name or a key.</returns>
     public async Task<bool> TryPrintAsync(string[] arguments, CancellationToken token)
     {
         if (arguments is not [[.., ']'] directive, var line] || !directive.StartsWith(Directive, StringComparison.Ordinal)

@@ -42,7 +42,8 @@ internal static class DevCommand
         {
             string root = Root(parsed);
             ThrowIfUnreadable(root);
-            // Default to the sites of the last run, because any of them may have been promoted to leader site.
+            // By default, start the same sites as the last run. Any of them may have been promoted, so omitting one could omit the leader
+            // site.
             DevManifest? last = DevManifest.Load(root);
             DevTopology size = DevTopology.Parse(parsed.GetValue(nodes) ?? last?.Nodes ?? 3, parsed.GetValue(sites) ?? last?.Sites ?? "1");
             return RunAsync(root, size, Options(root, size, parsed.GetValue(port), parsed.GetValue(level)!), context, token);
@@ -57,10 +58,10 @@ internal static class DevCommand
         };
     }
 
-    /// <summary>The options of every node, site by site.</summary>
-    /// <param name="root">The directory of all sites and nodes.</param>
-    /// <param name="port">The client port of the first node; 0 for free ports.</param>
-    /// <param name="level">The value of the nodes' log-level option.</param>
+    /// <summary>Builds the options for every node, ordered by site.</summary>
+    /// <param name="root">The directory that holds the data of all sites.</param>
+    /// <param name="port">The client port of the first node, or 0 to choose free ports automatically.</param>
+    /// <param name="level">The nodes' log level.</param>
     public static NodeOptions[] Options(string root, DevTopology size, int port, string level)
     {
         DevPorts ports = DevPorts.From(port, size, root);
@@ -95,8 +96,8 @@ internal static class DevCommand
     }
 
     /// <summary>
-    /// Throws if an existing node directory is unreadable. Call this before writing anything, so that no new site is created next to data
-    /// in another format version.
+    /// Throws if an existing node directory is unreadable, for example because it uses another storage format version. Call this before
+    /// writing anything, so that the data directory never mixes format versions.
     /// </summary>
     private static void ThrowIfUnreadable(string root)
     {

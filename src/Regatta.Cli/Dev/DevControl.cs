@@ -99,7 +99,7 @@ internal sealed class DevControl : IDisposable
     }
 }
 
-/// <summary>What can be done to a site of <c>regatta dev</c>.</summary>
+/// <summary>The actions that inject or clear a simulated fault at a site of <c>regatta dev</c>.</summary>
 internal enum DevAction
 {
     Delay,

@@ -46,7 +46,7 @@ internal sealed class DevPorts
             _etcd = EtcdDefault;
     }
 
-    /// <exception cref="CommandException">The ports of all nodes do not fit above the base port.</exception>
+    /// <exception cref="CommandException">The base port is negative, or so high that a node's port would exceed 65535.</exception>
     public static DevPorts From(int basePort, DevTopology size, string directory)
     {
         int largest = 65535 - Etcd - (SiteStride * (size.Sites - 1)) - (size.Sites > 1 ? 0 : NodeStride * (size.Nodes - 1));

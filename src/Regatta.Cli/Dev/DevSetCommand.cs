@@ -10,7 +10,7 @@ internal static class DevSetCommand
     // Delays are capped because bytes already in flight stay delayed even after the site is set to `up` again.
     private static readonly TimeSpan MaxDelay = TimeSpan.FromSeconds(5);
 
-    /// <param name="directory">Finds the data directory of the process to talk to.</param>
+    /// <param name="directory">Returns the data directory of the running <c>regatta dev</c> to control.</param>
     public static Command Create(CommandContext context, Func<ParseResult, string> directory)
     {
         Positional<string> site = new("SITE", "Name of the site, as printed by `regatta dev`, or '*' for all sites.");

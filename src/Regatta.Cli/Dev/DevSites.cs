@@ -6,21 +6,21 @@ using Regatta.Node.Startup;
 
 namespace Regatta.Cli.Dev;
 
-/// <summary>The running sites of <c>regatta dev</c>: describes them, and applies faults to them. For one caller at a time.</summary>
+/// <summary>Reports the state of the sites that <c>regatta dev</c> runs, and injects faults into them. Not thread-safe.</summary>
 internal sealed class DevSites(StartedNodes nodes, DevNetwork network)
 {
     public IEnumerable<string> Names => Sites.Select(static site => site.Key);
 
     private IEnumerable<IGrouping<string, StartedNode>> Sites => nodes.All.GroupBy(static node => node.Options.ClusterName);
 
-    /// <summary>The name of a dev site's context. The prefix keeps commands from reaching a real site of the same name.</summary>
+    /// <summary>Returns the --context name for a dev site. The prefix prevents a mix-up with a real site of the same name.</summary>
     public static string ContextOf(string site) => "dev-" + site;
 
     public Dictionary<string, SavedContext> Contexts() => Sites.ToDictionary(
         static site => ContextOf(site.Key),
         static site => new SavedContext { Endpoints = string.Join(',', site.Select(static node => node.Node.ApiAddress.EndPoint)) });
 
-    /// <summary>A table with the state of each site and the addresses of its nodes.</summary>
+    /// <summary>Renders a text table of each site's state and its nodes' addresses.</summary>
     public string Describe() =>
         TableText.Render(["SITE", "STATE", "CONTEXT", "GRPC", "HTTP AND CONSOLE", "ETCD"], Sites.SelectMany(Rows)).TrimEnd('\n');
 
@@ -37,7 +37,7 @@ internal sealed class DevSites(StartedNodes nodes, DevNetwork network)
                 case DevAction.Delay:
                     uplink.Delay = request.Delay;
                     break;
-                // A site is cut off before it is killed, so that it cannot deliver its last writes while it stops.
+                // Kill also cuts the site's network link first, so that the site cannot replicate its last writes while it stops.
                 case DevAction.Cut or DevAction.Kill:
                     await uplink.CutAsync();
                     break;

@@ -12,7 +12,7 @@ internal sealed record DevTopology(int Nodes, IReadOnlyList<string> Names)
 
     public int Sites => Names.Count;
 
-    /// <summary>A single-node site has no peers.</summary>
+    /// <summary>Whether the first site has more than one node. The other sites always have exactly one.</summary>
     public bool HasPeers => Nodes > 1;
 
     /// <summary>The zero-based site index and the node ID of every node.</summary>
@@ -22,8 +22,9 @@ internal sealed record DevTopology(int Nodes, IReadOnlyList<string> Names)
             .. Enumerable.Range(1, Sites - 1).Select(static site => (site, 1)),
         ];
 
-    /// <param name="sites">A number, or names separated by commas.</param>
-    /// <exception cref="CommandException">One of the values is not allowed.</exception>
+    /// <summary>Parses the values of --nodes and --sites.</summary>
+    /// <param name="sites">The number of sites, or their names separated by commas.</param>
+    /// <exception cref="CommandException">Either value is invalid.</exception>
     public static DevTopology Parse(int nodes, string sites)
     {
         if (nodes is not (1 or 3 or 5))

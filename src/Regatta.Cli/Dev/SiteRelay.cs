@@ -14,7 +14,7 @@ internal sealed class SiteRelay(Uplink from, Uplink to, int port, TimeProvider c
     private const int ChunkBytes = 16 << 10;
     private const int MaxChunks = 1024;
 
-    /// <summary>Ends when either side closes the connection or either uplink is cut.</summary>
+    /// <summary>Proxies one connection until either end closes it, or either site's simulated network link is cut.</summary>
     public async Task CarryAsync(Stream caller, CancellationToken stop)
     {
         using CancellationTokenSource open = CancellationTokenSource.CreateLinkedTokenSource(stop, from.Cut, to.Cut);

@@ -18,8 +18,9 @@ internal sealed class ApplyTransaction(FolderState seen, IReadOnlyList<Change> c
     };
 
     /// <summary>
-    /// Builds a read-only transaction that tests whether <see cref="Request"/> exceeds the size limits. This probe carries the same keys
-    /// and values through the same nodes, and is slightly smaller. If the probe is too large, so is the real write.
+    /// Builds a read-only transaction that tests whether <see cref="Request"/> exceeds the size limits. The probe contains the same keys
+    /// and values and passes through the same nodes. It is slightly smaller, so if a node rejects it as too large, the real write would
+    /// fail too.
     /// </summary>
     public TxnRequest SizeProbe() => new()
     {
@@ -33,8 +34,8 @@ internal sealed class ApplyTransaction(FolderState seen, IReadOnlyList<Change> c
         [.. seen.Pairs.Keys.Union(now.Pairs.Keys).Where(key => seen.ModRevision(key) != now.ModRevision(key)).Order(Change.KeyOrder)];
 
     /// <summary>
-    /// Builds the compares that prove a folder unchanged. If no key has a newer mod revision, none was created or updated. If the key count
-    /// is also the same, none was deleted.
+    /// Builds compares that succeed only if the folder has not changed since it was read. A mod revision compare detects created and
+    /// updated keys, and a key count compare detects deleted keys.
     /// </summary>
     private static Compare[] IsUnchanged(FolderState state)
     {

@@ -7,7 +7,9 @@ namespace Regatta.Cli.Files;
 /// <summary>Checks that a JSON or YAML file parses. The web console's syntax.js accepts and rejects the same files.</summary>
 internal static partial class FileSyntax
 {
-    /// <returns>The file, the line and what is wrong; null if the file parses or has another extension.</returns>
+    /// <summary>
+    /// Returns the file's syntax error, with its path and line. Returns null if the file is valid, or is not a JSON or YAML file.
+    /// </summary>
     public static string? Problem(string path, ByteString content)
     {
         try

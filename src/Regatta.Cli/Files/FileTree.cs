@@ -13,8 +13,8 @@ internal sealed class FileTree
     private const long MaxBytes = 1 << 30;
 
     /// <summary>
-    /// The bytes that each directory entry counts toward the size limit, even if it is empty. This bounds the number of entries, which
-    /// symbolic links to directories could otherwise multiply.
+    /// The overhead that each file or directory adds to the total size, even if it is empty. This makes the size limit also bound the
+    /// number of entries, since symbolic links can cause one directory to be read many times.
     /// </summary>
     private const int EntryBytes = 1 << 10;
 
@@ -29,7 +29,7 @@ internal sealed class FileTree
     /// <summary>The relative paths that links point to.</summary>
     private readonly HashSet<string> _targets = [];
 
-    /// <summary>The directories that are being read. A link to one of them is a loop.</summary>
+    /// <summary>The directory being read and its ancestors. Used to detect symbolic link loops.</summary>
     private readonly HashSet<string> _open = [];
     private long _bytes;
 
@@ -37,11 +37,11 @@ internal sealed class FileTree
 
     public Dictionary<ByteString, ByteString> Values { get; } = [];
 
-    /// <summary>The relative paths of the entries that were skipped.</summary>
+    /// <summary>The relative paths of the files and directories that the ignore rules excluded.</summary>
     public List<string> Ignored { get; } = [];
 
     /// <summary>Reads all files under a directory. A missing directory is treated as empty.</summary>
-    /// <exception cref="CommandException">An entry cannot be a key.</exception>
+    /// <exception cref="CommandException">A file cannot be stored as a key, for example because its name is not valid UTF-8.</exception>
     public static FileTree Read(string root, CancellationToken token)
     {
         FileTree tree = new(root);
@@ -53,7 +53,9 @@ internal sealed class FileTree
     /// <summary>Escapes a path for printing, because file names can contain terminal escape sequences.</summary>
     public static string Printable(string path) => EscapedText.Of(Encoding.UTF8.GetBytes(path));
 
-    /// <summary>Whether the key has no file in this tree, and the ignore rules match the path that its file would have.</summary>
+    /// <summary>
+    /// Whether the ignore rules match the path that the key would be written to. False for keys that were read from this tree.
+    /// </summary>
     public bool Ignores(ByteString key) =>
         !Values.ContainsKey(key) && KeyPaths.Layout([key]).TryGetValue(key, out string? path) && _rules.Ignores(path, isDirectory: false);
 
@@ -124,8 +126,8 @@ internal sealed class FileTree
     }
 
     /// <summary>
-    /// Resolves a symbolic link, and rejects targets that are ignored or outside the tree. Otherwise a link in a pull request could make CI
-    /// upload any file.
+    /// Resolves a symbolic link, and rejects targets that are ignored or outside the tree. Otherwise, a malicious pull request could add a
+    /// link that makes a CI job upload any file on its machine.
     /// </summary>
     /// <returns>The relative path of the final target.</returns>
     private string Follow(FileSystemInfo link, string path)

@@ -23,20 +23,18 @@ internal sealed record FolderState(KeyFolder Folder, ulong Revision, Dictionary<
     }
 
     /// <summary>
-    /// Reconstructs the folder's state at an earlier revision from the changelog. Requires read access to the whole table.
+    /// Reconstructs the folder's state at an earlier revision from the changelog. Skips keys that are leased now or were leased then,
+    /// leaving them in their current state. Requires read access to the whole table.
     /// </summary>
-    /// <returns>
-    /// The state, and the number of skipped keys in the whole table. Keys that have or had a lease are skipped, and keep their current
-    /// state.
-    /// </returns>
+    /// <returns>The earlier state, and the number of skipped keys in the whole table, not just in the folder.</returns>
     public static async Task<(FolderState State, ulong Skipped)> ReadPastAsync(
         RegattaClient client, KeyFolder folder, ulong revision, CancellationToken token)
     {
         FolderState state = await ReadAsync(client, folder, Consistency.Site, token);
         List<CompareResponse> pages =
             await client.History.CompareAsync(new PastState { Table = folder.Table, Revision = revision }, token).ToListAsync(token);
-        // The table might have changed between the read and the comparison above. If so, first advance the state to the revision that the
-        // comparison used.
+        // CompareAsync may have seen a newer revision than ReadAsync. Its differences are relative to that revision, so bring the state up
+        // to it before applying them.
         if (pages[0].Header.Revision > state.Revision)
             await state.ReplayAsync(client, pages[0].Header.Revision, token);
         foreach (Difference difference in pages.SelectMany(static page => page.Differences))
@@ -44,7 +42,9 @@ internal sealed record FolderState(KeyFolder Folder, ulong Revision, Dictionary<
         return (state with { Revision = revision }, pages[0].Skipped);
     }
 
-    /// <summary>Leaves out keys with a lease: they belong to running programs, not to the configuration.</summary>
+    /// <summary>
+    /// Returns the values of the keys that have no lease. Leased keys belong to running programs, not to the configuration.
+    /// </summary>
     public Dictionary<ByteString, ByteString> UnleasedValues() =>
         Pairs.Where(static pair => pair.Value.Lease == 0).ToDictionary(static pair => pair.Key, static pair => pair.Value.Value);
 

@@ -16,12 +16,14 @@ internal sealed class IgnoreRules(string root)
     /// <summary>Caches the rules by folder path, which is empty or ends with a slash. The value is null for an ignored folder.</summary>
     private readonly Dictionary<string, Rule[]?> _rules = [];
 
-    /// <param name="path">Relative to the root, with slashes. It need not exist.</param>
+    /// <summary>Whether the file or directory is ignored.</summary>
+    /// <param name="path">The slash-separated path, relative to the root. It need not exist.</param>
     /// <exception cref="CommandException">An ignore file is malformed.</exception>
     public bool Ignores(string path, bool isDirectory)
     {
         int name = path.LastIndexOf('/') + 1;
-        // .git is ignored whatever the rules say: in CI it holds credentials, and a pull request can change the rules.
+        // Always ignore .git. In a CI checkout it holds credentials, which a pull request could otherwise expose by changing the ignore
+        // rules.
         return KeyPaths.IsGit(path[name..]) || path[name..].Equals(FileName, StringComparison.OrdinalIgnoreCase)
             || RulesIn(path[..name]) is not { } rules
             || Array.FindLast(rules, rule => rule.Pattern.Matches(path[rule.Folder.Length..], isDirectory)) is { Includes: false };

@@ -13,7 +13,7 @@ internal static class KeyDocument
 {
     public const string Explanation = "each entry of the file becomes a key; to store the file as one value, apply its directory";
 
-    /// <exception cref="CommandException">The file cannot be read, or is not such a document.</exception>
+    /// <exception cref="CommandException">The file cannot be read, or is not a valid YAML or JSON map of keys to values.</exception>
     public static Dictionary<ByteString, ByteString> Read(string path)
     {
         Dictionary<ByteString, ByteString> values = [];

@@ -88,7 +88,9 @@ internal static partial class KeyPaths
     /// </summary>
     public static bool IsSafeOnWindows(string path) => !path.Split('/').Any(SpecialOnWindows().IsMatch);
 
-    /// <summary>The path of a key that is not also a folder.</summary>
+    /// <summary>
+    /// Converts a key to a relative file path. Does not append <c>/%value</c>, which a key needs if other keys are nested under it.
+    /// </summary>
     public static string PathOf(ReadOnlySpan<byte> key)
     {
         List<string> names = [];

@@ -25,7 +25,7 @@ internal sealed partial class PathPattern
 
     public bool Matches(string path, bool isDirectory) => (isDirectory || !_needsDirectory) && _paths.IsMatch(path);
 
-    /// <summary>Whether the pattern matches a file, or a directory that contains the file.</summary>
+    /// <summary>Returns true if the pattern matches the given file or any of its parent directories.</summary>
     public bool Covers(string file) =>
         Matches(file, isDirectory: false) || KeyPaths.Folders(file).Any(folder => Matches(folder, isDirectory: true));
 

@@ -1,8 +1,8 @@
 namespace Regatta.Cli.Files;
 
 /// <summary>
-/// Implements realpath(3). .NET resolves links only in a path's last component, and removes <c>..</c> without resolving the links before
-/// it.
+/// Resolves all symbolic links in a path, like realpath(3). .NET's own methods are not enough: they resolve a link only in the last path
+/// component, and they remove <c>..</c> without first resolving the links before it.
 /// </summary>
 internal static class RealPath
 {

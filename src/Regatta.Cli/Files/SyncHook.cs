@@ -5,7 +5,7 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Files;
 
-/// <summary>The shell command of <c>regatta sync --exec</c>.</summary>
+/// <summary>Runs the shell command that the user passed to <c>regatta sync --exec</c>.</summary>
 internal sealed class SyncHook(string command, TimeSpan timeout, TimeProvider clock)
 {
     /// <exception cref="CommandException">The command failed or timed out.</exception>
@@ -34,7 +34,7 @@ internal sealed class SyncHook(string command, TimeSpan timeout, TimeProvider cl
 
     private Process Start(string directory, ulong revision)
     {
-        // Scripts may parse our standard output, so the command writes to standard error.
+        // Redirect the shell command's output to standard error, because scripts may parse the standard output of `regatta sync`.
         ProcessStartInfo start = new("/bin/sh", ["-c", "exec >&2; " + command]);
         start.Environment["REGATTA_SYNC_DIR"] = directory;
         start.Environment["REGATTA_SYNC_REVISION"] = revision.ToString(CultureInfo.InvariantCulture);

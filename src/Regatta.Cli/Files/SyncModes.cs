@@ -2,8 +2,10 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Files;
 
-/// <summary>The permissions of synced files. The defaults are those of a ConfigMap volume.</summary>
-/// <param name="options">The values of <c>--mode</c>: <c>[PATTERN=]MODE</c>.</param>
+/// <summary>
+/// Chooses the Unix permissions of the files that <c>regatta sync</c> writes. The default is 644, as in a Kubernetes ConfigMap volume.
+/// </summary>
+/// <param name="options">The <c>--mode</c> arguments, each in the form <c>[PATTERN=]MODE</c>.</param>
 internal sealed class SyncModes(IEnumerable<string> options)
 {
     public const UnixFileMode OfDirectories = Default | UnixFileMode.UserExecute | UnixFileMode.GroupExecute | UnixFileMode.OtherExecute;
@@ -15,7 +17,7 @@ internal sealed class SyncModes(IEnumerable<string> options)
 
     public UnixFileMode Of(string path) => Array.FindLast(_rules, rule => rule.Pattern?.Covers(path) ?? true)?.Mode ?? Default;
 
-    /// <summary>The options whose patterns match none of these files.</summary>
+    /// <summary>Returns the <c>--mode</c> arguments whose pattern matches none of the given paths.</summary>
     public IEnumerable<string> Unmatched(IReadOnlyCollection<string> paths) =>
         _rules.Where(rule => rule.Pattern is { } pattern && !paths.Any(pattern.Covers)).Select(static rule => rule.Option);
 

@@ -7,11 +7,11 @@ using Regatta.Storage.Files;
 namespace Regatta.Cli.Files;
 
 /// <summary>
-/// The state that <c>regatta sync</c> needs after a restart. Each version of the synced files has its own copy, so that the state and the
-/// files change together atomically.
+/// The state that <c>regatta sync</c> saves in order to resume after a restart. A separate state file is saved for each version of the
+/// synced files, so that switching versions changes the files and the state atomically.
 /// </summary>
 /// <param name="Session">The session token, which keeps a lagging site from serving an older revision.</param>
-/// <param name="ExecPending">True if the --exec command has not yet succeeded for these files.</param>
+/// <param name="ExecPending">True if the --exec command has not yet succeeded for this version of the files.</param>
 internal sealed record SyncState(string Table, string Prefix, ulong Revision, string Session, bool ExecPending)
 {
     /// <exception cref="CommandException">The file is damaged.</exception>

@@ -23,8 +23,8 @@ internal sealed class SyncedDirectory : IDisposable
     public const string DataName = "..data";
 
     /// <summary>
-    /// The directory for the lock file and for one <see cref="SyncState"/> file per snapshot. The snapshots themselves contain only the
-    /// keys' files.
+    /// The name of the subdirectory that holds the lock file and each snapshot's <see cref="SyncState"/> file. These are stored separately
+    /// so that a snapshot contains only the synced files.
     /// </summary>
     private const string StateName = "..regatta";
 
@@ -40,7 +40,10 @@ internal sealed class SyncedDirectory : IDisposable
     private readonly TimeProvider _clock;
     private readonly SafeFileHandle _lock;
 
-    /// <exception cref="CommandException">The directory has other content, or another process owns it.</exception>
+    /// <summary>Creates the directory if necessary, and locks it for this process.</summary>
+    /// <exception cref="CommandException">
+    /// The directory has never been synced and already contains files, or another process has locked it.
+    /// </exception>
     public SyncedDirectory(string root, SyncModes modes, TimeProvider clock)
     {
         (Root, Modes, _clock) = (Path.GetFullPath(root), modes, clock);
@@ -68,7 +71,7 @@ internal sealed class SyncedDirectory : IDisposable
 
     private string States => Path.Join(Root, StateName);
 
-    /// <summary>The name of the snapshot in use; null before the first switch.</summary>
+    /// <summary>The name of the snapshot directory that the <c>..data</c> link points to, or null if nothing has been synced yet.</summary>
     private string? Current => new FileInfo(Path.Join(Root, DataName)).LinkTarget;
 
     public static bool IsAt(string root) => Directory.Exists(Path.Join(root, StateName));
@@ -111,7 +114,8 @@ internal sealed class SyncedDirectory : IDisposable
     {
         string? current = Current;
         string[] names = NamesIn(Root);
-        // Make the ..data link durable before deleting the old snapshot. A killed process may have switched it without an fsync.
+        // Fsync the ..data link before deleting the old snapshot. An earlier process may have been killed after it updated the link but
+        // before it called fsync.
         if (names.Any(IsUnused))
             DurableFile.SyncDirectory(Root);
         foreach (string link in names.Where(name => name == NewLinkName || (IsOurLink(name) && !HasFile(name))))
@@ -150,7 +154,10 @@ internal sealed class SyncedDirectory : IDisposable
             && value.Span.SequenceEqual(File.ReadAllBytes(file)));
     }
 
-    /// <returns>The name of the new snapshot.</returns>
+    /// <summary>
+    /// Writes the files to a new snapshot directory, fsyncs them and saves the sync state. Does not make the snapshot current.
+    /// </summary>
+    /// <returns>The name of the new snapshot directory.</returns>
     private string Stage(Dictionary<string, ByteString> files, SyncState state, CancellationToken token)
     {
         string name = string.Create(
@@ -187,8 +194,8 @@ internal sealed class SyncedDirectory : IDisposable
 
     private void SwitchTo(string snapshot, string[] newNames)
     {
-        // Create the links for new files before switching ..data, so that a crash cannot leave the new revision without them. Until the
-        // switch they dangle, and behave like missing files.
+        // Create the symlinks for new files first, and only then point ..data at the new snapshot. In the opposite order, a crash could
+        // leave some links missing. Until ..data is updated, the new links dangle and look like missing files.
         foreach (string name in newNames)
             File.CreateSymbolicLink(Path.Join(Root, name), TargetOf(name));
         DurableFile.SyncDirectory(Root);

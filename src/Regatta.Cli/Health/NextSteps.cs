@@ -5,14 +5,16 @@ using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 namespace Regatta.Cli.Health;
 
 /// <summary>
-/// Suggests what to do about a problem that <c>regatta status</c> found. The suggested commands are ready to paste and change nothing.
+/// Suggests what to do about a problem that <c>regatta status</c> found. The suggested commands are read-only, and can be pasted into a
+/// shell as they are.
 /// </summary>
 internal sealed class NextSteps(ConnectionHints connection)
 {
     private const string CheckAgain = "status --wait 1m";
 
-    /// <param name="isHere">True if the finding is about the site that the command is connected to.</param>
-    /// <param name="leaderSite">The leader site's report, or null if the leader site is unknown.</param>
+    /// <summary>Returns advice for a health check finding, and a command for the user to run next.</summary>
+    /// <param name="isHere">True if the finding is about the site that the CLI is connected to.</param>
+    /// <param name="leaderSite">The leader site's health report, or null if the leader site is unknown.</param>
     public (string Advice, string Command) For(HealthFinding finding, SiteReport site, bool isHere, SiteReport? leaderSite)
     {
         if (finding is { Kind: Kind.Diverged, Table: "" })

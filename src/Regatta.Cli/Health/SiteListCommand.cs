@@ -7,7 +7,8 @@ using Regatta.Cli.Running;
 namespace Regatta.Cli.Health;
 
 /// <summary>
-/// <c>regatta site list</c>: prints a longer version of the site table in <c>regatta status</c>, without the overall verdict.
+/// <c>regatta site list</c>: lists the sites and their health. It shows more sites than <c>regatta status</c> does, but gives no overall
+/// verdict.
 /// </summary>
 internal static class SiteListCommand
 {

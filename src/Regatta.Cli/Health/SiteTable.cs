@@ -2,7 +2,10 @@ using Regatta.Cli.Output;
 
 namespace Regatta.Cli.Health;
 
-/// <summary>Prints sites as a tree. Sites beyond the limit are summarized as a count per state.</summary>
+/// <summary>
+/// Prints one row per site, indented below the relay that it replicates from. If there are too many sites to list, a final line counts the
+/// remaining ones by health state.
+/// </summary>
 internal sealed class SiteTable(SiteTree tree, DateTimeOffset now)
 {
     private const string Unknown = "?";

@@ -3,14 +3,14 @@ using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
 namespace Regatta.Cli.Health;
 
-/// <summary>A site's line in the tree.</summary>
+/// <summary>One row of the printed replication tree: a site and its position in the tree.</summary>
 /// <param name="Depth">The number of relay sites between this site and the leader site.</param>
 /// <param name="Below">The number of sites that replicate through this site, directly or indirectly.</param>
 internal sealed record SiteLine(SiteView Site, int Depth, int Below);
 
 /// <summary>
-/// Arranges sites in a tree, each below the relay that it replicates from. Reports from different times can form a cycle, in which case one
-/// link is dropped.
+/// Arranges sites in a tree, each below the relay that it replicates from. Sites report their relays at different times, so they can appear
+/// to replicate in a cycle. In that case, one edge of the cycle is ignored.
 /// </summary>
 internal sealed class SiteTree
 {

@@ -39,7 +39,9 @@ internal sealed class StatusCommand(Invocation run, NextSteps steps, bool showsA
 
     private static bool IsUnanswered(RegattaException e) => e.Kind is FailureKind.Unreachable or FailureKind.TimedOut;
 
-    /// <summary>Whether any finding might clear up by waiting. A missing permission will not.</summary>
+    /// <summary>
+    /// Returns true if the health check found a problem that might go away if we wait. That is any problem except a missing permission.
+    /// </summary>
     private static bool CanImprove(HealthResponse health) =>
         health.Sites.SelectMany(static site => site.Findings).Any(static one => one.Kind != HealthFinding.Types.Kind.NotPermitted);
 
@@ -69,7 +71,7 @@ internal sealed class StatusCommand(Invocation run, NextSteps steps, bool showsA
             }
             catch (RegattaException e) when (IsUnanswered(e) && clock.GetElapsedTime(began) < patience)
             {
-                // The nodes may still be starting.
+                // No node answered. Try again, because the nodes may still be starting.
             }
 
             await Task.Delay(PollInterval, clock, token);

@@ -15,7 +15,7 @@ internal static class StatusRecords
 
     private static readonly string[] FindingColumns = ["site", "kind", "message", "advice", "command"];
 
-    /// <summary>The verdict, then one line per finding.</summary>
+    /// <summary>Prints the overall result of the health check, followed by one line per finding.</summary>
     public static void WriteLines(StatusView view, OutputSink output)
     {
         output.WriteLine(StateWords.Of(view.Health.Verdict));

@@ -72,7 +72,9 @@ internal sealed class StatusView
 
     public HealthResponse Health { get; }
 
-    /// <summary>All sites: first the one that answered, then the leader site, then the others from least to most healthy.</summary>
+    /// <summary>
+    /// All sites in display order: the site that the CLI is connected to, then the leader site, then the others from least to most healthy.
+    /// </summary>
     public IReadOnlyList<SiteView> Sites { get; }
 
     public SiteTree Tree { get; }

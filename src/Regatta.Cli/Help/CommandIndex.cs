@@ -121,8 +121,8 @@ internal static class CommandIndex
     public static Entry Of(Command command) => Groups.SelectMany(static group => group.Entries).FirstOrDefault(
         entry => entry.Path == PathOf(command)) ?? throw new KeyNotFoundException($"{nameof(CommandIndex)} lacks {command.FullName()}");
 
-    /// <summary>One command in the index.</summary>
-    /// <param name="Arguments">What follows the command in each example.</param>
+    /// <summary>The help entry for one command: its name, summary and usage examples.</summary>
+    /// <param name="Arguments">One string per example, containing the arguments that follow the command's name.</param>
     internal sealed record Entry(string Path, string Summary, params string[] Arguments)
     {
         public IEnumerable<string> Examples => Arguments.Select(rest => $"regatta {Path} {rest}".TrimEnd());

@@ -58,8 +58,8 @@ internal sealed class EtcdConnection(ClientOptions options, AuthenticateRequest?
         }
     }
 
-    /// <summary>Opens a watch stream, reusing the etcd member and the auth token of the last call.</summary>
-    /// <returns>The stream, and a function that translates its errors.</returns>
+    /// <summary>Opens a watch stream, using the same etcd member and auth token as the most recent call.</summary>
+    /// <returns>The stream, and a function that converts the stream's gRPC errors to <c>EtcdException</c>.</returns>
     public (AsyncDuplexStreamingCall<WatchRequest, WatchResponse> Stream, Func<RpcException, EtcdException> Failure) Watch(
         CancellationToken token)
     {
@@ -74,13 +74,18 @@ internal sealed class EtcdConnection(ClientOptions options, AuthenticateRequest?
 
     private CallOptions Options(CancellationToken token)
     {
-        // The hasleader header makes a partitioned etcd member end a watch instead of leaving it silent.
+        // The hasleader header tells an etcd member to fail the watch if it has no leader. Otherwise, a watch on a partitioned member would
+        // stay open but deliver no events.
         Metadata headers = new() { { "hasleader", "true" } };
         if (_token is { } known)
             headers.Add("token", known);
         return new CallOptions(headers, cancellationToken: token);
     }
 
+    /// <summary>
+    /// Converts a gRPC error to an <c>EtcdException</c>. To prepare for a retry, it also discards an expired auth token, and fails over if
+    /// the member is down.
+    /// </summary>
     /// <exception cref="OperationCanceledException">The caller has cancelled the call.</exception>
     private EtcdException Failure(RpcException e, ChannelRoute member, CancellationToken token)
     {

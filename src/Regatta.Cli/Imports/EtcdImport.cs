@@ -15,8 +15,8 @@ namespace Regatta.Cli.Imports;
 internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string table, CommandContext context)
 {
     /// <summary>
-    /// The number of keys to compare with etcd before resuming an import. The cluster ID is not enough, because different clusters can have
-    /// the same one.
+    /// The number of keys to compare before resuming an import, to check that the table was copied from this etcd cluster. Comparing
+    /// cluster IDs is not enough, because different clusters can have the same ID.
     /// </summary>
     private const int SampleKeys = 1000;
 
@@ -51,10 +51,12 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
     /// <summary>
     /// Copies etcd's keys to the table, or resumes an earlier import. Then applies etcd's newer changes and verifies the table.
     /// </summary>
-    /// <param name="history">The number of past revisions to include in a new copy, as far as etcd still has them.</param>
+    /// <param name="history">The number of past revisions to include in a new copy. Revisions that etcd has compacted are left out.</param>
     /// <param name="restarts">Whether to discard an unfinished import and start over.</param>
-    /// <param name="follows">Whether to keep applying etcd's changes until cancelled, or until another command finishes the import.</param>
-    /// <returns>The verified revision and its number of keys. Null if another command has finished the import.</returns>
+    /// <param name="follows">Whether to keep applying etcd's changes until cancelled, or until another process finishes the import.</param>
+    /// <returns>
+    /// The verified revision and the number of keys at that revision, or null if another process has finished the import.
+    /// </returns>
     public async Task<(long Revision, long Keys)?> RunAsync(long history, bool restarts, bool follows, CancellationToken token)
     {
         ImportStatus found = await RepeatAsync(() => StatusAsync(token), token);
@@ -65,8 +67,8 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
                 "to import again, run `regatta table delete` first");
         }
 
-        // An import is identified by its table's incarnation number, and 0 means no import. `obsolete` is an unfinished import that must be
-        // replaced. `own` is the import that we know came from this etcd cluster.
+        // Both variables hold an import's ID (the target table's incarnation number), or 0 for none. `obsolete` is an unfinished import to
+        // discard. `own` is the import that this run has started, or has checked against this etcd cluster.
         (long obsolete, long own) = (restarts ? found.Incarnation : 0, 0);
         for (int copies = 1; ; copies++)
         {
@@ -74,8 +76,8 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
             {
                 return await RepeatAsync(AttemptAsync, token);
             }
-            // Start over with a new copy, unless the table holds an unverified import from an earlier command. That import may come from
-            // another etcd, so only the operator can decide to discard it.
+            // We cannot get the next revisions from etcd, so start over with a full copy. Do not do so if an earlier run left an import
+            // that we have not verified. It may come from a different etcd cluster, so only the operator may discard it.
             catch (HistoryLostException e) when (copies < MostCopies && (own != 0 || obsolete != 0 || found.Source.Length == 0))
             {
                 Report($"{e.Message}; copying its newest revision");
@@ -99,7 +101,9 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
         }
     }
 
-    /// <summary>Catches up, verifies the table, and lets clients write to it. It can be repeated.</summary>
+    /// <summary>
+    /// Finishes the import: applies etcd's remaining changes, verifies the table, and opens it for client writes. Safe to call again.
+    /// </summary>
     /// <returns>The last imported revision.</returns>
     public Task<long> FinishAsync(CancellationToken token) => RepeatAsync(
         async () =>
@@ -112,8 +116,11 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
         },
         token);
 
-    /// <summary>Compares an unfinished import with etcd. For a finished import, checks that etcd has accepted no write since.</summary>
-    /// <returns>The revision that was checked, and the number of keys compared, which is null for a finished import.</returns>
+    /// <summary>
+    /// Verifies the import. If it is still in progress, compares the table with etcd. If it has finished, checks that no client has written
+    /// to etcd since then.
+    /// </summary>
+    /// <returns>The revision that was checked, and the number of keys compared. The number is null for a finished import.</returns>
     public Task<(long Revision, long? Keys)> VerifyAsync(CancellationToken token) => RepeatAsync<(long, long?)>(
         async () =>
         {
@@ -176,7 +183,8 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
     }
 
     /// <summary>
-    /// Adds each key's lease TTL. TTLs are fetched again for every page or batch, because etcd clients can reuse a lease ID.
+    /// Converts etcd's keys for import, and looks up the TTL of each key's lease. TTLs are not cached between calls, because etcd clients
+    /// can reuse a lease ID.
     /// </summary>
     private async Task<IEnumerable<ImportedKey>> WithLeasesAsync(IReadOnlyList<KeyValue> keys, CancellationToken token)
     {
@@ -225,7 +233,8 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
                 }
 
                 _retries = MostFailures;
-                // Another command is importing too, or has finished the import. Start again from the table's current status.
+                // If another process has advanced or finished the same import, stop this watch and continue from the table's current
+                // status.
                 if (status.Revision != last || status.FinishedRevision > 0)
                     break;
             }
@@ -236,8 +245,8 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
 
     private async Task<ImportStatus> SwitchAsync(ImportStatus status, CancellationToken token)
     {
-        // etcd's clients should have been stopped by now, so the import ends at etcd's current revision. If a lease expires in etcd after
-        // that revision, it still exists in the table.
+        // The operator should have stopped etcd's clients by now, so etcd's current revision is the last one to import. If a lease expires
+        // in etcd after that revision, the deletion of its keys is not imported.
         long last = await etcd.RevisionAsync(token);
         await ThrowIfOtherAsync(status, token);
         status = await CatchUpAsync(status, last, token);

@@ -8,15 +8,18 @@ using Regatta.Protocol.Etcd;
 namespace Regatta.Cli.Imports;
 
 /// <summary>
-/// Reads the keys, changes and leases of one etcd cluster. It never writes there. Throws <see cref="EtcdException"/>, and
-/// <see cref="HistoryLostException"/> for a revision that etcd has compacted. For one caller at a time.
+/// Reads the keys, changes and leases of one etcd cluster, and never writes to it. Methods throw <see cref="HistoryLostException"/> if etcd
+/// has compacted a required revision, and <see cref="EtcdException"/> if a call fails. Not thread-safe.
 /// </summary>
 internal sealed class EtcdReader(EtcdConnection etcd)
 {
     private const int PageBytes = 4 << 20;
     private const int FirstPageKeys = 100;
 
-    /// <summary>Pages are large, because etcd counts all remaining keys in the range on every request.</summary>
+    /// <summary>
+    /// The maximum number of keys per range request. It is high because each request is expensive: etcd counts all remaining keys in the
+    /// range every time.
+    /// </summary>
     private const int MostPageKeys = 10_000;
 
     /// <summary>Once a batch of changes reaches this size, it ends at the next revision boundary.</summary>
@@ -58,7 +61,7 @@ internal sealed class EtcdReader(EtcdConnection etcd)
         return wanted;
     }
 
-    /// <summary>All keys at a revision, in order and in pages.</summary>
+    /// <summary>Reads all of etcd's keys at the given revision, and yields them in key order, one page at a time.</summary>
     public async IAsyncEnumerable<IReadOnlyList<KeyValue>> KeysAsync(long revision, [EnumeratorCancellation] CancellationToken token)
     {
         RangeRequest request = new() { Key = Zero, RangeEnd = Zero, Revision = revision, Limit = FirstPageKeys };
@@ -118,8 +121,8 @@ internal sealed class EtcdReader(EtcdConnection etcd)
             bool isDone = response.Events.Any(change => change.Kv.ModRevision >= until);
             if (isDone && last < until)
                 throw new HistoryLostException($"etcd skipped revision {last + 1}");
-            // A watch response never splits a revision, so the batch can end here. If the next response has already arrived, add it to the
-            // batch too, which saves a commit.
+            // etcd never splits a revision across watch responses, so it is safe to end the batch here. If the next response has already
+            // arrived, keep filling the batch instead, so that the import needs fewer commits.
             if (batch.Count > 0 && (isDone || !hasNext))
             {
                 yield return batch;

@@ -10,7 +10,7 @@ using TableRange = Regatta.Protocol.V1.RangeRequest;
 
 namespace Regatta.Cli.Imports;
 
-/// <summary>Verifies an import by reading both stores. It changes nothing.</summary>
+/// <summary>Verifies an import by comparing the Regatta table with the etcd cluster. It writes to neither.</summary>
 internal sealed class ImportCheck(EtcdReader etcd, RegattaClient client, string table)
 {
     private const int ShownKeys = 5;
@@ -95,7 +95,8 @@ internal sealed class ImportCheck(EtcdReader etcd, RegattaClient client, string 
         while (await pages.MoveNextAsync());
     }
 
-    /// <param name="ours">The table's next key, or null if it has no more.</param>
+    /// <summary>Describes how the table's next key-value pair differs from etcd's, or returns null if they are equal.</summary>
+    /// <param name="ours">The table's next pair, or null if the table has no more keys.</param>
     private static string? Difference(TableKey? ours, TableKey theirs) => ours?.Key.Span.SequenceCompareTo(theirs.Key.Span) switch
     {
         null or > 0 => $"only etcd has {Name(theirs.Key)}",

@@ -5,7 +5,10 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Input;
 
-/// <summary>Converts a key or value on the command line to bytes: as UTF-8, or with the escapes of <c>--escaped</c>.</summary>
+/// <summary>
+/// Converts a key or value from the command line to UTF-8 bytes. With <c>--escaped</c>, it also decodes escape sequences such as
+/// <c>\xNN</c>.
+/// </summary>
 internal static class BytesArgument
 {
     public static Flag MakeEscapedOption() =>

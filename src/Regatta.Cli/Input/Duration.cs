@@ -3,9 +3,10 @@ using Regatta.Cli.Running;
 
 namespace Regatta.Cli.Input;
 
-/// <summary>Parses a duration on the command line of a client command: a number followed by ms, s, m or h.</summary>
+/// <summary>Parses a duration argument: a number followed by ms, s, m or h.</summary>
 /// <remarks>
-/// Node options have their own parser. It is not used here because loading the node's code would slow the start of every command.
+/// The server has a separate duration parser for its options. Client commands do not reuse it, because loading the server's code would slow
+/// their startup.
 /// </remarks>
 internal static class Duration
 {

@@ -1,10 +1,11 @@
 namespace Regatta.Cli.Input;
 
-/// <summary>Hints for words that people type because they know kubectl, Consul or etcdctl.</summary>
+/// <summary>Suggests the Regatta equivalent when a user types a command or option from kubectl, Consul or etcdctl.</summary>
 internal static class Habits
 {
+    /// <summary>Returns a hint about what to type instead of an unrecognized word, or null if there is no hint for it.</summary>
     /// <param name="command">The full name of the command, such as "regatta kv".</param>
-    /// <param name="word">An argument or option that the command does not know.</param>
+    /// <param name="word">The argument or option that the command did not recognize.</param>
     public static string? Hint(string command, string word) => (command, word) switch
     {
         ("regatta", "get" or "ls" or "list") => "`regatta kv get KEY` reads a key, and `regatta kv ls` lists keys",

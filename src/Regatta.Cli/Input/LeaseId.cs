@@ -14,7 +14,7 @@ internal static class LeaseId
 
     public static string Text(long id) => id.ToString("x", CultureInfo.InvariantCulture);
 
-    /// <summary>The TTL of a lease in seconds, rounded up.</summary>
+    /// <summary>Parses a duration as a lease TTL, rounded up to whole seconds.</summary>
     /// <exception cref="CommandException">The text is not a duration.</exception>
     public static long Seconds(string duration, string option) => (long)Math.Ceiling(Duration.Parse(duration, option).TotalSeconds);
 }

@@ -14,8 +14,8 @@ internal static class PastArgument
             return new PastState { Revision = revision };
         if (Duration.TryParse(to, out TimeSpan ago))
             return new PastState { TimeMs = (clock.GetUtcNow() - ago).ToUnixTimeMilliseconds() };
-        // Round up to the end of the second. `kv history` prints whole seconds, and a time copied from its output must include the change
-        // listed there.
+        // Treat a time without a fraction as the end of that second. `kv history` prints only whole seconds, and a user who copies a
+        // change's time from there expects that change to be included.
         return DateTimeOffset.TryParse(to, CultureInfo.InvariantCulture, DateTimeStyles.AssumeLocal, out DateTimeOffset time)
             ? new PastState { TimeMs = time.ToUnixTimeMilliseconds() + (to.Contains('.', StringComparison.Ordinal) ? 0 : 999) }
             : throw CommandException.Usage($"--to must be a revision or a time, not {to}", "try 1234, 2026-12-24T18:00:00Z or 90m");

@@ -18,7 +18,9 @@ internal sealed class ValueOption<T> : Option<T>
         : this(name, valueName, description) => DefaultValueFactory = _ => defaultValue;
 }
 
-/// <summary>A node option. Only <c>--help-all</c> lists the advanced ones.</summary>
+/// <summary>
+/// A command-line flag that configures a node. Flags marked as advanced appear in <c>--help-all</c> but not in <c>--help</c>.
+/// </summary>
 internal sealed class NodeFlag(string name, string[] aliases) : Option<string?>(name, aliases)
 {
     public required bool IsAdvanced { get; init; }

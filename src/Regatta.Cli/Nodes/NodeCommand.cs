@@ -17,7 +17,10 @@ internal static class NodeCommand
     private const string Sources =
         "In order of precedence, settings come from flags, environment variables, the configuration file and defaults.";
 
-    /// <summary>Creates the command without its options. Building the options is slow, because it loads the node's assembly.</summary>
+    /// <summary>
+    /// Creates the command with only its name and description. This avoids the slow load of the server assembly, which is needed to build
+    /// the command's options.
+    /// </summary>
     public static Command Bare(string name) => new(name, name == Leader
         ? "Run a node of the leader site in the foreground until it receives Ctrl-C or SIGTERM. " + Sources
         : "Run a node of a follower site in the foreground until it receives Ctrl-C or SIGTERM. The node replicates from the leader site "

@@ -18,12 +18,13 @@ internal static class NodeRunner
     private static readonly TimeSpan ReadyInterval = TimeSpan.FromMilliseconds(200);
 
     /// <summary>
-    /// The longest that nodes started together normally take to connect to each other, even on a busy machine. Startup warnings are hidden
-    /// for at most this long.
+    /// The maximum time for which warnings are hidden while several nodes start together. It is normally enough for them to connect to each
+    /// other, even on a busy machine.
     /// </summary>
     private static readonly TimeSpan UsualStart = TimeSpan.FromSeconds(30);
 
-    // The number of readiness checks before "not ready" is printed. It is normal for tables to have no Raft leader at first.
+    // The number of failed readiness checks to tolerate before printing "not ready". The first few normally fail, because the tables have
+    // not elected their Raft leaders yet.
     private const int UsualIntervals = 15;
 
     /// <param name="options">The options of each node. Logging and telemetry for the whole process use the first node's options.</param>
@@ -68,7 +69,7 @@ internal static class NodeRunner
         }
     }
 
-    /// <summary>Prints the reason for each node that stopped unexpectedly.</summary>
+    /// <summary>Prints an error for each node that stopped unexpectedly, saying why it stopped.</summary>
     /// <returns>The exit code of the process.</returns>
     internal static int Report(IReadOnlyList<NodeOptions> options, IReadOnlyList<NodeExit> exits, TextWriter error)
     {
@@ -123,8 +124,8 @@ internal static class NodeRunner
     }
 }
 
-/// <summary>Callbacks through which <c>regatta dev</c> describes and controls the nodes that it runs.</summary>
-/// <param name="Introduce">Called once the nodes have started. Returns the lines to print instead of their addresses.</param>
-/// <param name="RunAsync">Runs until it is cancelled, which happens before the nodes are stopped.</param>
+/// <summary>Callbacks that let <c>regatta dev</c> print its own startup message and control the running nodes.</summary>
+/// <param name="Introduce">Called once the nodes have started. Returns the lines to print instead of the usual list of addresses.</param>
+/// <param name="RunAsync">Runs alongside the nodes. It is cancelled before they are stopped.</param>
 internal sealed record NodeSupervisor(
     Func<StartedNodes, IEnumerable<string>> Introduce, Func<StartedNodes, CancellationToken, Task> RunAsync);

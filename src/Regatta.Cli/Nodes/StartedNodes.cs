@@ -19,7 +19,7 @@ internal sealed class StartedNodes : IAsyncDisposable
     private StartedNodes(ImmutableArray<StartedNode> all, ILoggerFactory loggers, TimeProvider clock) =>
         (All, _loggers, _clock) = (all, loggers, clock);
 
-    /// <summary>All nodes, in the order in which their options were passed.</summary>
+    /// <summary>All nodes, in the same order as the options passed to <c>StartAsync</c>.</summary>
     public ImmutableArray<StartedNode> All { get; private set; }
 
     /// <summary>
@@ -36,17 +36,18 @@ internal sealed class StartedNodes : IAsyncDisposable
 
     private IEnumerable<StartedNode> Alive => All.Where(static node => !node.IsKilled);
 
-    /// <summary>Completes when all nodes are started. If one fails to start, stops the others.</summary>
-    /// <exception cref="NodeStartException">A node cannot start. If there are several nodes, the message names it.</exception>
+    /// <summary>Starts all nodes concurrently, and waits until they have started. If one fails to start, stops the others.</summary>
+    /// <exception cref="NodeStartException">A node cannot start. If there are several nodes, the message says which one.</exception>
     public static async Task<StartedNodes> StartAsync(
         IReadOnlyList<NodeOptions> options, ILoggerFactory loggers, TimeProvider clock, CancellationToken stop) =>
         new([.. await StartTogetherAsync(options, options.Count, loggers, clock, stop)], loggers, clock);
 
-    /// <summary>The node's name in messages.</summary>
+    /// <summary>Returns the name to use for a node in messages, such as "node 2", or "the node" if the process runs only one.</summary>
     public static string Name(NodeOptions options, int nodes) =>
         nodes == 1 ? "the node" : options.NodeName is { Length: > 0 } name ? $"node {name}" : $"node {options.RaftNodeId}";
 
-    /// <returns>The reason why each node stopped, in the order in which their options were passed.</returns>
+    /// <summary>Stops all nodes concurrently.</summary>
+    /// <returns>The reason why each node stopped, in the same order as <c>All</c>.</returns>
     public async Task<NodeExit[]> StopAsync()
     {
         await Task.WhenAll(All.Select(node => node.Node.StopAsync(CancellationToken.None)));
@@ -55,7 +56,7 @@ internal sealed class StartedNodes : IAsyncDisposable
 
     public async ValueTask DisposeAsync() => await StopAsync();
 
-    /// <summary>Stops the chosen nodes and aborts their calls. The others keep running.</summary>
+    /// <summary>Stops the selected nodes immediately, aborting their requests in progress. The other nodes keep running.</summary>
     public Task KillAsync(Func<NodeOptions, bool> isChosen)
     {
         All = [.. All.Select(node => isChosen(node.Options) ? node with { IsKilled = true } : node)];
@@ -81,7 +82,8 @@ internal sealed class StartedNodes : IAsyncDisposable
         while (!Alive.Any(node => node.Node.Stopped == ended));
     }
 
-    /// <param name="total">The number of nodes in the process.</param>
+    /// <summary>Starts the given nodes concurrently. If one fails to start, stops the others and throws.</summary>
+    /// <param name="total">The number of nodes in the process, including those that this call does not start.</param>
     private static async Task<StartedNode[]> StartTogetherAsync(
         IReadOnlyList<NodeOptions> options, int total, ILoggerFactory loggers, TimeProvider clock, CancellationToken stop)
     {

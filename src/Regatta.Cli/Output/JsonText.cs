@@ -14,7 +14,9 @@ namespace Regatta.Cli.Output;
 /// </remarks>
 internal static class JsonText
 {
-    /// <summary>Writes <c>"name":"text"</c> or <c>"name_b64":"..."</c>.</summary>
+    /// <summary>
+    /// Writes a JSON field: <c>"name":"text"</c> if the bytes are valid UTF-8, or else <c>"name_b64":"..."</c> with the bytes in base64.
+    /// </summary>
     public static void WriteField(IBufferWriter<byte> output, ReadOnlySpan<byte> name, ReadOnlySpan<byte> bytes)
     {
         bool isText = Utf8.IsValid(bytes);
@@ -27,8 +29,9 @@ internal static class JsonText
             WriteBase64(output, bytes);
     }
 
-    /// <param name="output">The output.</param>
-    /// <param name="text">Valid UTF-8.</param>
+    /// <summary>Writes text as a quoted and escaped JSON string.</summary>
+    /// <param name="output">The buffer to write to.</param>
+    /// <param name="text">The text, which must be valid UTF-8.</param>
     public static void WriteString(IBufferWriter<byte> output, ReadOnlySpan<byte> text)
     {
         output.Write("\""u8);

@@ -5,14 +5,16 @@ using Regatta.Protocol.Mvcc;
 namespace Regatta.Cli.Output;
 
 /// <summary>
-/// Writes a key and its value as a JSON object, for <c>-o json</c>, <c>-o jsonl</c> and <c>export</c>. <c>import</c> reads this format.
+/// Writes key-value pairs as JSON objects. The format is used by <c>-o json</c>, <c>-o jsonl</c>, <c>regatta export</c> and <c>regatta
+/// import</c>.
 /// </summary>
 internal static class KeyValueJson
 {
-    /// <param name="output">The output.</param>
-    /// <param name="pair">The pair.</param>
-    /// <param name="withValue">Whether the value was read; if not, the field is omitted.</param>
-    /// <param name="withRevisions">Include create_revision, mod_revision and version.</param>
+    /// <summary>Writes one key-value pair as a JSON object.</summary>
+    /// <param name="output">The buffer to write to.</param>
+    /// <param name="pair">The key-value pair to write.</param>
+    /// <param name="withValue">Whether to include the value. Pass false if only keys were read.</param>
+    /// <param name="withRevisions">Whether to include create_revision, mod_revision and version.</param>
     public static void Write(IBufferWriter<byte> output, KeyValue pair, bool withValue, bool withRevisions)
     {
         output.Write("{"u8);
@@ -31,7 +33,7 @@ internal static class KeyValueJson
         output.Write("}"u8);
     }
 
-    /// <summary>An array of pairs, revisions included.</summary>
+    /// <summary>Writes key-value pairs, including their revisions, as a JSON array.</summary>
     public static void WriteList(IBufferWriter<byte> output, IEnumerable<KeyValue> pairs, bool withValue)
     {
         bool first = true;

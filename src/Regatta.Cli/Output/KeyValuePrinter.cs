@@ -97,11 +97,11 @@ internal sealed class KeyValuePrinter(OutputSink output, OutputFormat format, Ke
         }
     }
 
-    /// <summary>The pair in the simple format: key, tab, value.</summary>
+    /// <summary>Prints a key and its value on one line, separated by a tab, for <c>-o simple</c>.</summary>
     public static void PrintLine(OutputSink output, KeyValue pair, bool keysOnly) =>
         output.WriteLine(keysOnly ? EscapedText.Of(pair.Key.Span) : $"{EscapedText.Of(pair.Key.Span)}\t{EscapedText.Of(pair.Value.Span)}");
 
-    /// <summary>The pairs in the table format.</summary>
+    /// <summary>Prints key-value pairs in aligned columns with headings, for <c>-o table</c>.</summary>
     public static void PrintTable(OutputSink output, IEnumerable<KeyValue> pairs, bool keysOnly = false) =>
         PrintRows(output, pairs.Select(pair => Row(pair, keysOnly)), keysOnly);
 

@@ -29,7 +29,7 @@ internal sealed class OutputSink(Stream stream) : IBufferWriter<byte>
             this.Write("\n"u8);
     }
 
-    /// <summary>Writes the buffer if it is large enough. Call it between records.</summary>
+    /// <summary>Flushes the buffer to the stream if it holds at least 64 KiB. Call this after writing each complete record.</summary>
     public ValueTask FlushIfFullAsync(CancellationToken token) =>
         _buffer.WrittenCount < BufferBytes ? ValueTask.CompletedTask : FlushAsync(token);
 

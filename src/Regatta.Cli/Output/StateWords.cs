@@ -4,7 +4,10 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Output;
 
-/// <summary>Converts the API's states to names for output. Names contain no spaces, so that awk can split the columns.</summary>
+/// <summary>
+/// Converts states, such as a table's health, to the words that the CLI prints. The words contain no spaces, so that awk can split the
+/// output into columns.
+/// </summary>
 internal static class StateWords
 {
     public const string Ok = "ok";

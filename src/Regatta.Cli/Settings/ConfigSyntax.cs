@@ -76,7 +76,8 @@ internal static partial class ConfigSyntax
             catch (FormatException e) when (e.InnerException is SyntaxErrorException { Start: var start } && start.Index > indented
                 && Quoted().Match(text, (int)start.Index) is { Success: true } value)
             {
-                // Indent the quoted value's continuation lines, and parse again. That changes neither the value nor the line numbers.
+                // YamlDotNet rejects a multi-line quoted value that is not indented enough. Indent its continuation lines and parse again.
+                // This changes neither the value nor the line numbers.
                 string lines = value.Value.Replace("\n", "\n" + new string(' ', (int)start.Column), StringComparison.Ordinal);
                 (text, indented) = (text.Remove(value.Index, value.Length).Insert(value.Index, lines), start.Index);
             }
@@ -99,11 +100,12 @@ internal static partial class ConfigSyntax
         }
         catch (InvalidOperationException e)
         {
-            // YamlDotNet reports some unclosed brackets this way, without a position.
+            // For some unclosed brackets, YamlDotNet throws InvalidOperationException, which does not include a position.
             throw new FormatException($"{path}, line {parser.Current?.End.Line ?? 1}: this is not YAML; check for a missing ] or }}", e);
         }
     }
 
+    /// <summary>Converts a YAML node and its children to a <c>ConfigNode</c>.</summary>
     /// <param name="start">The position to report in errors. For a value in a map, this is the position of its key.</param>
     private static ConfigNode OfYaml(string path, YamlNode node, Mark start)
     {
@@ -131,7 +133,10 @@ internal static partial class ConfigSyntax
     [GeneratedRegex(@"\G""(?:(?!\n---)[^""\\]|\\.)*""", RegexOptions.Singleline)]
     private static partial Regex Quoted();
 
-    /// <summary>Limits the nesting. YamlDotNet builds its tree by recursion, and a stack overflow cannot be caught.</summary>
+    /// <summary>
+    /// A parser that rejects very deeply nested YAML. YamlDotNet builds its tree recursively, so such input could overflow the stack and
+    /// crash the process.
+    /// </summary>
     private sealed class ShallowParser(Parser inner) : IParser
     {
         private const int MaxDepth = 500;

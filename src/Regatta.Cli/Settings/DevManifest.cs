@@ -20,7 +20,10 @@ internal sealed record DevManifest(int ControlPort, Guid RunId, Dictionary<strin
 
     private const string FileName = "dev.json";
 
-    /// <returns>Null if the user has no home directory.</returns>
+    /// <summary>
+    /// Returns the default data directory of <c>regatta dev</c>, or null if the environment specifies none and the user has no home
+    /// directory.
+    /// </summary>
     public static string? DefaultDirectory(IReadOnlyDictionary<string, string> environment)
     {
         if (environment.GetValueOrDefault(Variable) is { Length: > 0 } chosen)

@@ -5,8 +5,8 @@ using Regatta.Node.Options;
 namespace Regatta.Cli.Settings;
 
 /// <summary>
-/// Reads a node's options from environment variables: <c>api.address</c> from <c>REGATTA_API_ADDRESS</c>, and so on. Go Regatta's variable
-/// names work too. Unknown variables that start with REGATTA_ are errors.
+/// Reads a node's options from environment variables: <c>api.address</c> from <c>REGATTA_API_ADDRESS</c>, and so on. It also accepts the
+/// variable names of the Go implementation (jamf/regatta). Unknown variables that start with REGATTA_ are errors.
 /// </summary>
 internal static partial class EnvironmentSettings
 {

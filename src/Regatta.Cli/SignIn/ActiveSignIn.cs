@@ -26,8 +26,8 @@ internal sealed class ActiveSignIn : IAsyncDisposable
     private DateTimeOffset Now => _context.Clock.GetUtcNow();
 
     /// <summary>
-    /// Renews the token if that is due, then starts background renewal. If the issuer does not answer, the current token is used until it
-    /// expires.
+    /// Renews the ID token now if it is due for renewal, and then keeps renewing it in the background. If the OIDC issuer does not answer,
+    /// the current token is used until it expires.
     /// </summary>
     public static async Task<ActiveSignIn> StartAsync(SavedSignIn saved, CommandContext context, CancellationToken cancellationToken)
     {
@@ -93,12 +93,12 @@ internal sealed class ActiveSignIn : IAsyncDisposable
         // Check the file again, because another command may have renewed the token in the meantime.
         if (all[index] is { RefreshToken: { } refreshToken } due && IsDue(due))
         {
-            // Postpone the next renewal before contacting the issuer. Otherwise, if the issuer is down, every later command would wait for
-            // it too.
+            // Save a later renewal time before contacting the issuer. Otherwise, while the issuer is down, every new CLI command would try
+            // to renew the token and be delayed as well.
             all[index] = due with { RenewAt = NextAttempt(due) };
             file.Write(all);
             using IssuerClient issuer = IssuerClient.Create();
-            // This request must not be cancelled, because its reply may contain the only valid refresh token.
+            // Never cancel this request. The issuer may rotate the refresh token, and the new one would be lost with the reply.
             OpenIdConnectMessage reply = await issuer.PostAsync(
                 due.TokenEndpoint,
                 new() { ["grant_type"] = "refresh_token", ["client_id"] = due.ClientId, ["refresh_token"] = refreshToken },

@@ -5,8 +5,8 @@ using Regatta.Server.Access.Oidc;
 
 namespace Regatta.Cli.SignIn;
 
-/// <summary>The tokens that <c>regatta login</c> got from one issuer. Immutable.</summary>
-/// <param name="Nodes">URLs of the nodes at which the user has signed in. No other node is sent the token.</param>
+/// <summary>The tokens that <c>regatta login</c> obtained from one OIDC issuer. Immutable.</summary>
+/// <param name="Nodes">The URLs of the nodes that the user has signed in to. The ID token is sent only to these nodes.</param>
 /// <param name="RevocationEndpoint">The issuer's URL for revoking tokens, or null if it has none.</param>
 internal sealed record SavedSignIn(string Issuer, string ClientId, string TokenEndpoint, string? RevocationEndpoint, string[] Nodes)
 {
@@ -25,8 +25,11 @@ internal sealed record SavedSignIn(string Issuer, string ClientId, string TokenE
 
     public bool IsFrom(string issuer, string clientId) => Issuer == issuer && ClientId == clientId;
 
-    /// <summary>Returns a copy with the tokens from the issuer's reply. Their renewal is due halfway through their lifetime.</summary>
-    /// <exception cref="IssuerException">The reply is a refusal, or has no ID token.</exception>
+    /// <summary>
+    /// Returns a copy of this sign-in with the tokens from the issuer's reply. The next renewal is scheduled halfway through the ID token's
+    /// lifetime.
+    /// </summary>
+    /// <exception cref="IssuerException">The issuer refused the request, or returned no ID token.</exception>
     public SavedSignIn With(OpenIdConnectMessage reply, DateTimeOffset now)
     {
         if (reply.Error is not null)

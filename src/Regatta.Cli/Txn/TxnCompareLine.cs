@@ -56,7 +56,8 @@ internal static class TxnCompareLine
         return compare;
     }
 
-    // Also accepts etcdctl's abbreviations: val, ver, c and m.
+    // Sets the field to compare (value, version, create or mod) and the value to compare it with. Also accepts etcdctl's abbreviations:
+    // val, ver, c and m.
     private static void SetTarget(Compare compare, string target, TxnWord value)
     {
         switch (target)

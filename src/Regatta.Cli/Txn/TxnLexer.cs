@@ -11,9 +11,11 @@ internal static class TxnLexer
 {
     private const string CompareSigns = "(),=!<>";
 
-    /// <param name="line">One line.</param>
+    /// <summary>Splits a line into tokens.</summary>
+    /// <param name="line">One line of transaction input.</param>
     /// <param name="withSigns">
-    /// True for a compare line, where ( ) , = == != &lt; &gt; are tokens. Otherwise only whitespace separates tokens.
+    /// True to treat parentheses, commas and comparison operators as separate tokens, as needed for a transaction's conditions. If false,
+    /// only whitespace separates tokens.
     /// </param>
     /// <exception cref="FormatException">The line is invalid; the message says why.</exception>
     public static List<TxnWord> Words(string line, bool withSigns)

@@ -31,7 +31,9 @@ public static class CommandValidation
     /// <summary>Validation step 3 for reads: checks the length of the key and the range end.</summary>
     public static Violation? CheckLimits(in RangeQuery query, Limits limits) => CheckRange(query.Keys, limits);
 
-    /// <summary>Validation step 3 for writes and transactions: checks the size limits. Transactions get all their checks here.</summary>
+    /// <summary>
+    /// Validation step 3 for writes: checks the size limits. Transactions skip steps 1 and 2, and are fully validated here.
+    /// </summary>
     public static Violation? CheckLimits(TableCommand command, Limits limits) => command switch
     {
         PutCommand put => CheckKey(put.Key, limits) ?? CheckValue(put.Value, limits),

@@ -11,8 +11,8 @@ namespace Regatta.Core.Admission;
 public sealed record Limits(int KeyBytes, int ValueBytes, int RequestBytes, int TxnOperations)
 {
     /// <summary>
-    /// The default limits. The key, value and request sizes match those of Go Regatta, which has no limit on operations. Our limit of
-    /// 10,000 keeps a transaction from blocking its table for more than a few tens of milliseconds.
+    /// The default limits. The key, value and request sizes are the same as in Go Regatta (jamf/regatta). The limit of 10,000 operations is
+    /// our addition: it keeps a transaction from blocking its table for more than a few tens of milliseconds.
     /// </summary>
     public static Limits Default { get; } = new(KeyBytes: 1024, ValueBytes: 2 << 20, RequestBytes: 4 << 20, TxnOperations: 10_000);
 }

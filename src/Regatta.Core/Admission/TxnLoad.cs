@@ -4,12 +4,16 @@ using Regatta.Core.Queries;
 namespace Regatta.Core.Admission;
 
 /// <summary>
-/// Estimates the cost of a transaction before it is proposed, because applying it blocks the table. The estimate is the amount of data that
-/// its compares and ranges read from the current state. Not thread-safe; the view must stay open while this object is used.
+/// Estimates how much data a transaction's compares and range reads will scan. A transaction blocks its table while it is applied, so one
+/// that is too expensive must be rejected before it is proposed. Not thread-safe. The table view passed to the constructor must stay open
+/// while this object is in use.
 /// </summary>
 public sealed class TxnLoad : IDisposable
 {
-    /// <summary>Maximum cost of one transaction: 64 MiB of large records, or about 100,000 small ones.</summary>
+    /// <summary>
+    /// The most data that one transaction may scan. Each record counts as its size plus a fixed overhead, so this allows 64 MiB of large
+    /// records or about 100,000 small ones.
+    /// </summary>
     private const long Most = 64 << 20;
 
     private readonly ITableView _view;
@@ -32,13 +36,14 @@ public sealed class TxnLoad : IDisposable
     public bool IsTooLarge => _left <= 0;
 
     /// <summary>
-    /// The work budget for a transaction's range reads when it is applied. The budget can run out if the table has grown since the cost was
-    /// estimated. A read then returns a partial result with <c>more</c> set, but writes always complete.
+    /// Limits how much a transaction's range reads may scan while it is applied. They can reach this limit if the table has grown since the
+    /// cost was estimated. They then return partial results with <c>more</c> set. The transaction's writes always complete.
     /// </summary>
     internal static ScanWork OfRanges => new(2 * Most);
 
     /// <summary>
-    /// Whether the transaction's cost must be estimated. False if it reads no ranges and too few keys to exceed the limit.
+    /// Whether the transaction's cost must be estimated. Returns false if it reads only single keys, and so few of them that it cannot
+    /// exceed the cost limit.
     /// </summary>
     public static bool IsToBeMeasured(TxnCommand txn, Limits limits)
     {
@@ -53,7 +58,10 @@ public sealed class TxnLoad : IDisposable
         return read.Any(static keys => !keys.IsSingle) || read.LongCount() * limits.ValueBytes > Most;
     }
 
-    /// <summary>Continues the estimate for about <paramref name="units"/> nanoseconds.</summary>
+    /// <summary>
+    /// Continues scanning the data that the transaction would read, and pauses after roughly <paramref name="units"/> units of work. One
+    /// unit is the cost of reading one byte, about a nanosecond.
+    /// </summary>
     /// <returns>True if the estimate is complete.</returns>
     public bool Advance(long units)
     {
@@ -73,7 +81,7 @@ public sealed class TxnLoad : IDisposable
         Compare? previous = null;
         foreach (Compare compare in compares)
         {
-            // A count compare costs nothing extra if the previous compare already scans the same range.
+            // Do not charge for a compare on a range's key count if the previous compare already scans that range.
             if (compare.Target != CompareTarget.Count || previous is not { Target: not CompareTarget.Count, Keys: var keys }
                 || !AreSame(keys, compare.Keys))
                 yield return new Part(new RangeQuery(compare.Keys, 0, KeysOnly: false, CountOnly: !compare.Keys.IsSingle), budget);

@@ -21,6 +21,8 @@ public enum ViolationKind
     ValueTooLong,
     TooManyOperations,
 
-    /// <summary>An unknown compare operator or target. If it were accepted, the compare would silently evaluate to false.</summary>
+    /// <summary>
+    /// A compare has an unknown operator or target. It is rejected because it would otherwise silently evaluate to false.
+    /// </summary>
     UnknownCompare,
 }

@@ -8,7 +8,8 @@ namespace Regatta.Core.Apply;
 public readonly record struct CommittedEntry(long Index, long Term, ReadOnlyMemory<byte> Payload, ICommandResults? Results);
 
 /// <summary>
-/// Collects command results while a Raft entry is applied. They must not reach the callers before the write to the store has succeeded.
+/// Collects the results of a Raft entry's commands while the entry is applied. Implementations must hold the results back from clients
+/// until the entry's changes have been written to the store.
 /// </summary>
 public interface ICommandResults
 {

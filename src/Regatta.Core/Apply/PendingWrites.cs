@@ -23,7 +23,8 @@ internal struct PendingRecord
 internal sealed class PendingWrites
 {
     /// <summary>
-    /// Above this many keys, <c>Clear</c> allocates a new dictionary, because clearing one takes time proportional to its capacity.
+    /// The largest number of keys for which <c>Clear</c> reuses the dictionary. A larger dictionary is replaced, because its capacity would
+    /// make every later <c>Clear</c> slow.
     /// </summary>
     private const int KeptCapacity = 1 << 14;
 
@@ -34,8 +35,8 @@ internal sealed class PendingWrites
 
     private readonly Comparison<int> _byKey;
     /// <summary>
-    /// Indexes into <c>_records</c>, sorted by key. Excludes keys in deleted ranges, and the <c>_count - _merged</c> keys added since the
-    /// last sort.
+    /// The sorted index: positions in <c>_records</c>, in key order. It omits records that a range delete has removed, and records added
+    /// since the last sort (those from <c>_merged</c> onward).
     /// </summary>
     private int[] _order = [];
     private int[] _fresh = [];
@@ -78,8 +79,8 @@ internal sealed class PendingWrites
     public ref PendingRecord this[int slot] => ref _records[slot];
 
     /// <summary>
-    /// Marks every pending key in the range as deleted and removes it from the sorted index, so that deleting the range again does not
-    /// revisit it.
+    /// Marks all pending keys in the range as deleted. Also removes them from the sorted index, so that later range deletes do not have to
+    /// scan them again.
     /// </summary>
     public void Delete(KeyRange range)
     {
@@ -107,7 +108,10 @@ internal sealed class PendingWrites
         return Search(key, _ordered);
     }
 
-    /// <summary>The slot at a position in the sorted index, or -1 past the end. The index lacks keys added since the last sort.</summary>
+    /// <summary>
+    /// Converts a position in key order to an index into <c>_records</c>. Returns -1 if the position is past the end. Keys added since the
+    /// last call to <c>LowerBound</c> are not included.
+    /// </summary>
     public int SlotAt(int position) => position < _ordered ? _order[position] : -1;
 
     public void Clear()

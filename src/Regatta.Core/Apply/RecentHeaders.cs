@@ -3,12 +3,12 @@ using System.Runtime.CompilerServices;
 namespace Regatta.Core.Apply;
 
 /// <summary>
-/// Caches the headers (revisions, version and lease) of a table's recently written keys. Every put needs the key's previous header, which
-/// is slow to look up when the table's data is not in the CPU cache. See decision 0010.
+/// Caches the headers (revisions, version and lease) of a table's recently written keys. Every put needs the key's previous header, and
+/// looking it up in the store is slow if that causes CPU cache misses. See docs/design/decisions/0010.
 /// </summary>
 /// <remarks>
-/// All tables in the process share the cache's memory. It grows on demand to 13 MiB, enough for 131,072 keys of up to 63 bytes. An instance
-/// is not thread-safe, but different instances can be used concurrently.
+/// Each table has its own instance, but all instances share one pool of memory. The pool grows on demand to 13 MiB, enough for 131,072 keys
+/// of up to 63 bytes. An instance is not thread-safe, but different instances can be used concurrently.
 /// </remarks>
 internal sealed class RecentHeaders
 {
@@ -16,7 +16,8 @@ internal sealed class RecentHeaders
     private const int Stripes = 256;
     private const int MostKeyBytes = 63;
 
-    // Limits the whole cache to about a fortieth of the available memory.
+    // The maximum number of entries in each stripe (shard) of the cache. Allowing one per MiB of available memory limits the whole cache to
+    // about 2.5% of that memory.
     private static readonly long MostSlotsOfStripe = Math.Min(512, GC.GetGCMemoryInfo().TotalAvailableMemoryBytes >> 20);
 
     private static readonly Slot[][] Slots = [.. Enumerable.Range(0, Stripes).Select(static _ => new Slot[Ways])];
@@ -84,8 +85,10 @@ internal sealed class RecentHeaders
         return stripe.AsSpan((set / Stripes * Ways) & (stripe.Length - 1), Ways);
     }
 
-    /// <summary>Returns an empty slot in the given cache set. If the set is full, returns a slot to overwrite.</summary>
-    /// <param name="draw">Selects the slot to evict. Any number that varies between puts will do.</param>
+    /// <summary>
+    /// Picks the slot for a new entry in this set-associative cache: an empty slot in the given set, or else a slot to evict.
+    /// </summary>
+    /// <param name="draw">Stands in for a random number when choosing the slot to evict. It only needs to vary between calls.</param>
     private static ref Slot Free(int set, long draw)
     {
         Span<Slot> slots = SlotsOf(set);
@@ -95,7 +98,7 @@ internal sealed class RecentHeaders
                 return ref slots[way];
         }
 
-        // Double this stripe of the cache if the limit allows. Its cached keys are dropped, not rehashed.
+        // No slot is free, so double the size of this stripe (shard) if the limit allows. Growing discards the stripe's entries.
         ref Slot[] stripe = ref Slots[set % Stripes];
         if (2 * stripe.Length <= MostSlotsOfStripe)
             stripe = new Slot[2 * stripe.Length];

@@ -14,7 +14,7 @@ internal sealed class StepCursor : ITableCursor
     private bool _hasStored;
     private int _position;
 
-    /// <summary>The slot of the next pending write in the range, or -1 if none is left.</summary>
+    /// <summary>The index in <c>_pending</c> of the next pending write in the scanned range, or -1 if none is left.</summary>
     private int _slot;
 
     /// <summary>True if the current record is a pending write, false if it comes from the store.</summary>

@@ -18,7 +18,7 @@ internal sealed class StepView : ITableView
 
     public void Begin(ITableView stored) => _stored = stored;
 
-    /// <summary>Updates the header cache. Call this after the pending writes have been written to the store.</summary>
+    /// <summary>Updates the cache of recently written keys' metadata. Call this after the pending writes have reached the store.</summary>
     public void Written()
     {
         if (!_deleted.IsEmpty)
@@ -41,7 +41,7 @@ internal sealed class StepView : ITableView
         _stored = null;
     }
 
-    /// <summary>Records a put of the current revision and returns the key's new header.</summary>
+    /// <summary>Adds a pending put at the current revision. Returns the key's new header (its revisions, version and lease).</summary>
     /// <param name="lease">The key's new lease, or 0 for none.</param>
     /// <param name="replaced">The header of the overwritten record, or default if the key is new.</param>
     public RecordHeader Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long lease, out RecordHeader replaced)
@@ -58,7 +58,7 @@ internal sealed class StepView : ITableView
         return record.Header;
     }
 
-    /// <summary>Records the deletion of one key; false if it did not exist.</summary>
+    /// <summary>Marks a key as deleted in this view. Returns false if the key did not exist.</summary>
     /// <param name="replaced">The header of the deleted record.</param>
     public bool Delete(ReadOnlyMemory<byte> key, out RecordHeader replaced)
     {
@@ -70,7 +70,7 @@ internal sealed class StepView : ITableView
         return true;
     }
 
-    /// <summary>Records the deletion of all keys of a range; no cursor may be open.</summary>
+    /// <summary>Marks all keys in a range as deleted in this view. Do not call this while a cursor is open.</summary>
     public void DeleteRange(KeyRange range)
     {
         _pending.Delete(range);

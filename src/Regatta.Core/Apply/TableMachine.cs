@@ -26,14 +26,14 @@ public sealed class TableMachine(ITableStore store, int pageBytes, Guid site)
     public Action<Incarnation, long, ActivityContext>? Traced { init => _step.Traced = value; }
 
     /// <summary>
-    /// Called with the Raft index of each replicated batch that is skipped because it expects another table revision or incarnation. The
-    /// call comes before the new applied index is stored.
+    /// Called when a batch of changes from another site is skipped, because it does not follow the table's current revision or is for
+    /// another incarnation of the table. The callback receives the entry's Raft index, and runs before the new applied index is stored.
     /// </summary>
     public Action<long, ReplicatedBatch>? Skipped { init => _step.Skipped = value; }
 
     /// <summary>
-    /// Applies entries to the store, normally in one atomic write. The write is split if the entries replace many old values. Entries that
-    /// were already applied before a restart are skipped.
+    /// Applies entries to the store, skipping any that were already applied before a restart. This normally takes one atomic write. It
+    /// takes several if many overwritten values have to be copied to the changelog.
     /// </summary>
     /// <remarks>If this method throws, the command results are invalid, and the node must stop to avoid diverging from its peers.</remarks>
     /// <exception cref="InvalidDataException">A payload is damaged or of an unknown format, or an entry is missing.</exception>
@@ -46,6 +46,7 @@ public sealed class TableMachine(ITableStore store, int pageBytes, Guid site)
             entries = entries[ApplyStep(entries)..];
     }
 
+    /// <summary>Applies as many entries as fit in one atomic write.</summary>
     /// <returns>The number of entries that were applied; at least one.</returns>
     private int ApplyStep(ReadOnlySpan<CommittedEntry> entries)
     {

@@ -30,8 +30,8 @@ internal sealed partial class TableStep
         return null;
     }
 
-    // A staged table can use only the revision numbers reserved for it (see Staging). These overloads adjust an epoch change or a history
-    // break so that it gets one of those numbers.
+    // A staged table and its rings share one sequence of revisions, and each may use only its own numbers (see Staging). These overloads
+    // rewrite an epoch change or a history break so that its revision is one of this table's numbers.
     private TableCommand InSlot(EpochCommand command) => Staging.IsStaged
         ? new ReleaseCommand(_incarnation, Revision, Staging.After(Revision), Staging) { Epoch = command.Epoch }
         : command;

@@ -18,7 +18,10 @@ namespace Regatta.Core.Apply;
 /// <param name="site">Id of this node's site. Client writes are rejected unless this site is the leader site.</param>
 internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
 {
-    /// <summary>Up to this many keys of a range are deleted individually, because every range tombstone slows the store down.</summary>
+    /// <summary>
+    /// A range delete writes a range tombstone only if it removes more keys than this. Smaller ranges are deleted key by key, because every
+    /// range tombstone slows the store down.
+    /// </summary>
     private const int FewKeys = 1000;
 
     private readonly ChangeWriter _changes = new();
@@ -42,7 +45,8 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
     public long Revision => view.Revision;
 
     /// <summary>
-    /// Whether the batch holds so many copies of overwritten values that it should be written before the next entry is applied.
+    /// Whether the write batch should be written to the store before another entry is applied. Only the old values that it copies to the
+    /// changelog count toward the size limit.
     /// </summary>
     public bool IsFull => _changes.SavedBytes > ChangeWriter.MaxSavedBytes / 4;
 
@@ -52,7 +56,7 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
     /// <summary>The site epoch, which identifies the leader site as of <see cref="Revision"/>.</summary>
     public SiteEpoch Epoch { get; private set; }
 
-    /// <summary>Reads before this revision are refused. See <see cref="CompactCommand"/>.</summary>
+    /// <summary>The compaction revision. Reads at older revisions are refused. See <see cref="CompactCommand"/>.</summary>
     public long Compacted { get; private set; }
 
     /// <summary>The latest history break at or before <see cref="Revision"/>.</summary>
@@ -70,7 +74,11 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
 
     private ITableBatch Batch => _batch ?? throw new InvalidOperationException("No step is being applied.");
 
-    /// <param name="savesBefore">Records older than this revision are copied to the changelog when they are overwritten or deleted.</param>
+    /// <summary>Prepares to execute commands into a new write batch, starting from the given applied state.</summary>
+    /// <param name="savesBefore">
+    /// Values written before this revision are copied to the changelog when they are overwritten or deleted, because their original
+    /// changelog records might soon be compacted.
+    /// </param>
     /// <param name="keepsHistory">Whether the store supports reads at past revisions.</param>
     public void Begin(ITableView stored, ITableBatch batch, in AppliedState applied, long savesBefore, bool keepsHistory)
     {
@@ -89,7 +97,7 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
         Chain = applied.Revision == 0 ? ChainHash.Seed(applied.Incarnation) : applied.Chain;
     }
 
-    /// <summary>Updates the header cache. Call this after the batch has been written to the store.</summary>
+    /// <summary>Updates the cache of recently written keys' metadata. Call this after the batch has been written to the store.</summary>
     public void Written() => view.Written();
 
     /// <summary>Releases the batch and the pending writes, whether or not they were written to the store.</summary>
@@ -141,7 +149,7 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
             RevokeLeaseCommand revoke => Revoke(revoke, wantResult),
             DummyCommand => wantResult ? new DummyResult(Revision) : null,
             EpochCommand epoch => Write(epoch),
-            // A snapshot installation replaces the whole store, so a valid one is handled before it reaches the state machine.
+            // A valid InstallCommand never gets here. It replaces the whole store with a snapshot, which is done outside the state machine.
             InstallCommand => throw new InvalidDataException("a snapshot installation must be the only command in its entry"),
             _ => throw new InvalidOperationException($"{command.GetType().Name} is not executed here."),
         };
@@ -196,7 +204,8 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
 
     private ReplicatedResult? Begin(EpochCommand command, bool wantResult)
     {
-        // Only the leader site can hand over to another site, unless the change is forced. A repeated command is skipped.
+        // Start the epoch only if it is newer than the current one, so that a duplicate command has no effect. Unless the promotion is
+        // forced, only the current leader site may start it.
         bool begins = command.Epoch > Epoch && command.Incarnation == _incarnation && (command.Epoch.IsForced || Leads);
         if (begins)
             Apply(InSlot(command), wantResult: false);
@@ -310,8 +319,9 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
     private TxnOpResult.Txn Inner(TxnBranch branch, PageBudget? budget, ref ScanWork work) =>
         new(branch.Succeeded, Perform(branch, budget, ref work));
 
+    /// <summary>Executes one operation of a transaction.</summary>
     /// <param name="budget">The space left in the response. Null if no caller is waiting, in which case no result is created.</param>
-    /// <param name="work">Budget for operations that do not change the table.</param>
+    /// <param name="work">How much more data the transaction's range reads may scan. Writes are not limited.</param>
     private TxnOpResult? Perform(TxnOp operation, PageBudget? budget, ref ScanWork work)
     {
         switch (operation)
@@ -333,7 +343,9 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
         }
     }
 
-    /// <summary>Reads a range. If either budget runs out, returns a partial result with <c>more</c> set.</summary>
+    /// <summary>
+    /// Reads a range. Returns a partial result with <c>more</c> set if the response is full or the scan limit is reached.
+    /// </summary>
     private TxnOpResult.Range Range(TxnOp.Range range, PageBudget budget, ref ScanWork work)
     {
         using RangeScan scan = new(view, TableQueries.Query(range));
@@ -361,8 +373,9 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
         long lease = put.Lease;
         if (put.KeepsLease && view.TryGetHeader(put.Key.Span, out RecordHeader present))
             lease = present.Lease;
-        // A replicated put carries its lease's TTL, so that this site can create the lease. If the lease exists with a different TTL, it is
-        // stale and is replaced. That can happen because the revocation of a lease without keys is not replicated.
+        // A put replicated from another site carries its lease's TTL, so that this site can create the lease. If we already have that lease
+        // ID with a different TTL, replace it. It is left over from an earlier lease, because revoking a lease that has no keys is not
+        // replicated.
         if (put.LeaseTtl > 0 && Leases.TtlOf(lease) != put.LeaseTtl)
             Leases.Grant(lease, put.LeaseTtl, Entry.Index, Batch);
         // Find can return null here, because an earlier operation in this transaction might have deleted the key.
@@ -429,7 +442,8 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
     }
 
     /// <summary>
-    /// Adds a replaced record to the key's history. Skips one that was written in this same revision, because no read can see it.
+    /// Adds an overwritten or deleted version of a key to the key's history, for reads at past revisions. A version that was both written
+    /// and replaced in the current revision is skipped, because no such read can see it.
     /// </summary>
     private void Replace(ReadOnlySpan<byte> key, in RecordHeader replaced)
     {
@@ -437,10 +451,11 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
             Batch.Replace(key, Revision, replaced);
     }
 
+    /// <summary>Copies a key's previous value to the changelog, if that value was written before revision <c>_savesBefore</c>.</summary>
     /// <param name="replaced">Mod revision of the overwritten or deleted record, or 0 if the key did not exist.</param>
     private void SaveReplaced(ReadOnlySpan<byte> key, long replaced)
     {
-        // A record older than _savesBefore is in the store, so there is no need to search the pending writes.
+        // Read directly from the store. A value written before revision _savesBefore is too old to be among the pending writes.
         if (replaced != 0 && replaced < _savesBefore && view.TryGetReplaced(key, out RecordHeader header, out ReadOnlyMemory<byte> value))
             _changes.Save(key, header, value.Span, Batch, Revision);
     }

@@ -4,31 +4,30 @@ using Regatta.Core.Codecs;
 
 namespace Regatta.Core.Changes;
 
-/// <summary>
-/// Defines and decodes the storage format of the changelog (a table's recent changes, read by watches and follower sites).
-/// </summary>
+/// <summary>Defines and decodes the storage format of the changelog.</summary>
 /// <remarks>
-/// A revision is stored in numbered parts. Part 0 is
+/// Each revision is stored as one or more numbered records, called parts. Part 0 starts with the format byte 2 and the 16-byte chain hash.
+/// The revision's changes follow, each starting with a type byte:
 /// <code>
-/// [format 2] [chain hash, 16 bytes] then one after the other, to the end:
-///   put          1 [key] [value] [create revision] [version] and, of a version above 1, [mod revision of what it replaced]
-///   delete       2 [key] [mod revision of what was deleted]
-///   delete range 3 [range] [number of keys removed]
-///   site epoch   4 as in Raft entries, alone in its revision
-///   put          5 [lease] [its TTL in seconds], then as 1
-///   break        6 [previous revision] [revision] [site epoch] [incarnation], alone in its revision
-///   release      7 see <see cref="ReleaseEncoding"/>, first in its revision
+/// 1 put           [key] [value] [create revision] [version] [previous mod revision, omitted for version 1]
+/// 2 delete        [key] [mod revision of the deleted key]
+/// 3 delete range  [range] [number of keys removed]
+/// 4 new epoch     encoded as in Raft entries; always the revision's only change
+/// 5 leased put    [lease] [TTL in seconds], then the fields of a put
+/// 6 history break [previous revision] [revision] [epoch] [incarnation]; always the revision's only change
+/// 7 release       see <see cref="ReleaseEncoding"/>; always the revision's first change
 /// </code>
-/// If the revision's origin is known, the format is 4, and <c>[author and message] [time] [their length, u32 little-endian]</c> follow the
-/// changes. The parts from 1 up are of two kinds:
+/// If the revision's author and time are known, the format byte is 4 instead, and part 0 ends with <c>[author and message] [time] [length
+/// of these fields, u32 little-endian]</c>. Each further part has one of two layouts:
 /// <code>
-/// [format 2] [position of the change], then [key] [mod revision] ...: keys that a range delete removed
-/// [format 3], then [key] [value] [create revision] [mod revision] [version] ...: records that were replaced or deleted, see
-///   <see cref="ITableStore.SavesBefore"/>
+/// Keys that a range delete removed:
+///   [format 2] [index of the range delete among the changes], then for each key: [key] [mod revision]
+/// Copies of overwritten or deleted values (see <see cref="ITableStore.SavesBefore"/>):
+///   [format 3], then for each key: [key] [value] [create revision] [mod revision] [version]
 /// </code>
-/// Lengths and numbers are varints; ranges as in Raft entries. The chain hash covers only the changes: the rest may differ between nodes.
-/// Decoded keys and values are slices of the record. Throws <see cref="InvalidDataException"/> if the record is truncated, damaged
-/// or of an unknown format.
+/// Lengths and numbers are varints. Ranges are encoded as in Raft entries. The chain hash covers only the changes; everything else may
+/// differ between nodes. Decoded keys and values are slices of the input. The methods throw <see cref="InvalidDataException"/> if a record
+/// is truncated, damaged or of an unknown format.
 /// </remarks>
 public static class ChangeCodec
 {
@@ -57,8 +56,8 @@ public static class ChangeCodec
     }
 
     /// <summary>
-    /// If the record is a history break or a release, which both jump over revision numbers, returns the revision before the jump.
-    /// Otherwise returns null.
+    /// Returns the preceding revision if the record is a history break or a release, and null otherwise. These two kinds of record store it
+    /// because they skip revision numbers.
     /// </summary>
     public static long? ReadPrevious(ReadOnlySpan<byte> record)
     {
@@ -68,11 +67,15 @@ public static class ChangeCodec
             : null;
     }
 
-    /// <summary>Whether a changelog record is among the parts that the reader asked for.</summary>
+    /// <summary>
+    /// Whether a changelog record is of a kind that <c>parts</c> selects. A revision's main record (part 0) is always selected.
+    /// </summary>
     public static bool IsWanted(int part, ReadOnlySpan<byte> record, ChangeParts parts) =>
         part == 0 || parts == ChangeParts.All || (parts == ChangeParts.RemovedKeys && record is [Format, ..]);
 
-    /// <summary>Decodes the saved copies of overwritten or deleted records. Empty if the changelog part is of another kind.</summary>
+    /// <summary>
+    /// Decodes a changelog record that holds copies of overwritten or deleted values. Returns an empty array for any other kind of record.
+    /// </summary>
     public static ImmutableArray<KeyRecord> ReadSaved(ReadOnlyMemory<byte> part)
     {
         if (part.Span is not [SavedFormat, ..])

@@ -3,7 +3,8 @@ using System.Collections.Immutable;
 namespace Regatta.Core.Changes;
 
 /// <summary>
-/// The changes that one command made, as stored in the changelog. Compares, reads and operations that had no effect are left out.
+/// The changes that one command made, as stored in the changelog. The record omits the command's conditions, its reads, and any writes that
+/// had no effect.
 /// </summary>
 /// <param name="Chain">The running hash of the table's history after these changes.</param>
 /// <param name="Changes">The changes in execution order. Empty if the command changed nothing.</param>
@@ -55,8 +56,8 @@ public abstract record Change
         public RecordHeader HeaderAt(long revision) => new(CreateRevision, revision, Version) { Lease = Lease };
     }
 
-    /// <summary>An existing key was deleted individually.</summary>
-    /// <param name="Replaced">Mod revision of the deleted record.</param>
+    /// <summary>An existing key was removed by a single-key delete.</summary>
+    /// <param name="Replaced">The key's mod revision before it was deleted.</param>
     public sealed record Delete(ReadOnlyMemory<byte> Key, long Replaced) : Change;
 
     /// <summary>
@@ -65,18 +66,23 @@ public abstract record Change
     /// <param name="Removed">Number of deleted keys.</param>
     public sealed record DeleteRange(KeyRange Range, long Removed) : Change;
 
-    /// <summary>The leader site changed, which starts a new site epoch. This is always the only change in its revision.</summary>
+    /// <summary>The leader site changed, which starts a new epoch. This is always the only change in its revision.</summary>
     /// <param name="Incarnation">
-    /// Identifies the table that the epoch applies to. A table that was copied from that one ignores the epoch.
+    /// Identifies the table whose leader site changed. If this change is copied into a different table, that table keeps its own epoch.
     /// </param>
     public sealed record Epoch(SiteEpoch Begun, Incarnation Incarnation) : Change;
 
-    /// <summary>A revision jump after a recovery (see <see cref="BreakCommand"/>). Its revision has no other change.</summary>
-    /// <param name="Previous">The revision of the record before this one.</param>
+    /// <summary>
+    /// A history break made the table's revision jump ahead (see <see cref="BreakCommand"/>). This is always the only change in its
+    /// revision.
+    /// </summary>
+    /// <param name="Previous">The table's last revision before the jump.</param>
     public sealed record Break(long Previous, long Revision, SiteEpoch Begun, Incarnation Incarnation) : Change;
 
-    /// <summary>Marks a revision as written by a <see cref="ReleaseCommand"/>. It precedes the revision's key changes.</summary>
-    /// <param name="Command">The command without its operations.</param>
+    /// <summary>
+    /// Marks a revision as written by a <see cref="ReleaseCommand"/>. The command's puts and deletes follow as separate changes.
+    /// </summary>
+    /// <param name="Command">The command, without its puts and deletes.</param>
     public sealed record Release(ReleaseCommand Command) : Change;
 }
 

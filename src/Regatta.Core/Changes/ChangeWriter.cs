@@ -5,8 +5,8 @@ using Regatta.Core.Codecs;
 namespace Regatta.Core.Changes;
 
 /// <summary>
-/// Encodes the changelog record of the command that is being applied, and computes the new chain hash (running hash of the table's
-/// history). Reused for each command.
+/// Encodes the changelog record of the command being applied, and extends the running hash of the table's history. One instance is reused
+/// for successive commands.
 /// </summary>
 internal sealed class ChangeWriter
 {
@@ -17,8 +17,9 @@ internal sealed class ChangeWriter
     public const int PartBytes = 64 << 10;
 
     /// <summary>
-    /// The maximum bytes of old values that one write batch copies to the changelog. This bounds the batch's memory use. Only a very large
-    /// Raft entry can reach the limit, because a batch stops taking entries much earlier (see <see cref="Apply.TableStep.IsFull"/>).
+    /// Limits how many bytes of old values one write batch copies to the changelog, to bound its memory use. Further old values are not
+    /// copied. Only a very large Raft entry can reach the limit, because a batch stops accepting entries well below it (see
+    /// <see cref="Apply.TableStep.IsFull"/>).
     /// </summary>
     public const int MaxSavedBytes = 64 << 20;
 
@@ -134,7 +135,8 @@ internal sealed class ChangeWriter
         _changes++;
     }
 
-    /// <param name="previous">The table's revision before the jump.</param>
+    /// <summary>Records a history break.</summary>
+    /// <param name="previous">The table's last revision before the break.</param>
     public void Break(BreakCommand command, long previous)
     {
         _record.Byte(ChangeCodec.Break);
@@ -150,7 +152,9 @@ internal sealed class ChangeWriter
         _changes++;
     }
 
-    /// <summary>Adds the record to the batch and returns the new chain hash.</summary>
+    /// <summary>
+    /// Finishes the command's changelog record and adds it to the write batch. Returns the new hash of the table's history.
+    /// </summary>
     /// <param name="origin">The author and time of the write, or null if unknown.</param>
     public ChainHash End(CommandOrigin? origin, ITableBatch batch, long revision)
     {

@@ -3,8 +3,8 @@ using System.Buffers.Binary;
 namespace Regatta.Core.Codecs;
 
 /// <summary>
-/// Reads the output of <see cref="ByteWriter"/>. Byte strings are slices of the source, never copies. Throws
-/// <see cref="InvalidDataException"/> with the position if the data is invalid.
+/// Decodes data written by <see cref="ByteWriter"/>. Byte strings are returned as slices of the source, without copying. Invalid data
+/// causes an <see cref="InvalidDataException"/> that reports the byte offset.
 /// </summary>
 internal ref struct ByteReader(ReadOnlyMemory<byte> source, string what)
 {

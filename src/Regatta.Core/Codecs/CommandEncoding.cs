@@ -20,7 +20,7 @@ internal enum CommandKind : byte
 
     Epoch = 8,
 
-    /// <summary>A transaction with the rules of etcd's API.</summary>
+    /// <summary>A transaction that follows etcd's semantics rather than those of Regatta's own API.</summary>
     EtcdTxn = 10,
 
     Compact = 11,
@@ -50,28 +50,40 @@ internal enum OperationKind : byte
 
 /// <summary>Encodes and decodes the commands in a Raft entry.</summary>
 /// <remarks>
-/// Lengths, counts and numbers are varints, signed ones zigzag:
+/// Each row below gives a name, a type tag and the fields that follow the tag. Integers are varints, zigzag-encoded if signed.
 /// <code>
-/// put          1 [flags: 1 previous]           [key] [value]
-/// delete range 2 [flags: 1 previous, 2 count]  [range]
-/// txn          3 [n] n x compare  [n] n x operation (success)  [n] n x operation (failure)
-/// dummy        4
-/// replicated   5 [history, 16 bytes] [incarnation] [revision before] [n] n x command, none of them replicated
-/// install      6 as 8, then [revision] [chain hash, 16 bytes] [hash of the files, 16 bytes LE], alone in its entry
-/// origin       7 [UTF-8: author, then NUL and the message if there is one] [time], before the command that it is about
-/// epoch        8 [number] [site, 16 bytes] [by, 16 bytes] [history, 16 bytes] [incarnation]
-/// etcd txn     10 as txn, with all kinds of operations
-/// compact      11 [revision]
-/// lease        12 [id] [TTL in seconds]: granted | 13 [id] [term] [index of the entry that granted it, or 0]: revoked
-/// origin       14 as 7, then [trace, 16 bytes] [span, 8 bytes]
-/// break        16 [revision of the break before] [revision], then as 8
-/// release      17 see <see cref="ReleaseEncoding"/>, then [n] n x operation
-/// compare      [range] [operator] [target] [value] [number]
-/// operation    1 as put | 2 as delete range | 3 [flags: 1 keys only, 2 count only] [limit] [range]
-///              4 [flags: 1 previous, 2 keeps the lease, 4 keeps the value] [key] [value] [lease] [its TTL] | 6 as txn
-///              5 [flags: 1 keys only, 2 count only] [order] [target] [limit] [revision]
-///                [least and most mod revision, least and most create revision] [range]
-/// range        0 [key] | 1 [start] | 2 [start] [end]
+/// Commands:
+/// put            1 [flags: 1 return previous] [key] [value]
+/// delete range   2 [flags: 1 return previous, 2 return count] [range]
+/// txn            3 [n] n x compare  [n] n x success operation  [n] n x failure operation
+/// no-op          4
+/// replicated     5 [incarnation] [revision before the batch] [n] n x command (except replicated and install)
+/// install        6 [epoch] [incarnation] [revision] [history hash, 16 bytes] [hash of the files, 16 bytes LE]
+///                  (must be the only command in its entry)
+/// new epoch      8 [epoch] [incarnation]
+/// etcd txn      10 same fields as txn, but allows all operations
+/// compact       11 [revision]
+/// grant lease   12 [id] [TTL in seconds]
+/// revoke lease  13 [id] [term] [Raft index of the grant, or 0]
+/// history break 16 [revision of the previous break] [revision] [epoch] [incarnation]
+/// release       17 [see <see cref="ReleaseEncoding"/>] [n] n x operation
+/// retire        18
+///
+/// Optional prefix of a command:
+/// origin         7 [UTF-8 author, optionally followed by NUL and a message] [time]
+/// traced origin 14 same fields as origin, then [trace id, 16 bytes] [span id, 8 bytes]
+///
+/// Operations (put 1, delete range 2 and nested txn 6 have the same fields as the commands):
+/// read           3 [flags: 1 keys only, 2 count only] [limit] [range]
+/// etcd put       4 [flags: 1 return previous, 2 keep lease, 4 keep value] [key] [value] [lease] [lease TTL]
+/// etcd read      5 [flags: 1 keys only, 2 count only] [sort order] [sort target] [limit] [revision]
+///                  [min and max mod revision] [min and max create revision] [range]
+///
+/// Compound fields:
+/// compare        [range] [operator] [target] [value] [number]
+/// range          0 [key] | 1 [start] | 2 [start] [end]
+/// epoch          [number] [leader site, 16 bytes] [site that started the epoch, 16 bytes]
+/// incarnation    [history id, 16 bytes] [number]
 /// </code>
 /// </remarks>
 internal static class CommandEncoding
@@ -222,7 +234,7 @@ internal static class CommandEncoding
         WriteIncarnation(writer, command.Incarnation);
     }
 
-    /// <summary>Writes those fields of the command that both Raft entries and the changelog store.</summary>
+    /// <summary>Writes a history break's revision, epoch and table identity. Raft entries and the changelog share this encoding.</summary>
     public static void Write(ByteWriter writer, BreakCommand command)
     {
         writer.Varint(checked((ulong)command.Revision));
@@ -482,7 +494,8 @@ internal static class CommandEncoding
     private static TxnOp ReadOperation(ref ByteReader reader, bool isEtcd)
     {
         byte kind = reader.Byte();
-        // Accept a put with a lease in non-etcd transactions too, because that is how such puts are replicated between sites.
+        // Operation kinds above Range are only valid in etcd transactions. ConditionalPut is the exception, because a put with a lease is
+        // replicated to other sites inside an ordinary transaction.
         if ((OperationKind)kind > OperationKind.Range && (isEtcd || (OperationKind)kind == OperationKind.ConditionalPut))
             return ReadEtcdOperation(ref reader, kind);
         switch ((OperationKind)kind)

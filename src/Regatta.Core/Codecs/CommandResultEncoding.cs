@@ -4,24 +4,30 @@ using System.Runtime.InteropServices;
 namespace Regatta.Core.Codecs;
 
 /// <summary>
-/// Encodes and decodes a command's result, which the Raft leader returns to the node that forwarded the command. Pure and thread-safe.
+/// Encodes and decodes a command's result, which the Raft leader returns to the node that forwarded the command. Stateless and thread-safe.
 /// </summary>
 /// <remarks>
-/// Numbers are varints, records are in key order; kinds are those of <see cref="CommandEncoding"/>:
+/// A result starts with <c>[format version 1] [type tag] [revision]</c>. The remaining fields depend on the tag, whose values are borrowed
+/// from <see cref="CommandEncoding"/>. Integers are varints, and records are in key order.
 /// <code>
-/// result       [format 1] [kind] [revision] then
-/// put          1 [previous]
-/// delete range 2 [deleted] [n] n x record
-/// txn          3 [flags: 1 succeeded] [n] n x response
-/// dummy        4
-/// replicated   5 [flags: 1 applied]
-/// not leading  8
-/// txn refused  10 [reason]
-/// accepted     11
-/// response     1 [previous] | 2 [deleted] [n] n x record | 3 [flags: 1 more] [count] [n] n x record
-///              6 [flags: 1 succeeded] [n] n x response
-/// previous     [flags: 1 there is one] [record]
-/// record       [key] [create revision] [mod revision] [version, see RecordHeaderEncoding] [value]
+/// Result            Tag  Remaining fields
+/// put                 1  [previous]
+/// delete range        2  [deleted count] [n] n x record
+/// txn                 3  [flags: 1 succeeded] [n] n x response
+/// no-op               4
+/// replicated          5  [flags: 1 applied]
+/// not leader site     8
+/// txn refused        10  [reason]
+/// accepted           11
+///
+/// Response in a txn Tag  Fields
+/// put                 1  [previous]
+/// delete range        2  [deleted count] [n] n x record
+/// read                3  [flags: 1 more] [count] [n] n x record
+/// nested txn          6  [flags: 1 succeeded] [n] n x response
+///
+/// previous = [flags: 1 present] [record, if present]
+/// record   = [key] [create revision] [mod revision] [version, see RecordHeaderEncoding] [value]
 /// </code>
 /// </remarks>
 public static class CommandResultEncoding
@@ -41,8 +47,9 @@ public static class CommandResultEncoding
     /// <summary>The initial buffer size. It is small because most results consist of only a type tag and a revision.</summary>
     private const int UsualBytes = 64;
 
-    /// <exception cref="ArgumentException">Results of this type are not sent between nodes.</exception>
-    /// <exception cref="OverflowException">A number is negative.</exception>
+    /// <summary>Encodes a result into a new array.</summary>
+    /// <exception cref="ArgumentException">The result's type cannot be sent between nodes.</exception>
+    /// <exception cref="OverflowException">A revision, version or count in the result is negative.</exception>
     public static ReadOnlyMemory<byte> Encode(CommandResult result)
     {
         var writer = new ByteWriter(UsualBytes);

@@ -29,7 +29,7 @@ public ref struct EntryReader
         Count = (int)count;
     }
 
-    /// <summary>Commands in the entry.</summary>
+    /// <summary>The number of commands in the entry.</summary>
     public int Count { get; }
 
     /// <summary>Reads the next command; false after the last one.</summary>
@@ -40,10 +40,10 @@ public ref struct EntryReader
     }
 
     /// <summary>
-    /// Returns an upper bound on the table's revision once the remaining commands are applied. It is not exact, because some commands might
-    /// not create a revision.
+    /// Reads the remaining commands, and returns the highest revision that the table can reach by applying them. The actual revision can be
+    /// lower, because not every command creates one.
     /// </summary>
-    /// <param name="incarnation">The incarnation of the table that the entry will be applied to.</param>
+    /// <param name="incarnation">Identifies the table that the entry will be applied to.</param>
     /// <param name="revision">The table's revision before the next command.</param>
     public long RevisionAfter(Incarnation incarnation, long revision)
     {
@@ -62,17 +62,17 @@ public ref struct EntryReader
             _ => before + 1,
         };
 
-        // Compute the exact revision for replicated commands. It decides whether the next replicated batch is applied or skipped, so an
-        // upper bound is not enough.
+        // An upper bound is not enough for replicated commands, because the next replicated batch is applied only if the table is at
+        // exactly the revision that it expects.
         static long AfterReplicated(long before, TableCommand next) =>
             (next as ReleaseCommand)?.Revision ?? (next as BreakCommand)?.Revision ?? before + 1;
     }
 
     /// <summary>
-    /// Returns the entry's snapshot installation command, or null if it has none. This is cheap for other entries, because only one byte is
-    /// inspected.
+    /// Returns the entry's command if it installs a snapshot, and null otherwise. Other entries are ruled out cheaply, by checking a single
+    /// byte.
     /// </summary>
-    /// <exception cref="InvalidDataException">The payload is damaged, or contains an installation and other commands.</exception>
+    /// <exception cref="InvalidDataException">The payload is damaged, or other commands follow the install command.</exception>
     public static InstallCommand? ReadInstall(ReadOnlyMemory<byte> payload)
     {
         if (payload.Length <= EntryWriter.HeaderBytes || (CommandKind)payload.Span[EntryWriter.HeaderBytes] != CommandKind.Install)

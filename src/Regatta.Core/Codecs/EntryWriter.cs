@@ -13,7 +13,9 @@ public sealed class EntryWriter
 
     private readonly ByteWriter _writer;
 
-    /// <param name="commandBytes">The sum of <see cref="Measure"/> over the commands, if it is known. Then the buffer never grows.</param>
+    /// <param name="commandBytes">
+    /// The total encoded size of the commands (see <see cref="Measure"/>), if known. Passing it avoids resizing the buffer.
+    /// </param>
     public EntryWriter(int commandBytes = 0)
     {
         _writer = new ByteWriter(HeaderBytes + commandBytes);
@@ -21,14 +23,14 @@ public sealed class EntryWriter
         _writer.UInt32(0);
     }
 
-    /// <summary>Commands appended so far.</summary>
+    /// <summary>The number of commands appended so far.</summary>
     public int Count { get; private set; }
 
     /// <summary>Current length of the payload, including the header.</summary>
     public int Bytes => _writer.Length;
 
     /// <summary>
-    /// Bytes that <see cref="Append"/> will add for a command, so that the batcher can close an entry before it gets too large.
+    /// Returns how many bytes <see cref="Append"/> would add for a command. Callers use this to keep an entry from growing too large.
     /// </summary>
     public static long Measure(TableCommand command) => CommandSize.Of(command);
 

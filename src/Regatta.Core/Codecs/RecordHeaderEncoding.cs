@@ -1,12 +1,12 @@
 namespace Regatta.Core.Codecs;
 
 /// <summary>
-/// Encodes and decodes a key's metadata in the changelog and in command results. The encoder writes only the version and lease, whereas the
-/// decoder reads a whole <c>RecordHeader</c>.
+/// Encodes and decodes a key's metadata in the changelog and in command results. To encode it, write the create and mod revisions yourself,
+/// then call <c>WriteVersion</c> for the version and lease. <c>Read</c> decodes all four fields.
 /// </summary>
 /// <remarks>
-/// The layout is <c>[version]</c> without a lease, and <c>[0] [lease] [version]</c> with one. The leading 0 is unambiguous, because no
-/// record has version 0.
+/// <c>WriteVersion</c> writes <c>[version]</c> for a key without a lease, and <c>[0] [lease] [version]</c> for a key with one. The leading
+/// 0 is unambiguous, because versions start at 1.
 /// </remarks>
 internal static class RecordHeaderEncoding
 {

@@ -2,9 +2,13 @@ using System.Collections.Immutable;
 
 namespace Regatta.Core.Codecs;
 
-/// <summary>Encodes a <see cref="ReleaseCommand"/> without its operations, for Raft entries and the changelog.</summary>
+/// <summary>
+/// Encodes and decodes a <see cref="ReleaseCommand"/> for Raft entries and the changelog. The caller encodes the command's puts and deletes
+/// separately.
+/// </summary>
 /// <remarks>
-/// <c>[before] [revision] [slot] [since] [fork] [flags: 1 retracts] [site epoch] [incarnation] [n] n x ([id] [value])</c>
+/// The command's properties are written in this order: <c>Before</c>, <c>Revision</c>, <c>Staging</c> (<c>Slot</c>, <c>Since</c>,
+/// <c>Fork</c>), <c>Retracts</c> (one byte, 0 or 1), <c>Epoch</c>, <c>Incarnation</c> and <c>Records</c> (a count, then each id and value).
 /// </remarks>
 internal static class ReleaseEncoding
 {

@@ -5,11 +5,11 @@ namespace Regatta.Core.Queries;
 
 /// <summary>
 /// Evaluates the conditions of a transaction. Conditions on the same key or on overlapping ranges are evaluated together, so each record is
-/// read only once. The cost is therefore O(records + conditions) instead of O(records * conditions).
+/// read only once.
 /// </summary>
 /// <remarks>
-/// An unknown operator or target evaluates to false and never throws. Validation rejects such compares before they are proposed, and
-/// applying an entry must give the same result on every node.
+/// Validation rejects unknown operators and targets before a transaction is proposed. If one gets here anyway, it evaluates to false
+/// instead of throwing, because applying an entry must give the same result on every node.
 /// </remarks>
 internal sealed class CompareScan : IDisposable
 {
@@ -18,7 +18,7 @@ internal sealed class CompareScan : IDisposable
     /// <summary>Whether a compare treats a range that has no keys like a missing key, as etcd does.</summary>
     private readonly bool _emptyIsMissing;
 
-    /// <summary>Once sorted, single-key compares come before range compares, and each group is ordered by start key.</summary>
+    /// <summary>The transaction's compares. They are sorted before evaluation: single keys first, then ranges, each by start key.</summary>
     private readonly Compare[] _compares;
     private bool _isSorted;
 
@@ -39,8 +39,8 @@ internal sealed class CompareScan : IDisposable
     private readonly List<Compare> _active = [];
 
     /// <summary>
-    /// The number of records scanned so far. Count compares share this counter: when the scan enters a compare's range, the current total
-    /// is added to the expected count. When the scan leaves the range, the new total is compared with that sum.
+    /// The number of records scanned so far. Compares that count the keys in a range all share this counter. For example, if a range must
+    /// contain 3 keys and the counter is 10 at its start, the counter must be 13 at its end.
     /// </summary>
     private long _passed;
 
@@ -86,8 +86,8 @@ internal sealed class CompareScan : IDisposable
     public void Dispose() => _cursor?.Dispose();
 
     /// <summary>
-    /// Sorts single keys before ranges, then by key. For the same key, value compares come first, so that one lookup serves all its
-    /// compares.
+    /// Orders compares for evaluation: single keys first, then ranges, each by start key. Among compares of the same key, those that need
+    /// its value come first, so that the others can reuse that lookup.
     /// </summary>
     private static int Order(in Compare left, in Compare right)
     {
@@ -116,7 +116,10 @@ internal sealed class CompareScan : IDisposable
         return _exists ? Matches(compare, _header, _value.Span) : HoldsForMissing(compare);
     }
 
-    /// <summary>As in etcd, a missing key has version and revisions 0. Compares of its existence or value are false.</summary>
+    /// <summary>
+    /// Evaluates a compare against a key that does not exist. As in etcd, the key's version and revisions count as 0. Any test of its
+    /// existence or value fails.
+    /// </summary>
     private static bool HoldsForMissing(in Compare compare) =>
         compare.Target is not (CompareTarget.Exists or CompareTarget.Value) && Matches(compare, default, default);
 
@@ -166,8 +169,10 @@ internal sealed class CompareScan : IDisposable
         return union;
     }
 
-    /// <summary>Finishes the active compares whose ranges end at or before the key.</summary>
-    /// <returns>False if one of them is a count compare that fails.</returns>
+    /// <summary>
+    /// Removes a compare from the active list once the scan has left its range, that is, if the range ends at or before the given key.
+    /// </summary>
+    /// <returns>False if a removed compare tests the number of keys in its range, and that test fails.</returns>
     private bool Leave(ReadOnlySpan<byte> key)
     {
         if (_firstEnd is not { } end || end.Span.SequenceCompareTo(key) > 0)

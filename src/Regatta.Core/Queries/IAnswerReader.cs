@@ -1,11 +1,12 @@
 namespace Regatta.Core.Queries;
 
 /// <summary>
-/// Builds the response to a read incrementally, so that a long scan can pause. Holds its records until it is disposed. Not thread-safe.
+/// Builds the response to a read in steps, so that a long scan can pause. The records read so far stay in memory until the reader is
+/// disposed. Not thread-safe.
 /// </summary>
 public interface IAnswerReader<out T> : IDisposable
 {
-    /// <summary>Reads for about <paramref name="units"/> nanoseconds.</summary>
+    /// <summary>Continues building the response, and pauses after an estimated <paramref name="units"/> nanoseconds of work.</summary>
     /// <returns>True if the response is complete. Call <see cref="Take"/> to get it.</returns>
     bool Advance(long units);
 

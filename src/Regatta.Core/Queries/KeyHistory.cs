@@ -3,8 +3,8 @@ using Regatta.Core.Changes;
 
 namespace Regatta.Core.Queries;
 
-/// <summary>Finds the revisions in the changelog that have changed one key. Not thread-safe.</summary>
-/// <param name="from">The first revision to search; if it was compacted, the search starts at the oldest remaining one.</param>
+/// <summary>Searches the changelog for all changes to the given key. Not thread-safe.</summary>
+/// <param name="from">The first revision to search. If it was compacted, the search starts at the oldest remaining one.</param>
 public sealed class KeyHistory(ITableReader table, ReadOnlyMemory<byte> key, long from)
 {
     private IChangeReader _changes = table.OpenChanges(from, ChangeParts.All);
@@ -16,7 +16,7 @@ public sealed class KeyHistory(ITableReader table, ReadOnlyMemory<byte> key, lon
     private int _position;
     private bool _hasFound;
 
-    /// <summary>The main changelog record (part 0) of the revision being read.</summary>
+    /// <summary>The first changelog record of the revision being read. It holds the revision's changes, author and time.</summary>
     private ReadOnlyMemory<byte> _first;
 
     /// <summary>Searches the next portion of the changelog.</summary>
@@ -75,8 +75,8 @@ public sealed class KeyHistory(ITableReader table, ReadOnlyMemory<byte> key, lon
         }
         else if (!_hasFound && ChangeCodec.ReadSaved(record.Record).FirstOrDefault(one => IsKey(one.Key)) is { } replaced)
         {
-            // This old value was written before the revisions being searched. Report it from its saved copy, which does not record the
-            // author.
+            // The key's previous value was written before the revisions being searched, but the changelog saved a copy when it was
+            // replaced. Report that copy. Its author is unknown.
             found.Add(new KeyChange(replaced.Header.ModRevision, replaced, null));
         }
     }

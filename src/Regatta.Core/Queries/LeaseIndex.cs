@@ -1,8 +1,8 @@
 namespace Regatta.Core.Queries;
 
 /// <summary>
-/// In-memory index of a table's leases and their keys, as of the last applied command. Also adds each change to the write batch. Not
-/// thread-safe.
+/// An in-memory index of a table's leases and their keys, as of the last applied command. Methods that change a lease also persist the
+/// change through the given write batch. Not thread-safe.
 /// </summary>
 internal sealed class LeaseIndex
 {
@@ -43,7 +43,7 @@ internal sealed class LeaseIndex
         batch.SetLease(id, ttl, granted);
     }
 
-    /// <summary>Marks all leases as granted before a history break (recovery), so that they can no longer be renewed.</summary>
+    /// <summary>Marks all existing leases as older than the latest history break, so that they can no longer be renewed.</summary>
     public void Break(ITableBatch batch)
     {
         foreach ((long id, Lease lease) in _all.ToArray())
@@ -58,8 +58,8 @@ internal sealed class LeaseIndex
 
     /// <summary>Moves a key from one lease to another. A lease id of 0 means no lease.</summary>
     /// <param name="dropsEmpty">
-    /// Whether to remove the old lease once it has no keys. Follower sites do so, because only the leader site knows whether it is still
-    /// being renewed.
+    /// Whether to remove the old lease if this was its last key. Follower sites pass true, because they are never told when a lease without
+    /// keys ends.
     /// </param>
     public void Move(ReadOnlyMemory<byte> key, long from, long to, ITableBatch batch, bool dropsEmpty)
     {

@@ -4,12 +4,12 @@ using Regatta.Core.Changes;
 namespace Regatta.Core.Queries;
 
 /// <summary>
-/// Reconstructs from the changelog which keys have changed since an earlier revision, and what their records were at that revision. Not
+/// Uses the changelog to find the keys that have changed since a past revision, and to recover their values at that revision. Not
 /// thread-safe.
 /// </summary>
-/// <param name="table">The table to read. If a snapshot replaces its state meanwhile, the reads fail.</param>
-/// <param name="revision">The earlier revision, 0 or more.</param>
-/// <param name="until">The last revision to look at.</param>
+/// <param name="table">The table to read. Reading fails if a snapshot replaces the table in the meantime.</param>
+/// <param name="revision">The past revision, 0 or more.</param>
+/// <param name="until">Changes after this revision are ignored.</param>
 public sealed class PastRecords(ITableReader table, long revision, long until)
 {
     private readonly IChangeReader _changes = table.OpenChanges(revision + 1, ChangeParts.All);
@@ -104,7 +104,7 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
 
         foreach (KeyRecord saved in ChangeCodec.ReadSaved(record.Record))
         {
-            // Ignore saved values that were written after the requested revision.
+            // The changelog keeps copies of replaced values. Use only those that already existed at the requested revision.
             if (saved.Header.ModRevision <= revision && _records.TryAdd(saved.Key, saved))
                 Bytes += saved.Value.Length;
         }

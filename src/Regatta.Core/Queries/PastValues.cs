@@ -18,7 +18,7 @@ public sealed class PastValues(Func<long, ChangeParts, IChangeReader> open)
     private long _written;
     private long _replaced;
 
-    /// <summary>Bytes of records that were read.</summary>
+    /// <summary>The total number of bytes read from the changelog so far.</summary>
     public long BytesRead { get; private set; }
 
     /// <param name="written">The revision that wrote the record.</param>

@@ -35,7 +35,10 @@ public sealed class PastView(ITableView present, long revision, Func<KeyRange, I
 
     public void Dispose() => present.Dispose();
 
-    /// <summary>Merges current and replaced records in key order, and skips those written after the revision.</summary>
+    /// <summary>
+    /// Iterates over the records that existed at a past revision. It merges the current records with the overwritten and deleted ones in
+    /// key order, and skips any that were written after that revision.
+    /// </summary>
     private sealed class PastCursor(ITableCursor present, ITableCursor replaced, long revision) : ITableCursor
     {
         private bool _hasPresent;
@@ -68,7 +71,10 @@ public sealed class PastView(ITableView present, long revision, Func<KeyRange, I
             replaced.Dispose();
         }
 
-        /// <summary>Moves to the next key of the two cursors. If both have the key, the historical record wins.</summary>
+        /// <summary>
+        /// Advances to the smallest remaining key in either cursor. If both contain that key, uses the old record instead of the current
+        /// one.
+        /// </summary>
         private bool Step()
         {
             if (!_isStarted || !_isReplaced)

@@ -14,7 +14,8 @@ public sealed class RangeReader(ITableView view, RangeQuery query, int pageBytes
     public bool Finished => _scan.Finished;
 
     /// <summary>
-    /// Reads for about <paramref name="units"/> nanoseconds, at most to the end of the page. Do not call it again after the last page.
+    /// Continues filling the current page, and pauses after an estimated <paramref name="units"/> nanoseconds of work. Do not call it after
+    /// the last page.
     /// </summary>
     /// <returns>True if the page is complete. Call <see cref="Take"/> to get it.</returns>
     public bool Advance(long units)

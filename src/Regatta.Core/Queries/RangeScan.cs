@@ -3,8 +3,8 @@ using System.Collections.Immutable;
 namespace Regatta.Core.Queries;
 
 /// <summary>
-/// Finds the records that match a query, page by page. Filters are applied before the limit. The scan reads one record ahead, so that it
-/// sets <c>more</c> only if another match exists. This avoids an empty extra page, unless the size budget was already used up.
+/// Finds the records that match a query, page by page. Filters are applied before the limit. The scan looks one match ahead, so a completed
+/// page sets <c>More</c> only if another match really exists.
 /// </summary>
 internal sealed class RangeScan : IDisposable
 {
@@ -20,7 +20,7 @@ internal sealed class RangeScan : IDisposable
     /// <summary>Whether a page has been started but not yet returned by <c>Take</c>.</summary>
     private bool _isOpen;
 
-    /// <summary>The cursor is at a match that was not returned yet.</summary>
+    /// <summary>Whether the cursor is on a matching record that has not been added to a page yet.</summary>
     private bool _waiting;
 
     /// <summary>The cursor is past its last record.</summary>
@@ -34,7 +34,7 @@ internal sealed class RangeScan : IDisposable
         _cursor = query.Keys.IsSingle ? new PointCursor(view, query.Keys.Start, withValue) : view.Scan(query.Keys);
     }
 
-    /// <summary>The last page is complete.</summary>
+    /// <summary>Whether the scan has completed its last page.</summary>
     public bool Finished { get; private set; }
 
     /// <summary>Reads until the page is complete or the work budget runs out.</summary>
@@ -69,7 +69,9 @@ internal sealed class RangeScan : IDisposable
         return Finished = _ended;
     }
 
-    /// <summary>The records of the page so far. If the page is not complete, <see cref="RangePage.More"/> is true.</summary>
+    /// <summary>
+    /// Returns the current page and starts a new one. If the page is taken before it is complete, its <see cref="RangePage.More"/> is true.
+    /// </summary>
     public RangePage Take()
     {
         RangePage page = new(_records.DrainToImmutable(), !_ended, _count);

@@ -3,9 +3,9 @@ using Regatta.Core.Changes;
 
 namespace Regatta.Core.Queries;
 
-/// <summary>Reads the changelog backwards, and summarizes each revision. Not thread-safe.</summary>
-/// <param name="prefix">Only keys with this prefix count.</param>
-/// <param name="newest">The revision to start at. If it is above the table's revision, reading starts at the table's revision.</param>
+/// <summary>Reads the changelog from newest to oldest, and summarizes each revision. Not thread-safe.</summary>
+/// <param name="prefix">The summaries include only keys with this prefix.</param>
+/// <param name="newest">The revision to start at. It is capped at the table's current revision.</param>
 public sealed class RevisionLog(ITableReader table, ReadOnlyMemory<byte> prefix, long newest)
 {
     /// <summary>The maximum number of keys listed in a revision's summary.</summary>
@@ -13,7 +13,7 @@ public sealed class RevisionLog(ITableReader table, ReadOnlyMemory<byte> prefix,
 
     private const int PartBytes = 1 << 16;
 
-    /// <summary>A seek takes about as long as reading this many bytes.</summary>
+    /// <summary>The estimated cost of a seek, expressed as the number of bytes that could be read in the same time.</summary>
     private const int SeekBytes = 1 << 10;
 
     private OpenRevision? _open;
@@ -27,8 +27,8 @@ public sealed class RevisionLog(ITableReader table, ReadOnlyMemory<byte> prefix,
     /// <summary>The bytes read for the revisions summarized so far, plus a fixed cost for each seek.</summary>
     public long Cost { get; private set; }
 
-    /// <summary>Performs one read of the changelog. Requires <c>Next &gt; 0</c>.</summary>
-    /// <returns>The summary of the next older revision. Null if that summary needs more reads, or no revision is left.</returns>
+    /// <summary>Continues summarizing revision <c>Next</c> by reading from the changelog once. Requires <c>Next &gt; 0</c>.</summary>
+    /// <returns>The finished summary, or null if more calls are needed or no revision is left.</returns>
     /// <exception cref="TableClosedException">The table was closed.</exception>
     public RevisionSummary? Advance()
     {
@@ -42,7 +42,7 @@ public sealed class RevisionLog(ITableReader table, ReadOnlyMemory<byte> prefix,
                 foreach (StoredChange part in parts.TakeWhile(one => one.Revision == Next))
                     _open.AddRemovedKeys(part.Record);
                 break;
-            // Revision Next does not exist, because a history break or a release jumped over it. Continue before the jump.
+            // A history break or a release skipped the revision that we asked for. Continue with the last revision before the gap.
             case ChangelogRead.Records { Items: [var first, ..] } when _open is null && first.Revision > Next:
                 Next = Previous(first);
                 return null;
@@ -140,7 +140,9 @@ public sealed record RevisionSummary(long Revision, CommandOrigin? Origin, Immut
     /// <summary>If this revision is a history break, the last revision before the break. Otherwise null.</summary>
     public long? BreakAfter { get; init; }
 
-    /// <summary>The new site epoch, if the leader site changed at this revision. Otherwise the epoch's number is 0.</summary>
+    /// <summary>
+    /// The epoch that began at this revision. If the leader site did not change here, this is the default value, with number 0.
+    /// </summary>
     public SiteEpoch Epoch { get; init; }
 }
 

@@ -1,8 +1,8 @@
 namespace Regatta.Core.Queries;
 
 /// <summary>
-/// The work that a read may still do before it must pause or end. One unit is the time to read one byte, about a nanosecond. Each scanned
-/// record costs its bytes plus a fixed amount (<see cref="Record"/>), whether it is returned or not.
+/// A budget that limits how much work a read does before it must pause or end. One unit is the time to read one byte, about a nanosecond.
+/// Every scanned record costs its size in bytes plus a fixed overhead (<see cref="Record"/>), even if it is not returned.
 /// </summary>
 internal struct ScanWork(long units)
 {
@@ -20,6 +20,7 @@ internal struct ScanWork(long units)
 
     public void Find() => Left -= Seek;
 
-    /// <param name="compares">Number of conditions that the record is compared with.</param>
+    /// <summary>Deducts the cost of scanning one record from the budget.</summary>
+    /// <param name="compares">The number of transaction conditions that are evaluated against the record.</param>
     public void Examine(int keyBytes, int valueBytes, int compares = 0) => Left -= Record + keyBytes + valueBytes + compares;
 }

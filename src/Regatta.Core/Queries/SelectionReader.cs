@@ -15,7 +15,7 @@ public sealed class SelectionReader(ITableView view, Selection selection, long m
     private long _matches;
     private long _bytes;
 
-    /// <summary>Reads for about <paramref name="units"/> nanoseconds.</summary>
+    /// <summary>Continues scanning the range, and pauses after an estimated <paramref name="units"/> nanoseconds of work.</summary>
     /// <returns>True if the response is complete. Call <see cref="Take"/> to get it.</returns>
     /// <exception cref="AnswerTooLargeException">The response would exceed the maximum size.</exception>
     public bool Advance(long units)
@@ -61,7 +61,8 @@ public sealed class SelectionReader(ITableView view, Selection selection, long m
         !selection.CountOnly && (!selection.KeysOnly || selection.Target == SelectionTarget.Value);
 
     /// <summary>
-    /// Whether to keep a match. In key order, matches past the limit can be dropped at once; any other order must sort all matches first.
+    /// Whether the latest matching record must be kept. If the response is in key order, matches beyond the limit can be dropped
+    /// immediately. For any other order, all matches must be kept until they are sorted.
     /// </summary>
     private bool IsWithinLimit(long matches) => selection.Limit <= 0 || matches <= selection.Limit || !selection.IsInKeyOrder;
 

@@ -1,6 +1,9 @@
 namespace Regatta.Core.Queries;
 
-/// <summary>Executes range queries and read-only transactions in one call, without pausing. Pure functions of the table view.</summary>
+/// <summary>
+/// Runs range queries and read-only transactions against a table view in a single call, rather than in steps. The methods have no side
+/// effects.
+/// </summary>
 public static class TableQueries
 {
     /// <summary>
@@ -30,9 +33,12 @@ public static class TableQueries
         return reader.Take();
     }
 
-    /// <summary>Answers a read-only transaction of etcd's API: a <see cref="TxnResult"/> or <see cref="TxnRefusedResult"/>.</summary>
+    /// <summary>
+    /// Executes a read-only etcd transaction. Returns a <see cref="TxnResult"/>, or a <see cref="TxnRefusedResult"/> if it reads a
+    /// compacted or future revision.
+    /// </summary>
+    /// <param name="compacted">The table's compaction revision. Reads at earlier revisions are refused.</param>
     /// <exception cref="ArgumentException">The transaction contains writes, so it must go through Raft.</exception>
-    /// <param name="compacted">Reads before this revision are refused as compacted.</param>
     public static CommandResult EvaluateEtcd(ITableView view, TxnCommand txn, long compacted)
     {
         ArgumentNullException.ThrowIfNull(view);

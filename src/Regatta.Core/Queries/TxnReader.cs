@@ -30,7 +30,7 @@ public sealed class TxnReader : IAnswerReader<TxnResult>
         _compares = new CompareScan(view, txn.Compares, emptyIsMissing: false);
     }
 
-    /// <summary>Reads for about <paramref name="units"/> nanoseconds.</summary>
+    /// <summary>Continues executing the transaction, and pauses after an estimated <paramref name="units"/> nanoseconds of work.</summary>
     /// <returns>True if the response is complete. Call <see cref="Take"/> to get it.</returns>
     public bool Advance(long units)
     {

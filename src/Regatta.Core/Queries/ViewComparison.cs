@@ -18,7 +18,7 @@ public sealed class ViewComparison(ITableView first, ITableView second, Action<K
     /// <summary>The bytes of keys and values read from the first view so far.</summary>
     public long Bytes { get; private set; }
 
-    /// <summary>Compares about this many bytes of records.</summary>
+    /// <summary>Continues comparing the two views, and stops after reading roughly <c>bytes</c> bytes.</summary>
     /// <returns>True when both views have been read completely. Do not call it again after that.</returns>
     public bool Advance(long bytes)
     {

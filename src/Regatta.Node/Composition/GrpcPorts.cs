@@ -43,7 +43,7 @@ internal sealed partial class GrpcPorts(
 
     public ClientConnections Clients { get; } = factory.ForClients();
 
-    /// <summary>The call settings of the native API (regatta.v1), shared by its gRPC and JSON endpoints.</summary>
+    /// <summary>The error handling and ID token settings of the native API (regatta.v1). Its gRPC and JSON endpoints share them.</summary>
     public Port V1 { get; } = new(guard, V1Errors.StatusOf) { IdTokens = idTokens };
 
     /// <summary>The bound address of the replication port. Null if that port is disabled or has not started.</summary>
@@ -76,7 +76,8 @@ internal sealed partial class GrpcPorts(
         {
             using TimeLimit drained = new(DrainTime, time, cancellationToken);
             await Task.WhenAll(_servers.Select(server => server.StopAsync(drained.Token)));
-            // Wait for range streams and snapshots to end, even after an abort, because their read views keep the tables' files open.
+            // Wait for streaming range reads and snapshot transfers to end, even if they were aborted. Until then they keep table files
+            // open.
             using CancellationTokenSource ended = new(PortFactory.CloseTime, time);
             await Task.WhenAll(reads.Iterations.IdleAsync(ended.Token), feeds.Snapshots.IdleAsync(ended.Token));
         }

@@ -7,7 +7,10 @@ using Regatta.Node.Metrics;
 
 namespace Regatta.Node.Composition;
 
-/// <summary>Registers the node's metrics. The host's <see cref="IMeterFactory"/> owns their meters, so each node has its own.</summary>
+/// <summary>
+/// Registers the node's metrics for dependency injection. The meters come from the node's own <see cref="IMeterFactory"/>, so nodes in the
+/// same process do not share them.
+/// </summary>
 internal static class MetricsServices
 {
     public static IServiceCollection AddNodeMetrics(this IServiceCollection services) => services

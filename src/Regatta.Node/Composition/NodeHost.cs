@@ -44,6 +44,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
     private Task<string>? _diskFailure;
     private volatile RestHandlers? _started;
 
+    /// <summary>Starts all components of the node.</summary>
     /// <returns>The node's service provider, and the address of its HTTP port.</returns>
     /// <exception cref="NodeStartException">The node cannot start with its options.</exception>
     public async Task<(IServiceProvider Parts, ListenAddress RestAddress)> StartAsync(CancellationToken cancellationToken)
@@ -98,7 +99,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
         NodeCertificates certificates = new(options, time, loggers.CreateLogger<CertificateStore>());
         ListenAddress rest = environment.ServesHttp ? await StartRestAsync(certificates, cancellationToken) : options.RestAddress;
 
-        // A new single-node site creates its identity here. In a multi-node site, a new node learns the identity from the others.
+        // Bootstrap a new single-node site now. A new node of a multi-node site must first contact the other nodes.
         if (directory.Identity.State == NodeState.New && !options.HasOtherNodes)
             directory.Found(await NewHistoryAsync(cancellationToken));
         IGroupHost groups = await environment.OpenGroups(

@@ -40,7 +40,8 @@ internal sealed partial class PortFactory(NodeOptions options, NodeEnvironment e
     public TlsPort? Tls(string option, PortSecurity? security) =>
         security is null ? null : new TlsPort(option, security, time, loggers.CreateLogger<TlsPort>());
 
-    /// <exception cref="IOException">The address cannot be used.</exception>
+    /// <summary>Starts a port's server. Logs a message if other machines can reach it without TLS.</summary>
+    /// <exception cref="IOException">The server cannot listen on its address.</exception>
     public async Task StartAsync(IPortServer server, string option, CancellationToken cancellationToken)
     {
         await server.StartAsync(cancellationToken);

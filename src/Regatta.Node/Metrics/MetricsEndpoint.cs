@@ -17,7 +17,8 @@ namespace Regatta.Node.Metrics;
 internal sealed partial class MetricsEndpoint(
     PrometheusExport recorded, IMeterFactory meters, NodeMetrics node, FollowingMetrics following, ServedTables served)
 {
-    // Extra time series to allocate, for labels other than the table name and for tables that are created during a scrape.
+    // The number of time series to allocate for a metric, in addition to one per table. They leave room for other labels, and for tables
+    // that are created during a scrape.
     private const int SpareSeries = 100;
 
     // The number of time series to allocate for call metrics, which have one for each gRPC method and status code.
@@ -49,7 +50,8 @@ internal sealed partial class MetricsEndpoint(
         await http.Response.Body.WriteAsync(body, http.RequestAborted);
     }
 
-    // The exporter writes "name{} 1". Simple parsers, such as that of etcdctl check datascale, need "name 1".
+    // Matches the empty braces in the exporter's "name{} 1", so that we can remove them. Simple parsers, such as the one in `etcdctl check
+    // datascale`, need "name 1".
     [GeneratedRegex(@"^(\w+)\{\}", RegexOptions.Multiline)]
     private static partial Regex EmptyLabels();
 
@@ -62,8 +64,8 @@ internal sealed partial class MetricsEndpoint(
         _ => tables + SpareSeries,
     };
 
-    // Adds zero to each process-wide counter. The exporter omits a counter without measurements, so Prometheus' rate() would miss its first
-    // increase.
+    // Adds zero to each process-wide counter, so that it is exported before its first increment. Otherwise the exporter would omit it, and
+    // Prometheus' rate() would miss that increment.
     private static void TouchCounters()
     {
         using MeterListener listener = new();

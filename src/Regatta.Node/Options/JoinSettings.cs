@@ -5,7 +5,8 @@ using Regatta.Storage.DataDirectory;
 namespace Regatta.Node.Options;
 
 /// <summary>
-/// Validates the join token options, and fills in a node's options with the settings that it received by redeeming its token.
+/// Handles the options of a node that starts with a join token, which it exchanges for a follower site's settings and certificates.
+/// Validates those options, and adds the received settings to them.
 /// </summary>
 internal static class JoinSettings
 {

@@ -1,14 +1,15 @@
 namespace Regatta.Node.Options;
 
-/// <summary>Fits the default sizes of caches and buffers into a small container or machine. See decision 0065.</summary>
+/// <summary>Scales down the default cache and buffer sizes for containers and machines with little memory. See decision 0065.</summary>
 public static class MemoryBudgets
 {
-    // With at least this much available memory, the default sizes are not scaled down. It is what .NET reports in a 1 GiB container, after
-    // reserving a quarter for native memory.
+    // The default sizes are scaled down only if the available memory is below this value. .NET reports 768 MiB in a 1 GiB container,
+    // because it reserves a quarter for native memory.
     private const long FullBytes = 768L << 20;
     private const long MiB = 1 << 20;
 
-    // The process's fixed memory overhead. It is deducted from the write buffers rather than the caches, which matter more on a small node.
+    // The process's fixed memory overhead. It is subtracted from the available memory when sizing write buffers, but not when sizing
+    // caches, because caches matter more on a small node.
     private const long FixedBytes = 48 * MiB;
 
     // The size limit for replication messages is never scaled below this value. It is enough for the largest request or result page that a
@@ -16,8 +17,8 @@ public static class MemoryBudgets
     private const long LeastMessageBytes = 8 * MiB;
 
     /// <summary>
-    /// Scales down the default cache and buffer sizes if the node has less than 1 GiB of memory, to at least 1 MiB each. Apply the
-    /// operator's settings afterwards.
+    /// Scales down the default cache and buffer sizes if the node has less than 1 GiB of memory. No size falls below 1 MiB. Call this
+    /// before applying the operator's settings, so that those are not scaled.
     /// </summary>
     /// <param name="available">The available memory in bytes; see <see cref="GCMemoryInfo.TotalAvailableMemoryBytes"/>.</param>
     public static NodeOptions Fit(NodeOptions defaults, long available)

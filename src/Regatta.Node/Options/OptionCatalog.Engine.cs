@@ -63,7 +63,8 @@ public static partial class OptionCatalog
                 + "single-node sites."),
     ];
 
-    // Election timeouts are random within the range, so that nodes rarely become candidates at the same time.
+    // Sets the election timeout range to between 1 and 1.5 times the given value. Nodes pick random timeouts in that range, so they rarely
+    // become candidates at the same time.
     private static GroupOptions WithElectionTimeout(GroupOptions groups, TimeSpan least) =>
         groups with { ElectionTimeout = least, MaxElectionTimeout = least * 1.5 };
 

@@ -35,7 +35,7 @@ public static partial class OptionCatalog
         return errors.Count > 0 ? new OptionsOutcome(null, errors.DrainToImmutable()) : new OptionsOutcome(start, []);
     }
 
-    /// <summary>All effective values by name, as text, with secrets masked.</summary>
+    /// <summary>Returns the name of each option and its effective value as text. Secrets are masked.</summary>
     public static IEnumerable<KeyValuePair<string, string>> Effective(NodeOptions options) =>
         All.Select(option => KeyValuePair.Create(option.Name, Shown(option, options)));
 

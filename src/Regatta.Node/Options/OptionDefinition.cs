@@ -34,7 +34,9 @@ public abstract class OptionDefinition
     /// <summary>The type of the value: text, flag, number, bytes, duration, address, ports, url, urls, level, list or members.</summary>
     public string Type { get; }
 
-    /// <summary>Unit of a plain number; empty if the type implies it.</summary>
+    /// <summary>
+    /// The unit of the option's value, if that is a plain number. Empty if the type implies the unit, as a duration does.
+    /// </summary>
     public string Unit { get; }
 
     /// <summary>Describes what the option does, in one sentence.</summary>
@@ -61,7 +63,10 @@ public abstract class OptionDefinition
     /// <summary>The option's value in <paramref name="options"/> as text; secrets are not masked.</summary>
     public abstract string Text(NodeOptions options);
 
-    /// <summary>A copy of <paramref name="options"/> with this option set.</summary>
+    /// <summary>
+    /// Parses and validates the text, and creates a copy of <paramref name="options"/> with this option set to that value. Returns false if
+    /// the text is invalid.
+    /// </summary>
     /// <param name="error">On failure, an error message that names the option and says what is allowed.</param>
     public abstract bool TrySet(
         NodeOptions options, string text, [NotNullWhen(true)] out NodeOptions? changed, [NotNullWhen(false)] out string? error);
@@ -84,7 +89,7 @@ internal sealed class OptionDefinition<T>(
 {
     private static readonly NodeOptions Defaults = new();
 
-    // A range was given if min and max differ; only numbers and durations have one.
+    // Whether the value must lie between min and max. Only numbers and durations have a range. For other options, min equals max.
     private readonly bool _ranged = !EqualityComparer<T>.Default.Equals(min, max);
 
     public override string Default => kind.Write(get(Defaults));

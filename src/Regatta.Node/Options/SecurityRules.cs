@@ -51,8 +51,8 @@ internal static class SecurityRules
     }
 
     /// <summary>
-    /// Finds ports that require client certificates but have no CA to verify them. Returns who connects to each port, and the option that
-    /// requires the certificate.
+    /// Finds ports that require client certificates but have no CA to verify them. For each port, returns the kind of caller ("clients" or
+    /// "follower sites") and the name of the option that requires the certificate.
     /// </summary>
     private static IEnumerable<(string Who, string Option)> Unknown(NodeOptions options)
     {

@@ -38,7 +38,8 @@ public sealed record TlsOptions
 
     internal bool ReplicationClientAuth => Replication.ClientAuth ?? ClientAuth;
 
-    // A certificate and its key must match, so take both from the same source.
+    // Fills in the paths that are missing in `own` from `otherwise`. The key always comes from the same source as the certificate, because
+    // the two must match.
     internal static CertificateFiles Merged(CertificateFiles own, CertificateFiles otherwise) => new()
     {
         Certificate = own.Certificate.Length > 0 ? own.Certificate : otherwise.Certificate,

@@ -22,8 +22,8 @@ internal static class GroupHosting
         await GroupHost.OpenAsync(directory, options, loggers, time, token);
 
     /// <summary>
-    /// Obtains the history id when a site first starts. A leader site generates this id to identify its data, and a follower site fetches
-    /// it.
+    /// Returns the history id for a new site. This id identifies the data that a leader site and its followers share. A leader site
+    /// generates it, and a follower site fetches it from the leader site.
     /// </summary>
     public static async Task<Guid> NewHistoryAsync(
         NodeOptions options, NodeCertificates certificates, StartProgress progress, ILoggerFactory loggers, TimeProvider time,

@@ -25,8 +25,8 @@ internal sealed class NodeCertificates
         TlsOptions tls = options.Tls;
         Api = Port(tls.ApiFiles, tls.ApiClientAuth);
         CertificateFiles forSites = tls.Joined ?? tls.ReplicationFiles with { JoinAuthorities = options.Join.Authorities };
-        // If this node redeems join tokens, the handshake must not require a certificate, because a joining node has none yet.
-        // SiteAdmission requires one for all other calls.
+        // If this node issues certificates to joining nodes, its TLS handshake must not require one, because those nodes have none yet.
+        // Instead, SiteAdmission requires a certificate for every call except the join request.
         Replication = Port(forSites, tls.ReplicationClientAuth && options.Join.AuthorityKey.Length == 0);
         Rest = Port(tls.Files, tls.RestClientAuth);
         Peers = tls.PeerFiles.Certificate.Length > 0 ? Store(tls.PeerFiles) : null;

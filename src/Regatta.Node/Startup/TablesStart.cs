@@ -24,9 +24,7 @@ internal sealed partial class TablesStart(
     SiteLeadership leadership, GossipRounds gossip, HiddenTables hidden, NodeOptions options, StartProgress progress,
     HistoryBreaks breaks, StartCheck check, ILogger<TablesStart> logger)
 {
-    /// <summary>
-    /// Starts the Raft group of the catalogue (the list of tables). On return, the group might not have applied its log yet.
-    /// </summary>
+    /// <summary>Starts the catalogue's Raft group. The group might not have applied its log yet when this returns.</summary>
     public static async Task<TableCatalogue> OpenCatalogueAsync(
         IGroupHost groups, Guid history, TimeProvider time, CancellationToken cancellationToken) =>
         new(await groups.StartAsync(TableCatalogue.Spec(history), cancellationToken), history, time);
@@ -77,11 +75,11 @@ internal sealed partial class TablesStart(
     /// <summary>Runs the startup steps that need a quorum. Call it after a read barrier has brought the catalogue up to date.</summary>
     private async Task CompleteAsync(CancellationToken cancellationToken)
     {
-        // Ask the other sites first: one of them might have been promoted to leader site while this site was down.
+        // First ask the other sites whether one of them was promoted to leader site while this site was down.
         await gossip.AskAtStartAsync(cancellationToken);
         progress.Say("opening the tables");
-        // Reconcile first, to quarantine any Raft groups on disk that the catalogue does not list. Otherwise a new table could get the same
-        // id as one of them.
+        // Before creating tables, quarantine any Raft groups that are on disk but not in the catalogue. Otherwise a new table could get the
+        // same id as one of those groups.
         await reconciler.PassAsync(cancellationToken);
         progress.Say(WaitsForMajority);
         if (directory.MayLackWrites && (!leadership.Leads || await breaks.BreakAllAsync(cancellationToken)))
@@ -90,8 +88,8 @@ internal sealed partial class TablesStart(
             await CreateNamedAsync(cancellationToken);
         progress.Say("opening the tables");
         await reconciler.PassAsync(cancellationToken);
-        // If all tables are open, a node that lost its disk has recovered everything that it once acknowledged, and can be a full member
-        // again.
+        // If this node is recovering from a lost disk, make it a full member again once all tables are open. By then it has fetched
+        // everything that it acknowledged before the loss.
         if (served.Snapshot.Faults.Count == 0)
             directory.Admit();
         if (options.TablesEnabled && leadership.Leads)
@@ -100,7 +98,8 @@ internal sealed partial class TablesStart(
     }
 
     /// <summary>
-    /// The highest group id in the catalogue; null until all its tables are open. See <see cref="ISiteMembership.LastGroup"/>.
+    /// Returns the highest Raft group id in the catalogue, or null if this node has not opened all tables yet. See
+    /// <see cref="ISiteMembership.LastGroup"/>.
     /// </summary>
     private long? LastGroup()
     {
@@ -160,6 +159,7 @@ internal sealed partial class TablesStart(
         }
     }
 
+    /// <summary>Runs a read barrier, which waits until this node has applied the group's committed entries.</summary>
     /// <returns>False if the Raft group has had no leader for several seconds.</returns>
     private static async Task<bool> TryBarrierAsync(ITableGroup group, CancellationToken cancellationToken)
     {

@@ -13,10 +13,11 @@ public static class BrokenCall
     /// <summary>Whether the request is known not to have been sent. If so, even a write is safe to retry on another node.</summary>
     public static bool NeverSent(RpcException e) => Of(e) is HttpRequestException failure && HadNoConnection(failure);
 
-    /// <summary>
-    /// Whether the connection broke, either before or after the node received the request. (If it breaks while being established, the gRPC
-    /// library reports INTERNAL with an inner exception.)
-    /// </summary>
+    /// <summary>Whether the call failed because the connection broke. The node may or may not have received the request.</summary>
+    /// <remarks>
+    /// This checks the underlying exception, not the status code: the gRPC library reports INTERNAL if a connection breaks while it is
+    /// being established.
+    /// </remarks>
     public static bool Broke(RpcException e) => Of(e) is HttpRequestException or IOException;
 
     /// <summary>Briefly describes the root cause of a connection failure. Null if the error came from the node itself.</summary>

@@ -10,8 +10,8 @@ using Regatta.Security;
 namespace Regatta.Protocol.Channels;
 
 /// <summary>
-/// Client-side failover: gRPC channels to several nodes, opened on demand, of which one is in use. When a caller reports that this node has
-/// failed, all callers switch to the next one. Thread-safe.
+/// Provides client-side failover between several nodes, opening a gRPC channel to each on demand. All callers use the same node. When one
+/// of them reports that the node has failed, they all switch to the next. Thread-safe.
 /// </summary>
 public sealed class ChannelSet : IDisposable
 {
@@ -21,9 +21,10 @@ public sealed class ChannelSet : IDisposable
     private volatile Nodes _nodes;
 
     /// <param name="addresses">
-    /// http://HOST:PORT or https://HOST:PORT. If empty, call <see cref="Redirect"/> before <see cref="Current"/>.
+    /// The nodes' URLs, each http://HOST:PORT or https://HOST:PORT. If the list is empty, supply addresses with <see cref="Redirect"/>
+    /// before reading <see cref="Current"/>.
     /// </param>
-    /// <param name="settings">Settings of all channels.</param>
+    /// <param name="settings">The settings that all channels use.</param>
     /// <param name="first">The index of the first node to use, modulo the number of addresses.</param>
     public ChannelSet(ImmutableArray<Uri> addresses, ChannelSettings settings, int first = 0)
     {
@@ -35,7 +36,7 @@ public sealed class ChannelSet : IDisposable
 
     public ImmutableArray<Uri> Addresses => _nodes.Addresses;
 
-    /// <summary>The node in use.</summary>
+    /// <summary>The node that new calls should go to.</summary>
     public ChannelRoute Current
     {
         get
@@ -56,7 +57,9 @@ public sealed class ChannelSet : IDisposable
         _nodes = New(addresses, first);
     }
 
-    /// <summary>The node to which <see cref="Leave"/> would switch.</summary>
+    /// <summary>
+    /// Returns the node after the given one in the address list, wrapping around. Unlike <see cref="Leave"/>, this does not switch to it.
+    /// </summary>
     public ChannelRoute After(ChannelRoute route)
     {
         ArgumentNullException.ThrowIfNull(route);
@@ -64,7 +67,7 @@ public sealed class ChannelSet : IDisposable
         return nodes.Route((route.Index + 1) % nodes.Addresses.Length);
     }
 
-    /// <summary>Switches to the next node, unless another caller has already done that.</summary>
+    /// <summary>Fails over from the given node to the next one. Does nothing if another caller has already switched away from it.</summary>
     public void Leave(ChannelRoute route)
     {
         ArgumentNullException.ThrowIfNull(route);
@@ -124,8 +127,8 @@ public sealed class ChannelSet : IDisposable
         return handler;
     }
 
-    // Enforce the timeout here, and report it as a SocketException, so that callers know the request was never sent. The handler's own
-    // ConnectTimeout reports a cancellation, which looks like a call that failed midway.
+    // Opens a TCP connection. A timeout throws a SocketException, so that callers know the request was never sent. We avoid
+    // SocketsHttpHandler.ConnectTimeout because it reports a cancellation, which looks like a call that failed midway.
     private async ValueTask<Stream> ConnectAsync(DnsEndPoint endpoint, ReadActivity activity, CancellationToken token)
     {
         using CancellationTokenSource timeout = new(_settings.ConnectTimeout, _settings.Clock);

@@ -13,7 +13,7 @@ public static class ErrorDetails
 
     private const string Domain = "regatta";
 
-    /// <summary>The trailer for an error with this status.</summary>
+    /// <summary>Creates the gRPC trailer that carries an error's status, reason code and metadata to the client.</summary>
     public static Metadata.Entry Trailer(Status status, string reason, IDictionary<string, string>? metadata = null)
     {
         Google.Rpc.Status details =

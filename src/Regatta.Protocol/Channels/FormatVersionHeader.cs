@@ -2,7 +2,10 @@ using System.Globalization;
 
 namespace Regatta.Protocol.Channels;
 
-/// <summary>An HTTP handler that states the caller's format version in each request to another site. Thread-safe.</summary>
+/// <summary>
+/// An HTTP handler that adds this node's data format version as a header to each request to another site. That site rejects the request if
+/// its own version differs. Thread-safe.
+/// </summary>
 internal sealed class FormatVersionHeader(int version, HttpMessageHandler inner) : DelegatingHandler(inner)
 {
     public const string Name = "regatta-format-version";

@@ -51,7 +51,8 @@ internal sealed class Http2PrefaceStream : SequentialStream
                 e);
         }
 
-        // An HTTP/2 reply starts with 0, the high byte of the short SETTINGS frame's length. An HTTP/1 server would answer with text.
+        // The first byte reveals the server's protocol. For HTTP/2 it is 0, because it is the high byte of the SETTINGS frame's length, and
+        // that frame is short. An HTTP/1 server would answer with text.
         return first[0] switch
         {
             0 => new Http2PrefaceStream(connection, first),
@@ -73,7 +74,7 @@ internal sealed class Http2PrefaceStream : SequentialStream
     {
         if (!_prefaceIsDue)
             return _inner.WriteAsync(buffer, cancellationToken);
-        // Drop the preface that .NET's client writes, since it was already sent.
+        // Drop the preface that .NET's client writes, because OpenAsync has already sent one.
         if (!buffer.Span.StartsWith(Preface))
             throw new InvalidOperationException("the first bytes of a connection are not HTTP/2's preface");
         _prefaceIsDue = false;

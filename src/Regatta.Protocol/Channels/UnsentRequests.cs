@@ -24,7 +24,7 @@ internal sealed class UnsentRequests(HttpMessageHandler inner) : DelegatingHandl
     }
 
     /// <summary>
-    /// Wraps a request body to track whether sending has begun. Once the request is withdrawn, sending can no longer begin.
+    /// Wraps a request body to track whether sending has begun. If it has not, <c>TryWithdraw</c> ensures that the body is never sent.
     /// </summary>
     private sealed class Body : HttpContent
     {

@@ -6,8 +6,8 @@ namespace Regatta.Protocol.Compression;
 internal delegate void MessageEncoder(ReadOnlySpan<byte> message, Stream target);
 
 /// <summary>
-/// Buffers a gRPC message and compresses it as a whole when disposed. Knowing the size lets the encoder compress better. It also gives an
-/// empty message a valid encoding: the compression libraries' streams would write no bytes, and peers refuse that.
+/// Buffers a gRPC message, and compresses it in one step when the stream is disposed. The encoder compresses better when it knows the size.
+/// It can also encode an empty message correctly, whereas a streaming compressor would write no bytes, which peers reject.
 /// </summary>
 internal sealed class EncodingStream(Stream target, MessageEncoder encode) : SequentialStream
 {

@@ -5,13 +5,13 @@ using System.IO.Hashing;
 namespace Regatta.Protocol.Compression;
 
 /// <summary>
-/// Decodes one gzip member. <see cref="GZipStream"/> alone is not sufficient: it treats a truncated input as complete and ignores data
-/// after the member. So this checks the trailer (checksum and length) and that nothing follows it. Messages with several members are
-/// refused; no gRPC library sends them.
+/// Decompresses a gzip message, and checks that it ends with the correct trailer (checksum and length). <see cref="GZipStream"/> alone
+/// would accept truncated input and ignore trailing data. Concatenated gzip streams ("members" in RFC 1952) are refused, but no gRPC
+/// library sends them.
 /// </summary>
 internal sealed class GzipDecoder : MessageDecoder
 {
-    /// <summary>The size of the smallest gzip member: a 10-byte header, a 2-byte body and the trailer.</summary>
+    /// <summary>The size of the smallest valid gzip stream: a 10-byte header, a 2-byte body and the trailer.</summary>
     private const int ShortestMember = 10 + 2 + TailStream.TailLength;
 
     private readonly TailStream _input;

@@ -3,12 +3,14 @@ using Grpc.Net.Compression;
 
 namespace Regatta.Protocol.Compression;
 
-/// <summary>gRPC message compression with gzip (RFC 1952), one gzip member per message.</summary>
+/// <summary>Compresses and decompresses gRPC messages with gzip (RFC 1952). Each message is one complete gzip stream.</summary>
 internal sealed class GzipMessageEncoding : ICompressionProvider
 {
     public string EncodingName => "gzip";
 
-    /// <summary>Defaults to the fastest compression level, because compression time adds to each message's latency.</summary>
+    /// <summary>
+    /// Creates a stream that compresses one message. The default level is the fastest, because compression time adds to latency.
+    /// </summary>
     public Stream CreateCompressionStream(Stream stream, CompressionLevel? compressionLevel)
     {
         CompressionLevel level = compressionLevel ?? CompressionLevel.Fastest;
@@ -21,7 +23,7 @@ internal sealed class GzipMessageEncoding : ICompressionProvider
     {
         if (message.IsEmpty)
         {
-            // GZipStream writes no bytes for an empty message, which Go's gRPC rejects, so write a valid empty gzip member.
+            // GZipStream writes no bytes for an empty message, and Go's gRPC rejects that. Write a valid empty gzip stream instead.
             target.Write(EmptyMember);
             return;
         }

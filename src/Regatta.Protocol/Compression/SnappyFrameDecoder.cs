@@ -16,7 +16,7 @@ namespace Regatta.Protocol.Compression;
 /// </remarks>
 internal sealed class SnappyFrameDecoder(Stream compressed) : MessageDecoder
 {
-    /// <summary>Maximum size of a chunk in this format.</summary>
+    /// <summary>The maximum number of uncompressed bytes in a chunk, as the snappy framing format defines it.</summary>
     private const int MaxChunkContent = 65_536;
 
     private const int ChecksumLength = 4;
@@ -53,7 +53,8 @@ internal sealed class SnappyFrameDecoder(Stream compressed) : MessageDecoder
         _position = _end = 0;
     }
 
-    /// <returns>False at the end of the input, which is valid only between chunks.</returns>
+    /// <summary>Reads and decodes the next chunk. Throws if the input ends in the middle of it.</summary>
+    /// <returns>False if there are no more chunks.</returns>
     private bool ReadChunk()
     {
         Span<byte> header = stackalloc byte[HeaderLength];
@@ -142,7 +143,10 @@ internal sealed class SnappyFrameDecoder(Stream compressed) : MessageDecoder
         }
     }
 
-    /// <summary>Ensures the buffer's capacity and discards its content. Callers have checked the length.</summary>
+    /// <summary>
+    /// Replaces the buffer with one from the pool if it is too small, without copying its content. A length of 0 returns the buffer to the
+    /// pool. The caller must first check the length against the chunk size limit.
+    /// </summary>
     private static void Rent(ref byte[] buffer, int length)
     {
         if (buffer.Length >= length && length > 0)

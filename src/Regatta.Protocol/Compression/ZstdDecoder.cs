@@ -7,7 +7,8 @@ namespace Regatta.Protocol.Compression;
 internal sealed class ZstdDecoder : MessageDecoder
 {
     /// <summary>
-    /// Limits the window to 2^23 bytes (8 MiB). By default, a six-byte header could make the zstd library allocate 128 MiB.
+    /// Limits the decompression window to 2^23 bytes (8 MiB). With zstd's default limit, a sender could make us allocate 128 MiB just by
+    /// sending a six-byte frame header.
     /// </summary>
     private const int MaxWindowLog = 23;
 

@@ -7,24 +7,27 @@ using Grpc.Core;
 namespace Regatta.Protocol.Sessions;
 
 /// <summary>
-/// A token that clients pass from call to call to get read-your-writes and monotonic reads at any node. It records the identity of each
-/// table that the client has used, and the highest revision seen there. The text is opaque to clients. Merging two tokens keeps the newer
-/// entry of each table, and is commutative, associative and idempotent. Immutable and thread-safe.
+/// A token that clients pass from call to call to get read-your-writes and monotonic reads at any node. For each table that the client has
+/// used, it records the highest revision seen. Clients treat it as an opaque string. Immutable and thread-safe.
 /// </summary>
 /// <remarks>
+/// <para>Merging two tokens keeps the newer entry for each table, and is commutative, associative and idempotent.</para>
 /// <para>
-/// The text is base64url without padding. It encodes the version (1), followed by one section per history ID. A section starts with
-/// <c>[history ID, 16 bytes][table count, varint]</c>. Its tables follow in sorted order, each as <c>[XXH3-64 of the name, 8
-/// bytes][creation number, varint][revision, varint]</c>. Fixed-size fields are big-endian.
+/// The string is base64url without padding. It encodes the format version (1), followed by one section per history ID (the random ID of a
+/// deployment). A section starts with <c>[history ID, 16 bytes][table count, varint]</c>. Its tables follow in sorted order, each as
+/// <c>[XXH3-64 of the name, 8 bytes][creation number, varint][revision, varint]</c>. Fixed-size fields are big-endian.
 /// </para>
-/// <para><see cref="Join"/> stores a table's lowest revision as an extra entry whose hash and revision are complemented.</para>
+/// <para>
+/// <see cref="Join"/> can add a second entry for a table, which holds the lowest revision among the joined tokens. In that entry, the bits
+/// of the name hash and of the revision are inverted.
+/// </para>
 /// </remarks>
 public sealed class SessionToken
 {
     /// <summary>The gRPC metadata key that carries a session token in request headers and response trailers.</summary>
     public const string MetadataName = "regatta-session";
 
-    /// <summary>The longest text of a token, in characters.</summary>
+    /// <summary>The maximum length of an encoded token, in characters.</summary>
     public const int MaxLength = 1024;
 
     private const byte Version = 1;
@@ -33,7 +36,7 @@ public sealed class SessionToken
     private const int MaxVarint = 9;
     private const int MaxBytes = MaxLength / 4 * 3;
 
-    // The most bytes that one table can add to a token, including the header for a new history ID.
+    // The maximum number of bytes that one table adds to an encoded token. In the worst case, the table also needs a new section header.
     private const int MaxEntryBytes = HistoryBytes + MaxVarint + NameBytes + MaxVarint + MaxVarint;
 
     private readonly SortedList<Key, SeenTable> _seen;
@@ -55,11 +58,11 @@ public sealed class SessionToken
     /// <summary>The token as a gRPC header or trailer.</summary>
     public Metadata.Entry Entry => _entry ??= new Metadata.Entry(MetadataName, ToString());
 
-    /// <summary>The number of entries. A table that was seen under several history IDs has one entry for each.</summary>
+    /// <summary>The number of table entries in the token. A table name that was seen in several deployments counts once for each.</summary>
     public int Count => _seen.Count;
 
-    /// <summary>Parses a token's text. An empty text is a new session.</summary>
-    /// <returns>False if the text is invalid or has a newer format version; <paramref name="problem"/> says why.</returns>
+    /// <summary>Parses an encoded token. An empty string yields the empty token, which starts a new session.</summary>
+    /// <returns>False if the text is invalid or uses a newer format version; <paramref name="problem"/> says why.</returns>
     public static bool TryParse(
         ReadOnlySpan<char> text, [NotNullWhen(true)] out SessionToken? token, [NotNullWhen(false)] out string? problem)
     {
@@ -90,8 +93,9 @@ public sealed class SessionToken
         _seen.TryGetValue(new Key(history, NameOf(table)), out SeenTable seen) ? seen : null;
 
     /// <summary>
-    /// Returns a history ID other than the given one under which the session has seen the table, or null if there is none.
+    /// Checks whether the session has seen a table of this name in a different deployment than the one that <c>history</c> identifies.
     /// </summary>
+    /// <returns>The other deployment's history ID, or null if there is none.</returns>
     public Guid? OtherHistory(Guid history, ReadOnlySpan<byte> table)
     {
         ulong name = NameOf(table);
@@ -104,7 +108,9 @@ public sealed class SessionToken
         return null;
     }
 
-    /// <summary>Whether the token stays within its size limit if the table is added or updated, however large the revision.</summary>
+    /// <summary>
+    /// Whether an entry for the table can be added or updated without exceeding the token's size limit. Assumes the largest possible entry.
+    /// </summary>
     public bool HasRoomFor(Guid history, ReadOnlySpan<byte> table) =>
         _size + (Find(history, table) is null ? MaxEntryBytes : MaxVarint + MaxVarint) <= MaxBytes;
 
@@ -121,8 +127,8 @@ public sealed class SessionToken
     }
 
     /// <summary>
-    /// Returns a token in which the given entry replaces all entries for the table. Used once the client has been told that the table it
-    /// saw was deleted.
+    /// Returns a copy of this token in which the given entry replaces all entries for the table, even newer ones. For example, this lets a
+    /// session continue after the client has been told that its table was deleted.
     /// </summary>
     public SessionToken Instead(ReadOnlySpan<byte> table, in SeenTable seen)
     {
@@ -146,8 +152,9 @@ public sealed class SessionToken
     }
 
     /// <summary>
-    /// Merges the tokens of different sessions, and also records each table's lowest revision. A node needs that revision to check whether
-    /// a history break has discarded writes that one of the sessions saw. See <see cref="FindLowest"/>.
+    /// Merges the tokens of two different sessions. If a history break might lie between their revisions of a table, the result keeps the
+    /// lower revision as well as the higher one. A node can then check whether the break discarded writes that one of the sessions saw. See
+    /// <see cref="FindLowest"/>.
     /// </summary>
     public SessionToken Join(SessionToken other)
     {
@@ -157,7 +164,8 @@ public sealed class SessionToken
             if (seen.Number != SeenTable.NoIncarnation && _seen.TryGetValue(key, out SeenTable own) && own != seen
                 && Math.Max(own.Revision, seen.Revision) >= SeenTable.LowestBreak)
             {
-                // Merge always keeps the higher value. Store the complement, so that it keeps the lower revision here.
+                // We want later merges to keep the lowest revision, but Merge keeps the highest value. So store long.MaxValue minus the
+                // revision.
                 long complement = long.MaxValue - Math.Min(own.Revision, seen.Revision);
                 notes.Add(key with { Name = ~key.Name }, new SeenTable(key.History, SeenTable.NoIncarnation, complement));
             }
@@ -167,14 +175,15 @@ public sealed class SessionToken
     }
 
     /// <summary>
-    /// Returns the lowest revision that <see cref="Join"/> recorded for a table, or null if there is none. <see cref="Instead"/> removes
-    /// that record.
+    /// Returns the table's lowest revision among the tokens that <see cref="Join"/> combined into this one. Returns null if no such
+    /// revision was recorded, or if <see cref="Instead"/> has since reset the table's entry.
     /// </summary>
     public long? FindLowest(Guid history, ReadOnlySpan<byte> table) =>
         _seen.TryGetValue(new Key(history, ~NameOf(table)), out SeenTable note) ? long.MaxValue - note.Revision : null;
 
     /// <summary>
-    /// The token's text: at most <see cref="MaxLength"/> characters if <see cref="HasRoomFor"/> was checked before each table was added.
+    /// Encodes the token as a string. The result is at most <see cref="MaxLength"/> characters long, provided that the caller checked
+    /// <see cref="HasRoomFor"/> before adding each table.
     /// </summary>
     public override string ToString()
     {

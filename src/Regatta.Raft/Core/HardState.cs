@@ -1,7 +1,7 @@
 namespace Regatta.Raft.Core;
 
 /// <summary>
-/// Raft's persistent state: current term and vote. It must be on disk before the node sends a message that depends on it.
+/// Raft's persistent state: the current term and vote. It must be on disk before the node sends a message that depends on it.
 /// </summary>
-/// <param name="Vote">Id of the node that this node voted for, or accepted as leader, in this term; 0: none.</param>
+/// <param name="Vote">The id of the node that this node voted for or accepted as leader in this term, or 0 if there is none.</param>
 public readonly record struct HardState(long Term, int Vote);

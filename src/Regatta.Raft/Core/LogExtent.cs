@@ -1,11 +1,11 @@
 namespace Regatta.Raft.Core;
 
 /// <summary>
-/// Identifies the entries that a disk write covers: those up to <paramref name="Last"/>. The core uses it to ignore a finished sync if the
-/// log was truncated meanwhile.
+/// Records where the log ended when a disk write began. Once the write is synced, the Raft core treats the entries up to
+/// <paramref name="Last"/> as durable, unless the log was truncated in the meantime.
 /// </summary>
 /// <param name="Truncations">
-/// Number of log truncations before the write began. The index alone is not enough: an entry can be replaced, and even restored, during the
-/// write.
+/// How many times the log had been truncated when the write began. The index alone would not reveal a truncation, because the log can grow
+/// back during the write, even with the same entries.
 /// </param>
 public readonly record struct LogExtent(long Last, long Truncations);

@@ -9,7 +9,9 @@ namespace Regatta.Raft.Core;
 /// </summary>
 public sealed class LogIndex
 {
-    /// <summary>The first index of each term; the first run begins at <see cref="Start"/>.</summary>
+    /// <summary>
+    /// Each term in the log, with the index of its first entry. The oldest term is listed with the index <see cref="Start"/>.
+    /// </summary>
     private readonly List<(long First, long Term)> _runs;
 
     /// <summary>The memberships in the log, each with its entry's index. The first is the snapshot's membership.</summary>
@@ -51,7 +53,8 @@ public sealed class LogIndex
     /// <summary>The index of the entry that introduced the current <see cref="Membership"/>.</summary>
     public long MembershipIndex => _memberships[^1].Index;
 
-    /// <exception cref="ArgumentOutOfRangeException">The index is before the start or after the end.</exception>
+    /// <summary>Returns the term of the entry at the given index.</summary>
+    /// <exception cref="ArgumentOutOfRangeException">The index is less than <c>Start</c> or greater than <c>Last</c>.</exception>
     public long TermAt(long index)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(index, Start);

@@ -23,9 +23,9 @@ public enum MessageKind
     Append,
 
     /// <summary>
-    /// The reply to AppendEntries. If accepted, the follower's log is durable and matches the leader's up to <see cref="Message.Index"/>.
-    /// If refused, the follower has no matching entry at that index, and the leader should retry after the index in
-    /// <see cref="Message.Commit"/>.
+    /// The reply to AppendEntries. On success, the follower's log is durable and matches the leader's up to <see cref="Message.Index"/>. On
+    /// refusal, the follower has no matching entry at that index, and the <see cref="Message.Commit"/> field is reused for the prevLogIndex
+    /// that the leader should try next.
     /// </summary>
     AppendReply,
 
@@ -41,7 +41,7 @@ public enum MessageKind
     /// <summary>Announces that the sender has stopped leading for the rest of this term.</summary>
     NotLeading,
 
-    /// <summary>Only informs the receiver of the sender's term.</summary>
+    /// <summary>Tells the receiver the sender's current term, and carries nothing else.</summary>
     NewTerm,
 }
 
@@ -55,7 +55,10 @@ public sealed record Message(MessageKind Kind, int From, int To, long Term)
 
     public long LogTerm { get; init; }
 
-    /// <summary>The leader's commit index. In a reply that refuses entries, the index after which the leader should retry.</summary>
+    /// <summary>
+    /// The leader's commit index. A reply that refuses an AppendEntries reuses this field for the prevLogIndex that the leader should try
+    /// next.
+    /// </summary>
     public long Commit { get; init; }
 
     /// <summary>In a reply: whether the vote was granted or the entries were accepted.</summary>

@@ -4,17 +4,18 @@ namespace Regatta.Raft.Core;
 public enum ProgressState
 {
     /// <summary>
-    /// The leader is searching, one message at a time, for the point where the follower's log matches. The next probe is due.
+    /// The leader is searching for the point where the follower's log matches its own, by sending one AppendEntries (a probe) at a time. In
+    /// this state, it is ready to send the next probe.
     /// </summary>
     Probe = 1,
 
     /// <summary>Like <see cref="Probe"/>, but the leader has sent a probe and is waiting for the reply.</summary>
     ProbeSent,
 
-    /// <summary>Entries are sent as they come, without waiting for replies.</summary>
+    /// <summary>The leader sends new entries as soon as they are appended, without waiting for replies to earlier ones.</summary>
     Replicate,
 
-    /// <summary>The follower fetches a snapshot.</summary>
+    /// <summary>The follower needs entries that have been compacted, so the leader is waiting for it to fetch a snapshot.</summary>
     Snapshot,
 }
 

@@ -21,8 +21,8 @@ public sealed partial class RaftCore
     public void MissLeader() => IsLeaderSilent = Role != Role.Leader;
 
     /// <summary>
-    /// The membership before the pending change, or the current one if no change is pending. A node whose removal is not committed yet can
-    /// still be needed in an election (Raft dissertation, section 4.2.2).
+    /// The previous membership if the latest change is still uncommitted; otherwise the current membership. Elections consult it because a
+    /// removed node may have to vote or campaign until its removal is committed (Raft dissertation, section 4.2.2).
     /// </summary>
     private Membership Former => Log.MembershipIndex > Commit ? Log.MembershipAt(Log.MembershipIndex - 1) : Membership;
 
@@ -68,9 +68,9 @@ public sealed partial class RaftCore
     }
 
     /// <summary>
-    /// Whether this node is a member and the candidate's log is at least as up to date as its own (Raft dissertation, section 3.6.1). A
-    /// node that lost its disk may have forgotten a vote, so it does not vote until it has been removed and added again. See
-    /// <see cref="EntryHeader"/>.
+    /// Whether this node may vote for the candidate. The candidate's log must be at least as up to date as ours (Raft dissertation, section
+    /// 3.6.1), and this node must be a member. A node that lost its disk may have forgotten a vote, so it does not count as a member until
+    /// it has been removed and added again. See <see cref="EntryHeader"/>.
     /// </summary>
     private bool CanVoteFor(Message request) =>
         (Membership.All.Contains(Id) || Former.All.Contains(Id))

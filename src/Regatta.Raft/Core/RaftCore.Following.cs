@@ -12,10 +12,13 @@ public sealed partial class RaftCore
     /// </summary>
     /// <param name="index">The index of the last entry that the snapshot covers.</param>
     /// <param name="membership">
-    /// The membership as of the snapshot, without this node if its disk has since been replaced. See <see cref="EntryHeader"/>.
+    /// The membership as of the snapshot. It must exclude this node if the node's disk has since been replaced. See
+    /// <see cref="EntryHeader"/>.
     /// </param>
-    /// <param name="senderTerm">The term of the node that sent the snapshot, which may have moved on since this node asked.</param>
-    /// <returns>False if the snapshot is ignored, because this node has already committed its index.</returns>
+    /// <param name="senderTerm">
+    /// The term of the node that sent the snapshot. It may have increased since the snapshot was requested.
+    /// </param>
+    /// <returns>False if the snapshot was ignored because this node's commit index has already reached <c>index</c>.</returns>
     public bool Restore(long index, long term, Membership membership, long senderTerm)
     {
         if (senderTerm > Term)
@@ -79,8 +82,8 @@ public sealed partial class RaftCore
     }
 
     /// <summary>
-    /// Follows the given leader. If this node has not voted in this term, it records a vote for that leader, so that it never helps to
-    /// elect a second one, even after a restart.
+    /// Becomes a follower of the given leader. If this node has not voted in this term, it records a vote for that leader. This keeps it
+    /// from helping to elect a second leader in the same term, even after a restart.
     /// </summary>
     private void Accept(int leader)
     {
@@ -104,9 +107,10 @@ public sealed partial class RaftCore
     }
 
     /// <summary>
-    /// Appends the message's entries, skipping those that the log already has, so that a delayed message cannot truncate newer entries.
+    /// Appends the message's entries. Entries that are already in the log are skipped, so that a delayed message cannot truncate newer
+    /// ones.
     /// </summary>
-    /// <returns>Index of the first entry that was appended; 0: none.</returns>
+    /// <returns>The index of the first appended entry, or 0 if nothing was appended.</returns>
     private long Append(Message message)
     {
         long first = message.Index + 1;
@@ -135,7 +139,8 @@ public sealed partial class RaftCore
             IsMember = Membership.All.Contains(Id),
         });
 
-    /// <param name="continueAfter">A hint for the leader: the index at which the logs might match, and after which it should retry.</param>
+    /// <summary>Queues a reply that refuses an AppendEntries because the logs do not match.</summary>
+    /// <param name="continueAfter">The prevLogIndex that the leader should try next.</param>
     private Received Refuse(Message message, long continueAfter)
     {
         _messages.Add(new Message(MessageKind.AppendReply, Id, message.From, Term) { Index = message.Index, Commit = continueAfter });

@@ -31,7 +31,7 @@ public sealed partial class RaftCore
         return Log.Last;
     }
 
-    /// <summary>Appends a new membership as the leader. It is in force at once.</summary>
+    /// <summary>Appends a membership change to the leader's log. The change takes effect immediately, before it is committed.</summary>
     /// <returns>Null if the change was appended as the log's last entry; otherwise the reason why it was refused.</returns>
     public string? ProposeMembership(Membership next)
     {
@@ -83,7 +83,8 @@ public sealed partial class RaftCore
     /// </summary>
     public void Reconnect(int node)
     {
-        // The leader may have restarted. Treat it as silent until its next message shows that it still leads.
+        // If the other node is our leader, it may have restarted and lost its leadership. Treat it as timed out until a message shows that
+        // it still leads.
         if (Leader == node)
             IsLeaderSilent = true;
         int at = IndexOf(node);

@@ -82,14 +82,15 @@ public sealed partial class RaftCore
     public int Leader { get; private set; }
 
     /// <summary>
-    /// Whether the leader has been silent for the minimum election timeout, so that this node grants pre-votes to other nodes.
+    /// Whether this node suspects that its leader has failed, usually because the leader has been silent for the minimum election timeout.
+    /// While this is true, the node can grant pre-votes to other nodes.
     /// </summary>
     public bool IsLeaderSilent { get; private set; }
 
     /// <summary>The commit index: entries up to here never change on any node.</summary>
     public long Commit { get; private set; }
 
-    /// <summary>Entries up to here are on this node's disk.</summary>
+    /// <summary>The index of the last entry that has been synced to this node's disk.</summary>
     public long Durable { get; private set; }
 
     /// <summary>
@@ -97,7 +98,10 @@ public sealed partial class RaftCore
     /// </summary>
     public LogExtent Extent => new(Log.Last, _truncations);
 
-    /// <summary>Moves the pending outgoing messages to the given list. Entries proposed since the last call are batched.</summary>
+    /// <summary>
+    /// Moves the pending outgoing messages to the given list. A leader creates its AppendEntries messages here, so that the entries
+    /// proposed since the last call are sent together.
+    /// </summary>
     public void TakeMessages(List<Message> target)
     {
         ArgumentNullException.ThrowIfNull(target);
@@ -120,9 +124,12 @@ public sealed partial class RaftCore
             Acknowledge();
     }
 
+    /// <summary>
+    /// Processes a message from another node. The result tells the caller what to do next, such as write entries or fetch a snapshot.
+    /// </summary>
     /// <param name="accepts">
-    /// False if this node's committed entries are known to differ from the sending leader's. The node then accepts and acknowledges no
-    /// entries.
+    /// Pass false if the sender is a leader whose log is known to conflict with this node's committed entries. This node then neither
+    /// appends nor acknowledges entries.
     /// </param>
     public Received Receive(Message message, bool accepts = true)
     {
@@ -179,8 +186,8 @@ public sealed partial class RaftCore
     }
 
     /// <summary>
-    /// Begins a term, and tells this node's former leader or followers at once. Idle groups exchange no messages, so they would not notice
-    /// otherwise.
+    /// Moves to a new term. If this node was the leader, it notifies its followers; if it was a follower, it notifies its leader. They
+    /// would not learn of the new term otherwise, because an idle group exchanges no messages.
     /// </summary>
     private void BeginTerm(long term, int vote)
     {

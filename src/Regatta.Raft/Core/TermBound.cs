@@ -1,16 +1,22 @@
 namespace Regatta.Raft.Core;
 
 /// <summary>
-/// Limits how far one message can raise a node's Raft term: by <see cref="Step"/> at most. Raft adopts any greater term, so one corrupt
-/// message could otherwise exhaust the terms and leave the group without a leader for ever. A node that missed more elections than that
-/// catches up over several messages. Skipping a term is safe: it is an election that nobody won.
+/// Prevents a single message from raising a node's Raft term by more than <see cref="Step"/>. Standard Raft adopts any higher term, so one
+/// corrupt message could push the term to its maximum and make further elections impossible.
 /// </summary>
+/// <remarks>
+/// A node that really is further behind catches up over several messages. Skipping terms is safe, because it is equivalent to holding
+/// elections that nobody wins.
+/// </remarks>
 public static class TermBound
 {
     /// <summary>The most that one message can raise a node's term: about a million.</summary>
     public const long Step = 1 << 20;
 
-    /// <summary>The highest valid term. Even at a thousand maximum-size term jumps per second, reaching it would take 139 years.</summary>
+    /// <summary>
+    /// The highest valid term. Even if the term rose by <c>Step</c> a thousand times per second, it would take 139 years to reach this
+    /// value.
+    /// </summary>
     public const long Greatest = 1L << 62;
 
     /// <param name="own">This node's term.</param>

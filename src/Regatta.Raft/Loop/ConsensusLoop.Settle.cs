@@ -4,7 +4,7 @@ using Progress = Regatta.Raft.Core.Progress;
 
 namespace Regatta.Raft.Loop;
 
-// Carries out the outputs of a step: log writes, outgoing messages, commits, and answers to waiting callers.
+// The last phase of each loop iteration: queues log writes, sends the groups' messages, reports commits, and answers waiting callers.
 public sealed partial class ConsensusLoop
 {
     private void Settle()
@@ -33,7 +33,8 @@ public sealed partial class ConsensusLoop
         RaftCore core = group.Core;
         _timed.Add(group);
         WriteHardState(group);
-        // Trace the commit now rather than after our own sync, because another node can see its effect before then.
+        // Record the new commit index in the event trace now, without waiting for our own disk sync. Another node can see the effect of the
+        // commit before that sync finishes.
         if (core.Commit > group.Committed)
             _trace?.Committed(group.Id, core.Commit);
         if (!group.IsHeld)
@@ -64,7 +65,8 @@ public sealed partial class ConsensusLoop
     }
 
     /// <summary>
-    /// Queues a changed term or vote for writing, and holds the group's messages until the sync. Must precede writing entries of that term.
+    /// Queues the term and vote for writing if they have changed, and holds back the group's outgoing messages until they are on disk. Call
+    /// this before writing any entries of the new term.
     /// </summary>
     private void WriteHardState(LoopGroup group)
     {
@@ -138,7 +140,8 @@ public sealed partial class ConsensusLoop
                 return;
             (group.OwesReply, group.Acknowledged) = (false, (message.Term, message.Index));
             _trace?.Matched(group.Id, message.Term, message.Index);
-            // Record no more than the last index that this leader has sent us, because it can only count those entries towards a commit.
+            // Remember how far we have acknowledged the log, capped at the last index received from this term's leader. The leader counts
+            // our acknowledgement towards a commit only for entries that it has sent us.
             group.Replica.OnAcknowledged(
                 message.Term, Math.Min(message.Index, group.Received.Term == message.Term ? group.Received.Index : 0));
         }
@@ -155,7 +158,8 @@ public sealed partial class ConsensusLoop
         }
         else if (!isReplicating)
         {
-            // The peer is too backlogged for entries, but send an empty probe: only a reply tells the leader that the peer follows it.
+            // The peer has too much unacknowledged data to take more entries. Send the AppendEntries without them, because we still need a
+            // reply to learn that the peer accepts us as leader.
             peer.Add(group.Id, message with { Entries = [] }, []);
         }
     }

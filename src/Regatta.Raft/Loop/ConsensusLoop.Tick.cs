@@ -6,7 +6,7 @@ namespace Regatta.Raft.Loop;
 // Timers: heartbeats between nodes, election timeouts, and the check that a leader still has a quorum.
 public sealed partial class ConsensusLoop
 {
-    /// <summary>Ticks in a heartbeat interval.</summary>
+    /// <summary>How many times per heartbeat interval the loop checks its timers while a timeout is pending.</summary>
     private const int Resolution = 4;
 
     /// <summary>The longest time between two ticks. It matters only on a node without peers, which sends no heartbeats.</summary>
@@ -15,8 +15,8 @@ public sealed partial class ConsensusLoop
     private static readonly Random Draw = Random.Shared;
 
     /// <summary>
-    /// The groups whose timeouts must be checked on each tick. All other groups have a live leader or a quorum. A group is added again
-    /// whenever it processes an event, or a peer's <see cref="Peer.Liveness"/> changes.
+    /// The groups whose timeouts must be checked on each tick. A group leaves the set once it is stable: this node follows a live leader,
+    /// or leads with a quorum. The group is added back when it processes an event, or when any peer's <see cref="Peer.Liveness"/> changes.
     /// </summary>
     private readonly HashSet<LoopGroup> _timed = [];
 
@@ -40,8 +40,8 @@ public sealed partial class ConsensusLoop
     }
 
     /// <summary>
-    /// Sends this node's heartbeats early when it has to answer a peer's anyway. This aligns the nodes' heartbeats, so that each node wakes
-    /// only once per interval.
+    /// Sends this node's heartbeats up to half an interval early. Called when the node is already awake to answer a peer's heartbeat. This
+    /// aligns the heartbeats of all nodes, so that each node wakes only once per interval.
     /// </summary>
     private void JoinHeartbeat(long now)
     {
@@ -106,7 +106,8 @@ public sealed partial class ConsensusLoop
         }
     }
 
-    /// <returns>True if this node follows a live leader in the group.</returns>
+    /// <summary>Checks that the group's leader is alive. If it is not, schedules an election, or starts one that is due.</summary>
+    /// <returns>True if this node follows a live leader.</returns>
     private bool CheckLeader(LoopGroup group, long now)
     {
         RaftCore core = group.Core;
@@ -125,7 +126,8 @@ public sealed partial class ConsensusLoop
 
         if (group.CampaignAt == 0)
         {
-            // If the leader's node is alive, give it a full timeout to confirm that it still leads.
+            // Schedule an election. If we still hear from the leader's node, wait a full election timeout, so that it can confirm that it
+            // still leads this group.
             group.CampaignAt = After(now, isHeard ? _options.ElectionTimeout : Delay(group));
         }
         else if (now >= group.CampaignAt)

@@ -4,14 +4,19 @@ using Regatta.Raft.Core;
 namespace Regatta.Raft.Loop;
 
 /// <summary>
-/// The event loop that drives the <see cref="RaftCore"/>s of all Raft groups on a node. One thread calls <see cref="Step"/>, writes and
-/// syncs what the groups have queued for the log, then calls <see cref="Synced"/>. So all groups share one sync, one frame (a batch of
-/// messages) to each node, and one set of heartbeats. All other public members are thread-safe.
+/// The event loop that drives the <see cref="RaftCore"/>s of all Raft groups on a node. The groups share one disk sync, one set of
+/// heartbeats, and one frame (a batch of messages) to each peer.
 /// </summary>
 /// <remarks>
-/// A node acknowledges a frame only after processing it. If it stops following a leader, it reports that before it acknowledges any later
-/// frame. So one acknowledgement proves, for all groups at once, that the node still followed this leader when the frame was sent.
-/// Linearizable reads (ReadIndex) and the leader's quorum check need no more than that.
+/// <para>
+/// A single thread runs the loop. It calls <see cref="Step"/>, writes and syncs the queued log records, and then calls
+/// <see cref="Synced"/>. All other public members are thread-safe.
+/// </para>
+/// <para>
+/// Linearizable reads (ReadIndex) and the leader's quorum check rely on frame acknowledgements alone. A peer acknowledges a frame only
+/// after processing it. If the peer stops following a leader, it tells that leader before acknowledging any later frame. So one
+/// acknowledgement proves, for all groups at once, that the peer still followed this leader when the frame was sent.
+/// </para>
 /// </remarks>
 public sealed partial class ConsensusLoop
 {
@@ -81,7 +86,8 @@ public sealed partial class ConsensusLoop
     /// </exception>
     public void Receive(int from, ReadOnlyMemory<byte> frame)
     {
-        // Drop the frame of an unknown node, which is new or was removed. The sender detects the loss.
+        // Drop frames from an unknown node: either we have not learned of it yet, or it was removed. This is safe because senders detect
+        // lost frames.
         if (PeerOf(from) is not { } peer)
             return;
         Add(new Input(peer, Frame.Read(from, _node, frame, _options.ToRecord), null, null));
@@ -102,7 +108,8 @@ public sealed partial class ConsensusLoop
         if (isDue)
             Tick(now);
         Settle();
-        // If the tick was not due in this step, it can be rescheduled to an earlier time but never to a later one.
+        // Schedule the next timer tick. A tick that has not run yet may only move earlier, or a steady stream of input could postpone it
+        // forever.
         _nextTick = isDue ? NextTick(now) : Math.Min(_nextTick, NextTick(now));
     }
 
@@ -121,7 +128,9 @@ public sealed partial class ConsensusLoop
         Settle();
     }
 
-    /// <summary>Signals that the loop has stopped for good, which releases the callers waiting for it to run their actions.</summary>
+    /// <summary>
+    /// Marks the loop as permanently stopped. Callers that are still waiting for the loop to run a queued action stop waiting.
+    /// </summary>
     public void End() => _ended.TrySetResult();
 
     internal void RequestTurn(LoopGroup group) => Add(new Input(null, null, group, null));
@@ -150,7 +159,8 @@ public sealed partial class ConsensusLoop
     {
         if (IsRunning(group))
         {
-            // Step down explicitly: the node keeps sending heartbeats, so the followers would not notice that the group is gone.
+            // Step down before removing the group. Heartbeats are sent per node, not per group, so they continue and the followers would
+            // never notice that their leader is gone.
             group.Core.StepDown();
             Settle(group);
             _groups.Remove(group.Id);
@@ -272,8 +282,8 @@ public sealed partial class ConsensusLoop
     }
 
     /// <summary>
-    /// Handles the notice that the group has started on a peer. If there is no leader, brings the election forward, because a quorum might
-    /// now exist.
+    /// Handles a peer's notice that it has started its replica of the group. If the group has no leader, schedules the next election
+    /// sooner, because the peer might complete a quorum.
     /// </summary>
     private void Meet(LoopGroup group, Peer peer, long now)
     {
@@ -303,8 +313,8 @@ public sealed partial class ConsensusLoop
         group.OwesReply |= isLeaders && item.NeedsReply;
         (HardState before, bool led) = (core.HardState, core.Role == Role.Leader);
         Received received = core.Receive(message, accepts: !isLeaders || !group.Replica.RefusesLeader(message.From, message.Term));
-        // Reset the election timer after voting, even for ourselves, to let that election finish (Raft dissertation, figure 3.1). Also
-        // start the timer on a deposed leader, where it was not running.
+        // Restart the election timer if this node has just voted, even for itself, to give that election time to finish (Raft dissertation,
+        // figure 3.1). Also start it if this node has just lost its leadership, because leaders run no election timer.
         if (!isLeaders && core.HardState != before && (core.HardState.Vote != 0 || led))
             AwaitElection(group, now);
         WriteHardState(group);

@@ -6,7 +6,8 @@ namespace Regatta.Raft.Loop;
 public sealed record ConsensusLoopOptions
 {
     /// <summary>
-    /// Followers give up on a leader that is silent for this long, and a leader steps down if no majority answers it for this long.
+    /// The minimum election timeout. Followers give up on a leader that is silent for this long. A leader considers its quorum lost if no
+    /// majority answers for this long, and steps down after a second such timeout.
     /// </summary>
     public required TimeSpan ElectionTimeout { get; init; }
 
@@ -19,7 +20,9 @@ public sealed record ConsensusLoopOptions
     /// <summary>The interval between heartbeats. One heartbeat per pair of nodes covers all groups.</summary>
     public required TimeSpan HeartbeatInterval { get; init; }
 
-    /// <summary>No more entries are sent to a node while it has more than this many unacknowledged bytes.</summary>
+    /// <summary>
+    /// The limit on bytes sent to one node and not yet acknowledged. Above this limit, the leader pauses sending entries to that node.
+    /// </summary>
     public long MaxBytesUnderWay { get; init; } = 16 << 20;
 
     /// <summary>

@@ -14,7 +14,7 @@ internal enum FrameFlags : byte
     /// <summary>Asks the receiver to reply with a frame immediately.</summary>
     Asks = 1,
 
-    /// <summary>The sender has missed some of the frames that the receiver sent.</summary>
+    /// <summary>Tells the receiver that some of its earlier frames never arrived.</summary>
     Misses = 2,
 }
 
@@ -34,18 +34,29 @@ internal readonly record struct FrameHeader(FrameFlags Flags, ulong Session, lon
 }
 
 /// <summary>
-/// One group's part of a <c>Frame</c>: a Raft message with the records of its entries, or a notice that the group has started.
+/// One item in a <c>Frame</c>. It is either a group's Raft message with its log entries, or a notice that the sender has just started its
+/// replica of the group.
 /// </summary>
-/// <param name="Message">Null for a start notice: the group has just started on the sender, so earlier messages to it were lost.</param>
+/// <param name="Message">
+/// The Raft message, or null for a start notice. The notice implies that the replica missed any messages sent before it started.
+/// </param>
 /// <param name="NeedsReply">False if the message only updates the commit index and the leader needs no acknowledgement.</param>
 internal readonly record struct FrameItem(long Group, Message? Message, byte[][] Records, bool NeedsReply);
 
 /// <summary>A batch of Raft messages from one node to another, for any number of groups.</summary>
 /// <remarks>
-/// Layout: <c>[format u8 = 1][flags u8][the 4 numbers of FrameHeader]</c>, then the items as <c>[group][kind u8]</c> and, except in a start
-/// notice, <c>[flags u8][term][index][log term][commit][count u32]</c> with <c>[term][length u32][content]</c> per entry. An entry with a
-/// membership has the highest bit of its length set, and the sets of voters and learners before its content. Numbers are little-endian, and
-/// 64 bits unless stated otherwise.
+/// <para>
+/// A frame is <c>[format u8 = 1][flags u8][the 4 numbers of FrameHeader]</c>, followed by its items. Numbers are little-endian, and 64 bits
+/// wide unless stated otherwise.
+/// </para>
+/// <para>
+/// Each item begins with <c>[group][kind u8]</c>. Kind 0 announces that the group has started on the sender, and has no more fields. Other
+/// kinds continue with <c>[flags u8][term][index][log term][commit][count u32]</c>, and then <c>[term][length u32][content]</c> for each
+/// entry.
+/// </para>
+/// <para>
+/// If an entry changes the membership, the highest bit of its length is set, and <c>[voters][learners]</c> precedes its content.
+/// </para>
 /// </remarks>
 internal sealed record Frame(FrameHeader Header, List<FrameItem> Items)
 {

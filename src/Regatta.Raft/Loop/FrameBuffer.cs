@@ -2,7 +2,10 @@ using System.Buffers;
 
 namespace Regatta.Raft.Loop;
 
-/// <summary>Writes frames one after another into blocks, so that each can be sent without a copy. Not thread-safe.</summary>
+/// <summary>
+/// A buffer for building outgoing frames (batches of Raft messages). Each frame is a slice of a larger array, and can be sent without being
+/// copied. Not thread-safe.
+/// </summary>
 internal sealed class FrameBuffer : IBufferWriter<byte>
 {
     // Small enough to stay off the large object heap, which only a full garbage collection frees.
@@ -10,7 +13,7 @@ internal sealed class FrameBuffer : IBufferWriter<byte>
 
     private Memory<byte> _rest;
 
-    /// <summary>Bytes of the frame that is being written.</summary>
+    /// <summary>The number of bytes written to the current frame so far.</summary>
     public int WrittenCount { get; private set; }
 
     /// <summary>Finishes the current frame and returns its bytes, which this buffer never overwrites.</summary>

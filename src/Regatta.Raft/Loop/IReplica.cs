@@ -24,7 +24,7 @@ public interface IReplica
     /// </summary>
     void TakeTurn(RaftCore core);
 
-    /// <summary>Queues term and vote for the next sync.</summary>
+    /// <summary>Queues the term and vote to be written to disk with the next sync.</summary>
     void Write(HardState state);
 
     /// <summary>Queues the empty entry with which a new leader begins its term.</summary>
@@ -36,19 +36,26 @@ public interface IReplica
     /// <param name="records">The records made by <see cref="ConsensusLoopOptions.ToRecord"/>. The callee takes ownership of them.</param>
     void Write(long first, ReadOnlySpan<byte[]> records);
 
-    /// <summary>Reads an entry for sending to a follower, in the form that <see cref="ConsensusLoopOptions.ToRecord"/> expects.</summary>
+    /// <summary>
+    /// Reads a log entry and returns the bytes to send to a follower. The follower decodes them with
+    /// <see cref="ConsensusLoopOptions.ToRecord"/>.
+    /// </summary>
     ReadOnlyMemory<byte> Read(long index);
 
-    /// <summary>Entries up to <paramref name="index"/> are committed, and synced on this node: they can be applied.</summary>
+    /// <summary>
+    /// Called when the entries up to <paramref name="index"/> are ready to apply: they are committed, and synced on this node.
+    /// </summary>
     void Commit(long index);
 
-    /// <summary>The group's term, leader or role has changed.</summary>
+    /// <summary>Called when the group's term or leader changes, or when this node starts or stops serving as the leader.</summary>
     void OnChanged(GroupView view);
 
     /// <summary>Called when this node acknowledges the entries up to <paramref name="index"/> to the leader of the given term.</summary>
     void OnAcknowledged(long term, long index);
 
-    /// <summary>Whether this node must refuse entries from the given leader, because their committed entries are known to differ.</summary>
+    /// <summary>
+    /// Whether this node must refuse entries from the given leader, because the two nodes are known to have committed different entries.
+    /// </summary>
     bool RefusesLeader(int leader, long term);
 
     /// <summary>
@@ -72,14 +79,15 @@ public interface IConsensusTrace
     void Won(long group, long term);
 
     /// <summary>
-    /// Records that this node has told the given term's leader that its log matches, and is on disk, up to the given index.
+    /// Records that this node has acknowledged entries to the leader of the given term. Up to the given index, this node's log is synced
+    /// and matches the leader's.
     /// </summary>
     void Matched(long group, long term, long index);
 
     /// <summary>Records that this node, as leader, has received a member's acknowledgement of the entries up to the given index.</summary>
     void Counted(long group, long term, long member, long index);
 
-    /// <summary>This node knows that the entries up to this index are committed.</summary>
+    /// <summary>Records that this node has learned that the entries up to the given index are committed.</summary>
     void Committed(long group, long index);
 }
 

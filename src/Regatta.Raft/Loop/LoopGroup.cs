@@ -3,8 +3,8 @@ using Regatta.Raft.Core;
 namespace Regatta.Raft.Loop;
 
 /// <summary>
-/// One Raft group in the <c>ConsensusLoop</c>: the loop's state for it, and the handle through which other threads use it. The public
-/// members are thread-safe; the others belong to the loop's thread.
+/// Holds the <c>ConsensusLoop</c>'s state for one Raft group, and lets other threads make requests to that group. Public members are
+/// thread-safe. Only the loop's thread may use the other members.
 /// </summary>
 public sealed class LoopGroup
 {
@@ -51,7 +51,7 @@ public sealed class LoopGroup
     /// <summary>The last index passed to <see cref="IReplica.Commit"/>.</summary>
     internal long Committed { get; set; }
 
-    /// <summary>The last term in which this node began to lead.</summary>
+    /// <summary>The latest term in which this node became the leader.</summary>
     internal long LedTerm { get; set; }
 
     /// <summary>The current leader's term, and the last index received from that leader.</summary>
@@ -90,8 +90,8 @@ public sealed class LoopGroup
     public Task RemoveAsync() => _loop.RemoveAsync(this);
 
     /// <summary>
-    /// Returns the latest time at which a majority is known to have followed this leader. This node's commit index covers everything that
-    /// any node committed before that time.
+    /// Returns the latest time at which a majority is known to have accepted this node as the leader. This node's commit index includes
+    /// every entry that was committed before that time.
     /// </summary>
     /// <returns>A timestamp, or null if this node is not the leader or no majority has answered yet.</returns>
     public long? LastQuorumContact()
@@ -102,8 +102,8 @@ public sealed class LoopGroup
             if (!view.IsReady)
                 return null;
             long contact = _loop.ContactOf(view);
-            // Retry if the view has changed, because we might have counted a member that no longer follows this leader. Such a member is
-            // always removed from the view before its contact time advances.
+            // Retry if View changed during the calculation: we might have counted a reply from a node that no longer follows this leader.
+            // This check is enough, because the loop removes such a node from View before it updates the node's contact time.
             if (ReferenceEquals(view, View))
                 return contact > 0 ? contact : null;
         }

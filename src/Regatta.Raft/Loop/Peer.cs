@@ -4,8 +4,9 @@ using Regatta.Raft.Core;
 namespace Regatta.Raft.Loop;
 
 /// <summary>
-/// The consensus loop's state for one other node: the outgoing frame (a batch of messages), unacknowledged frames, and liveness. One frame
-/// in each direction is the heartbeat for all groups. Used only by the loop's thread, except <see cref="Contact"/>.
+/// The consensus loop's state for one other node: the outgoing frame (a batch of messages), unacknowledged frames, and liveness. Frames
+/// also serve as heartbeats, so one exchange of frames covers all Raft groups. Only the loop's thread may use this class, except for
+/// <see cref="Contact"/>.
 /// </summary>
 internal sealed class Peer(IPeerSender sender)
 {
@@ -29,7 +30,10 @@ internal sealed class Peer(IPeerSender sender)
     private long _contact;
     private long _unansweredBytes;
 
-    /// <summary>The part of <see cref="_unansweredBytes"/> that belongs to frames dropped from the full tracking queue.</summary>
+    /// <summary>
+    /// The total size of the unacknowledged frames that were evicted from <c>_unanswered</c> because it was full. These bytes still count
+    /// towards <see cref="_unansweredBytes"/>.
+    /// </summary>
     private long _forgottenBytes;
 
     public int Node => sender.Node;
@@ -49,22 +53,25 @@ internal sealed class Peer(IPeerSender sender)
     public long Contact => Volatile.Read(ref _contact);
 
     /// <summary>
-    /// Publishes the peer's latest acknowledgement as <see cref="Contact"/>. Call this only after processing the messages that arrived with
-    /// it.
+    /// Updates <see cref="Contact"/>, so that other threads see the peer's latest acknowledgement. Call this only after processing the
+    /// messages that arrived in the same frame as the acknowledgement.
     /// </summary>
     public void PublishContact() => Volatile.Write(ref _contact, _answeredAt);
 
-    /// <summary>Time stamp of the last frame that asked for an answer.</summary>
+    /// <summary>The timestamp at which this node last sent the peer a frame that asked for a reply.</summary>
     public long AskedAt { get; private set; }
 
-    /// <summary>As of the last tick: whether the peer had recently sent a frame, and whether it had recently acknowledged one.</summary>
+    /// <summary>
+    /// The peer's liveness at the last tick. <c>IsHeard</c> means that it recently sent us a frame, and <c>HasAnswered</c> means that it
+    /// acknowledged one of our recent frames.
+    /// </summary>
     public (bool IsHeard, bool HasAnswered) Liveness { get; set; }
 
     /// <summary>Whether some group is holding back entries until this peer catches up. See <see cref="Starves"/>.</summary>
     public bool HasStarved => _starved.Count > 0;
 
     /// <summary>Processes the sequence number and acknowledgement in the header of a received frame.</summary>
-    /// <param name="areLost">Messages between the two nodes were lost, in one direction or the other.</param>
+    /// <param name="areLost">Set to true if frames to or from the peer were lost.</param>
     /// <returns>False if the frame must be ignored because a newer one has already been received.</returns>
     public bool TryAccept(in FrameHeader header, long now, out bool areLost)
     {
@@ -100,8 +107,8 @@ internal sealed class Peer(IPeerSender sender)
     public int FrameBytes => _frame.WrittenCount;
 
     /// <summary>
-    /// Whether the group must hold back its entries because the peer has too many unacknowledged bytes. If so, remembers the group for
-    /// resuming later.
+    /// Returns true if the group must stop sending entries to this peer, because more than <c>maxBytes</c> bytes are unacknowledged. The
+    /// group is then added to a waiting list, so that it can be resumed later.
     /// </summary>
     public bool Starves(LoopGroup group, long maxBytes)
     {
@@ -112,7 +119,8 @@ internal sealed class Peer(IPeerSender sender)
     }
 
     /// <summary>
-    /// Removes and returns the groups that were holding back entries, once the peer's backlog has fallen to half the limit.
+    /// Returns the groups that are waiting to send entries to this peer, and clears the waiting list. Returns no groups until the
+    /// unacknowledged bytes have fallen to half of <c>maxBytes</c>.
     /// </summary>
     public LoopGroup[] TakeStarved(long maxBytes)
     {
@@ -123,7 +131,10 @@ internal sealed class Peer(IPeerSender sender)
         return groups;
     }
 
-    /// <summary>Sends what was added since the last call, or an empty frame if one is due.</summary>
+    /// <summary>
+    /// Sends the buffered messages as one frame. If there are none, sends an empty frame only if this node owes the peer a reply or wants
+    /// one from it.
+    /// </summary>
     public void Flush(long now)
     {
         if (_frame.WrittenCount == 0 && !OwesAnswer && !Asks)
@@ -131,7 +142,8 @@ internal sealed class Peer(IPeerSender sender)
         FrameFlags flags = (Asks ? FrameFlags.Asks : 0) | (_misses ? FrameFlags.Misses : 0);
         Memory<byte> bytes = Body().Take();
         Frame.WriteHeader(bytes.Span, new FrameHeader(flags, _own, ++_sent, _session, _received));
-        // Without a connection the frame is dropped, so its bytes are not in flight. The peer detects the loss by the sequence numbers.
+        // If the peer is disconnected, the frame will be dropped, so do not count its bytes as in flight. The peer will notice the gap in
+        // the sequence numbers.
         int length = sender.IsConnected ? bytes.Length : 0;
         _unanswered.Enqueue((_sent, now, length));
         _unansweredBytes += length;

@@ -1,8 +1,9 @@
 namespace Regatta.RaftLog.Engines;
 
 /// <summary>
-/// Tracks a table's applied Raft index and revision on this node, and lets callers wait until either reaches a given value. Only the code
-/// that applies entries advances it; thread-safe. The node's limit on concurrent requests bounds the number of waiters.
+/// Tracks a table's applied Raft index and revision on this node, and lets callers wait until either reaches a given value. Thread-safe,
+/// but only the code that applies entries may call <c>Advance</c>. The number of waiters is bounded by the node's limit on concurrent
+/// requests.
 /// </summary>
 internal sealed class AppliedProgress
 {
@@ -16,14 +17,14 @@ internal sealed class AppliedProgress
 
     public AppliedProgress(long index, long revision) => (_index, _revision) = (index, revision);
 
-    /// <summary>Entries up to this one are applied and visible to readers.</summary>
+    /// <summary>The index of the last entry that has been applied and is visible to readers.</summary>
     public long Index => Volatile.Read(ref _index);
 
     /// <summary>Completes when the entry at <paramref name="index"/> is applied.</summary>
     public ValueTask WaitForIndexAsync(long index, CancellationToken cancellationToken) =>
         Index >= index ? default : new ValueTask(WaitAsync(_byIndex, index, byIndex: true, cancellationToken));
 
-    /// <summary>Completes with the next entry that is applied.</summary>
+    /// <summary>Completes when the next entry has been applied.</summary>
     public ValueTask WaitForNextAsync(CancellationToken cancellationToken) => WaitForIndexAsync(Index + 1, cancellationToken);
 
     /// <summary>Completes when readers see at least <paramref name="revision"/>.</summary>
@@ -48,7 +49,9 @@ internal sealed class AppliedProgress
         _due.Clear();
     }
 
-    /// <summary>No further entries will be applied. All present and future waiters get <paramref name="failure"/>.</summary>
+    /// <summary>
+    /// Fails all current and future waiters with <paramref name="failure"/>. Call this when no more entries will be applied.
+    /// </summary>
     public void Fail(Exception failure)
     {
         List<TaskCompletionSource> waiters = [];

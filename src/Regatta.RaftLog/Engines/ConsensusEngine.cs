@@ -26,7 +26,7 @@ public abstract class ConsensusEngine
 
     public override string ToString() => Name;
 
-    /// <summary>Starts the engine on a node, for all its groups.</summary>
+    /// <summary>Starts the engine on this node. The returned instance serves all of the node's Raft groups.</summary>
     internal abstract INodeConsensus Start(EngineContext node);
 }
 
@@ -41,7 +41,7 @@ internal interface INodeConsensus
     /// </summary>
     IConsensus Create(GroupReplica group);
 
-    /// <summary>Called at every heartbeat interval; returns at once.</summary>
+    /// <summary>Runs the engine's periodic work, once per heartbeat interval. Must not block.</summary>
     void Tick();
 
     /// <summary>Handles an engine-specific RPC from another node that covers several groups, such as batched heartbeats.</summary>
@@ -55,9 +55,9 @@ internal interface INodeConsensus
 }
 
 /// <summary>
-/// The node-wide dependencies that a consensus engine is started with: the site's members, the log store, options and clock.
+/// The node-wide dependencies of a consensus engine, such as the site's members, the log store, the options and the clock.
 /// </summary>
-/// <param name="ScratchPath">A directory that is emptied at every start.</param>
+/// <param name="ScratchPath">A directory for temporary files, which is emptied whenever the node starts.</param>
 internal sealed record EngineContext(
     long NodeId, SiteMembers Members, RaftLogStore Log, string ScratchPath, FailStop FailStop, GroupOptions Options, ILoggerFactory Loggers,
     TimeProvider Time);
@@ -71,12 +71,12 @@ internal sealed record GroupReplica(long GroupId, EntryLog Log, AppliedProgress 
 
     public required ILeaderCheck Leaders { get; init; }
 
-    /// <summary>Called before this node starts an election; true postpones it.</summary>
+    /// <summary>Called before this node starts an election. Returns true to postpone the election.</summary>
     public required Func<bool> DefersElection { get; init; }
 
     /// <summary>
-    /// Called when this node needs a snapshot because the leader has compacted entries that it lacks. The arguments are the leader's node
-    /// id and the minimum snapshot index. Can be called repeatedly.
+    /// Called when this node needs a snapshot because the entries that it is missing have been compacted on the leader. The arguments are
+    /// the leader's node id and the minimum snapshot index. Can be called repeatedly.
     /// </summary>
     public required Action<long, long> NeedSnapshot { get; init; }
 }

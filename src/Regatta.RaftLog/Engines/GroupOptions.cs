@@ -23,7 +23,10 @@ public sealed record GroupOptions
     /// <summary>The maximum total size of the writes that are waiting for one table, in bytes.</summary>
     public long MaxWaitingBytes { get; init; } = 64L << 20;
 
-    /// <summary>About this many bytes of entries are applied as one atomic write; readers see them together.</summary>
+    /// <summary>
+    /// The approximate maximum size, in bytes, of the entries that are applied to a table in one atomic write. Those entries become visible
+    /// to readers together.
+    /// </summary>
     public long ApplyBytes { get; init; } = 4L << 20;
 
     /// <summary>The minimum election timeout. The sole member of a group becomes leader without waiting for it.</summary>
@@ -39,8 +42,8 @@ public sealed record GroupOptions
     public TimeSpan HeartbeatInterval { get; init; } = TimeSpan.FromMilliseconds(200);
 
     /// <summary>
-    /// How often an idle leader verifies replication with a full AppendEntries broadcast instead of a cheap heartbeat. If replication is
-    /// stuck, the leader stops sending heartbeats after one election timeout.
+    /// How often an idle leader sends a real AppendEntries to all followers instead of a cheap heartbeat, to check that replication still
+    /// works. If replication is stuck, the leader stops sending heartbeats after one election timeout. Used only by the DotNext engine.
     /// </summary>
     public TimeSpan BroadcastInterval => 5 * ElectionTimeout;
 
@@ -54,33 +57,38 @@ public sealed record GroupOptions
     public TimeSpan AppendTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
     /// <summary>
-    /// How long the target of a leadership transfer has to win its election. Roughly the longest time that a transfer delays writes.
+    /// The time limit for the target of a leadership transfer to win its election. A transfer delays writes by roughly this long at most.
     /// </summary>
     public TimeSpan CampaignTimeout { get; init; } = TimeSpan.FromSeconds(1.5);
 
     /// <summary>How long a request waits for a leader before it fails.</summary>
     public TimeSpan LeaderTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
-    /// <summary>Time after which a read barrier without an answer fails.</summary>
+    /// <summary>How long a linearizable read waits for the leadership to be confirmed (the read barrier) before it fails.</summary>
     public TimeSpan BarrierTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
     /// <summary>
-    /// A leader that commits nothing for this long although its log is synced is reported as broken, and its callers get an error.
+    /// How long a leader may stall. A leader is stalled if it has synced entries to commit, but neither commits them nor sends
+    /// AppendEntries. After this time, the group is reported as broken and the waiting callers get an error. Used only by the DotNext
+    /// engine.
     /// </summary>
     public TimeSpan StallTimeout { get; init; } = TimeSpan.FromSeconds(10);
 
     /// <summary>
-    /// Flushes a table when this many bytes of its log are not flushed. Limits the log's size and the replay after a crash.
+    /// A table is flushed to disk when the log entries written since its last flush reach this size, in bytes. This limits the size of the
+    /// log, and how much of it must be replayed after a crash.
     /// </summary>
     public long FlushBytes { get; init; } = 64L << 20;
 
     /// <summary>
-    /// Flushes a table after this time even if it has few writes; otherwise the log of an idle table could never be compacted.
+    /// The longest time that a table's writes stay unflushed, however few they are. Only flushed entries can be compacted, so without this
+    /// limit an idle table would keep its log forever.
     /// </summary>
     public TimeSpan FlushInterval { get; init; } = TimeSpan.FromMinutes(5);
 
     /// <summary>
-    /// Bytes of flushed entries to keep in the log, so that followers that lag need no snapshot. A site of one node keeps none.
+    /// How many bytes of log to keep after the entries have been flushed to the table, so that a lagging follower can catch up without a
+    /// snapshot. Ignored on single-node sites.
     /// </summary>
     public long RetainedLogBytes { get; init; }
 }

@@ -4,19 +4,19 @@ using Regatta.Transport;
 namespace Regatta.RaftLog.Engines;
 
 /// <summary>
-/// The interface through which a table uses its Raft group on this node, whichever engine runs it: replicates entries, confirms and
-/// transfers leadership, and changes members. Thread-safe.
+/// An engine-independent interface to one table's Raft group on this node. It replicates entries, confirms and transfers leadership, and
+/// changes the membership. Thread-safe.
 /// </summary>
 /// <remarks>After disposal, the engine makes no more calls to the group's log or callbacks.</remarks>
 internal interface IConsensus : IAsyncDisposable
 {
-    /// <summary>Called with the new leader's node id, or 0 if none is known.</summary>
+    /// <summary>Raised when the leader changes. The argument is the new leader's node id, or 0 if no leader is known.</summary>
     event Action<long>? LeaderChanged;
 
     /// <summary>The leader's node id, or 0 if no leader is known.</summary>
     long LeaderNodeId { get; }
 
-    /// <summary>This node leads and can serve linearizable reads. False after a failure of the engine.</summary>
+    /// <summary>Whether this node is the leader and is ready to serve linearizable reads. False if the engine has failed.</summary>
     bool Leads { get; }
 
     /// <summary>Checks that the engine works. Called periodically.</summary>
@@ -33,7 +33,10 @@ internal interface IConsensus : IAsyncDisposable
     /// </summary>
     void Schedule(IThreadPoolWorkItem batcher);
 
-    /// <summary>Replicates an entry. Completes when all writes in the entry have their outcome. Never throws.</summary>
+    /// <summary>
+    /// Proposes and replicates an entry. Completes when every write in the entry has succeeded or failed. Never throws: failures are
+    /// reported to <c>callers</c>.
+    /// </summary>
     Task ReplicateAsync(ReadOnlyMemory<byte> payload, IProposalWaiters callers);
 
     /// <summary>Sends the commit index to the followers. Called when there is no upcoming AppendEntries to carry it.</summary>
@@ -61,7 +64,7 @@ internal interface IConsensus : IAsyncDisposable
     Task CompactAsync(long flushed, long retainBytes);
 
     /// <summary>
-    /// Appends an entry that changes the group's members, as the leader. At most one voter can be added or removed at a time.
+    /// Appends a membership change to the log. This node must be the leader. At most one voter can be added or removed at a time.
     /// </summary>
     /// <returns>Null if the entry was appended; otherwise the reason why the change was refused.</returns>
     Task<string?> ChangeMembersAsync(GroupMembers next, CancellationToken cancellationToken);

@@ -7,8 +7,8 @@ using Regatta.Transport;
 namespace Regatta.RaftLog.Engines;
 
 /// <summary>
-/// Runs one table's Raft group on Regatta's own engine: connects the group's log and proposals to the node's <see cref="ConsensusLoop"/>.
-/// The loop's thread calls its <see cref="IReplica"/> members.
+/// Runs one table's Raft group on Regatta's own engine, by connecting the group's log and proposals to the node's
+/// <see cref="ConsensusLoop"/>. The <see cref="IReplica"/> members of this class are called on the loop's thread.
 /// </summary>
 internal sealed partial class LoopConsensus : IConsensus, IReplica
 {
@@ -86,14 +86,14 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
         }
 
         _entries.Propose(core.Term, payload, callers);
-        // The next entry can be built while this one is synced.
+        // Let the batcher build the next entry without waiting for this one to be synced.
         callers.FreeSlot();
         return callers.Settled;
     }
 
     public void TellCommit()
     {
-        // RaftCore sends the commit index by itself.
+        // Nothing to do: RaftCore sends the commit index to the followers automatically.
     }
 
     public async ValueTask<bool> ConfirmLeadershipAsync(CancellationToken cancellationToken) =>
@@ -108,8 +108,8 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
         using TimeLimit limit = new(_context.Options.CampaignTimeout, _context.Time, cancellationToken);
         try
         {
-            // Return as soon as any node is elected, even if it is not the target. Writes are blocked until we return, and the nodes that
-            // forwarded them wait only briefly for a former leader's reply.
+            // Return as soon as any node is elected, even if it is not the transfer's target. Writes are blocked until we return, and a
+            // node that has forwarded a write to us gives up soon after the leader changes.
             long elected = await WaitForLeaderAsync(
                 view => view.Leader != 0 && (view.Leader != _context.NodeId || view.Term > term), limit.Token).ConfigureAwait(false);
             return elected == peer.NodeId ? null : $"Node {elected} was elected instead of node {peer.NodeId}.";
@@ -210,8 +210,8 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
     private partial void LogLeader(long group, long leader, long term);
 
     /// <summary>
-    /// Returns the reason to refuse a change of voters, or null if it is safe. A majority of the new voters must already know that they are
-    /// members, because a node does not vote until it knows.
+    /// Returns the reason to refuse a change of voters, or null if the change is safe. A node does not vote until it has learned that it
+    /// belongs to the group, so a majority of the proposed voters must have learned that already.
     /// </summary>
     private static string? WhyNot(RaftCore core, Membership next)
     {

@@ -12,7 +12,7 @@ internal static class PeerMessages
 {
     private const byte Format = 1;
 
-    /// <summary>The two numbers of a message made by <see cref="Numbers"/>.</summary>
+    /// <summary>Decodes a message that was encoded by <see cref="Numbers"/> and contains exactly two numbers.</summary>
     public static (long First, long Second) DecodePair(ReadOnlyMemory<byte> message)
     {
         ReadOnlySpan<byte> body = Whole(message, 2);
@@ -45,10 +45,10 @@ internal static class PeerMessages
         return message;
     }
 
-    /// <summary>The one number of a message made by <see cref="Numbers"/>.</summary>
+    /// <summary>Decodes a message that was encoded by <see cref="Numbers"/> and contains exactly one number.</summary>
     public static long DecodeNumber(ReadOnlyMemory<byte> message) => At(Whole(message, 1), 0);
 
-    /// <summary>All numbers of a message made by <see cref="Numbers"/>.</summary>
+    /// <summary>Decodes a list of numbers that was encoded by <see cref="Numbers"/>.</summary>
     public static long[] DecodeNumbers(ReadOnlyMemory<byte> message)
     {
         if (message.Length % sizeof(long) != 1)

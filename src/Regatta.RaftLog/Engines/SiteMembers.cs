@@ -32,7 +32,9 @@ internal sealed class SiteMembers
     /// <summary>Whether this node is the only one in the site.</summary>
     public bool IsAlone => Ids.Length == 1;
 
-    /// <summary>The site's original nodes, which are the members of every group whose log records no membership.</summary>
+    /// <summary>
+    /// The nodes that the site was created with. A Raft group uses them as its members unless its log records another membership.
+    /// </summary>
     public Membership Founding { get; init; }
 
     public IEnumerable<IPeer> Others => Ids.Select(Peer).OfType<IPeer>();

@@ -13,10 +13,13 @@ public sealed class ByteBudget(long limit)
 
     public long Taken => Volatile.Read(ref _taken);
 
-    /// <summary>True if a request is waiting.</summary>
+    /// <summary>Whether any caller is waiting for bytes to become available.</summary>
     public bool IsWaitedFor => Volatile.Read(ref _waiting) > 0;
 
-    /// <summary>Takes the bytes if they are available and no request is waiting.</summary>
+    /// <summary>
+    /// Tries to reserve the given number of bytes without waiting. Returns false if too few are free, or if other callers are already
+    /// waiting.
+    /// </summary>
     public bool TryTake(long bytes)
     {
         lock (_gate)
@@ -28,14 +31,18 @@ public sealed class ByteBudget(long limit)
         }
     }
 
-    /// <summary>Takes the bytes immediately, even if that exceeds the limit. For callers that cannot wait.</summary>
+    /// <summary>
+    /// Reserves the given number of bytes immediately, even if that exceeds the limit. Intended for callers that cannot wait.
+    /// </summary>
     public void Take(long bytes)
     {
         lock (_gate)
             _taken += bytes;
     }
 
-    /// <summary>Waits until the bytes are available, and takes them. The caller must return them with <see cref="Release"/>.</summary>
+    /// <summary>
+    /// Reserves the given number of bytes, and waits if too few are free. The caller must return them with <see cref="Release"/>.
+    /// </summary>
     public ValueTask TakeAsync(long bytes, CancellationToken cancellationToken)
     {
         Waiter waiter;
@@ -71,7 +78,8 @@ public sealed class ByteBudget(long limit)
     {
         lock (_gate)
         {
-            // The request was granted before the cancellation, so the caller owns the bytes and will release them.
+            // If the waiter is no longer queued, it has already been granted its bytes. Ignore the cancellation: the caller will release
+            // them.
             if (!_waiters.Remove(waiter))
                 return;
             _waiting = _waiters.Count;

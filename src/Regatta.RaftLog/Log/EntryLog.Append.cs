@@ -2,17 +2,18 @@ using System.Runtime.InteropServices;
 
 namespace Regatta.RaftLog.Log;
 
-// Appends entries that were proposed here or sent by a leader, and continues the log after a snapshot.
+// Appends entries that this node proposes or receives from a leader, and updates the log when a snapshot is installed.
 internal sealed partial class EntryLog
 {
     /// <summary>
-    /// Appends as the leader. The entry is in the log at once and is synced later; <see cref="CommitAsync"/> waits for the sync.
+    /// Appends an entry that this node proposes as the leader. The entry is visible in the log immediately, and is synced later.
+    /// <see cref="CommitAsync"/> waits for that sync.
     /// </summary>
     /// <param name="record">
-    /// The record, without its checksum yet. Its bytes must have been reserved with <see cref="ReserveAsync"/>.
+    /// The encoded entry. This method fills in its checksum. The caller must have reserved its size with <see cref="ReserveAsync"/>.
     /// </param>
     /// <returns>The entry's index.</returns>
-    /// <exception cref="StaleTermException">This node is no longer the leader in that term; nothing was appended.</exception>
+    /// <exception cref="StaleTermException">The entry's term is not the current term. Nothing was appended.</exception>
     /// <exception cref="IOException">The log has failed. The entry was not added in memory, but might have reached the disk.</exception>
     public long Append(byte[] record, ProposedEntry? proposal)
     {
@@ -46,14 +47,14 @@ internal sealed partial class EntryLog
     }
 
     /// <summary>
-    /// Appends entries sent by a leader. Entries that the log already has (same index and term) stay: a late or repeated message must not
-    /// truncate committed entries. The first different entry and all after it are deleted in the same group commit that writes their
-    /// replacement.
+    /// Appends entries sent by a leader. Skips entries that are already in the log (same index and term), so that a late or repeated
+    /// message cannot truncate committed entries. If an existing entry conflicts with a new one, the log is truncated from that index. The
+    /// truncation and the new entries are written atomically.
     /// </summary>
     /// <param name="records">
-    /// The records, without checksums yet. Their bytes must have been reserved with <see cref="ReserveAsync"/>.
+    /// The encoded entries. This method fills in their checksums. The caller must have reserved their size with <see cref="ReserveAsync"/>.
     /// </param>
-    /// <returns>A task that completes when all the entries are synced, including those that the log already had.</returns>
+    /// <returns>A task that completes when all the entries are synced, including those that were skipped.</returns>
     public Task AppendFromLeader(ReadOnlySpan<byte[]> records, long start)
     {
         List<StoredEntry>? replaced = null;
@@ -72,12 +73,12 @@ internal sealed partial class EntryLog
     }
 
     /// <summary>
-    /// Switches the table to a snapshot and compacts the log up to it. Both happen in one write, so the table and the log still match after
-    /// a crash. Later entries are kept only if the log contains the snapshot's last entry with the same term. Completes when the write is
-    /// synced.
+    /// Installs a snapshot: records its database as the table's current one, and compacts the log up to its index. Both happen in one
+    /// write, so the table and the log still match after a crash. Later entries are kept only if the log contains the snapshot's last entry
+    /// with the same term. Completes when the write is synced.
     /// </summary>
     /// <exception cref="InvalidOperationException">
-    /// The log starts after the snapshot, or has committed another entry at its index. Nothing was changed.
+    /// The log is already compacted past the snapshot's index, or the snapshot conflicts with a committed entry. Nothing was changed.
     /// </exception>
     public Task SwitchAsync(in StateSwitch next)
     {
@@ -122,11 +123,12 @@ internal sealed partial class EntryLog
     }
 
     /// <summary>
-    /// Waits until a record fits into the budget for unsynced bytes, which all groups share. This way a slow disk delays proposals instead
-    /// of exhausting memory.
+    /// Reserves space for a record in the budget for unsynced bytes, which all groups share. Waits if too little is free, so that a slow
+    /// disk delays proposals instead of exhausting memory.
     /// </summary>
     public ValueTask ReserveAsync(long bytes, CancellationToken cancellationToken) => store.Budget.TakeAsync(bytes, cancellationToken);
 
+    /// <summary>Throws if the snapshot is older than the start of the log, or conflicts with a committed entry.</summary>
     /// <returns>True if the log contains the snapshot's last entry, so that the entries after it can be kept.</returns>
     private bool ThrowUnlessItFits(in StateSwitch next)
     {

@@ -13,7 +13,7 @@ internal sealed partial class EntryLog
     /// <param name="contents">The entries, as <see cref="ReadContent"/> returns them.</param>
     public bool IsContradictedBy(long term, long previous, long previousTerm, IEnumerable<ReadOnlyMemory<byte>> contents)
     {
-        // A conflict after the commit index is normal in Raft, and is no sign of divergence.
+        // Only committed entries matter here. It is normal in Raft for uncommitted entries to conflict with the leader's.
         if (previous > Commit)
             return false;
         lock (_gate)

@@ -2,8 +2,8 @@ using Regatta.Raft.Core;
 
 namespace Regatta.RaftLog.Log;
 
-// Operations for LoopConsensus. They do not wait for the disk sync, because the consensus loop runs on the log's writer thread, which
-// notifies the loop after each sync.
+// The log operations that LoopConsensus uses. They must not wait for a disk sync, because the consensus loop runs on the same thread that
+// performs the syncs. Instead, that thread notifies the loop after each sync.
 internal sealed partial class EntryLog
 {
     private const int KeptEntryBytes = 256 << 10;
@@ -13,11 +13,14 @@ internal sealed partial class EntryLog
 
     /// <summary>
     /// Whether to evict entries from memory as soon as they are applied, so that the garbage collector frees them in generation 0. The
-    /// consensus loop needs applied entries only for lagging followers, because it tracks their terms itself.
+    /// consensus loop rarely needs them again: it keeps its own record of each entry's term, and reads applied entries only to send them to
+    /// a lagging follower.
     /// </summary>
     private bool _dropsApplied;
 
-    /// <summary>Whether so many bytes are waiting for a sync that new proposals should wait.</summary>
+    /// <summary>
+    /// Whether the total size of the node's unsynced entries has reached its limit, in which case new proposals should wait.
+    /// </summary>
     public bool IsBacklogged => store.Budget.Taken >= store.Options.MaxPendingBytes;
 
     /// <summary>Creates the group's Raft core from this log. Call after <see cref="Open"/>.</summary>

@@ -1,6 +1,6 @@
 namespace Regatta.RaftLog.Log;
 
-// Tracks the membership changes in the log. Before the first one, a group has the members that the site was founded with.
+// Tracks the membership changes in the log. Until the first change, a group's members are the site's original nodes.
 internal sealed partial class EntryLog
 {
     /// <summary>The membership changes in the log, sorted by index. The first item can be the snapshot's membership.</summary>

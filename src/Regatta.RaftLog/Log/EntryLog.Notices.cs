@@ -1,8 +1,8 @@
 namespace Regatta.RaftLog.Log;
 
-// Advances a follower's commit index from the commit notices that the leader sends between AppendEntries messages. The follower commits an
-// index once it knows that the leader has committed it, and that its own log matches that leader's up to the index. It can learn these two
-// facts in either order.
+// Handles commit notices, in which the leader announces its commit index between AppendEntries messages. A follower commits up to an index
+// once it knows two things: the leader has committed that index, and the follower's log matches that leader's log up to there. It can learn
+// them in either order.
 internal sealed partial class EntryLog
 {
     private Position _leaderCommit;
@@ -11,7 +11,9 @@ internal sealed partial class EntryLog
     /// <summary>Records that the leader of the given term has committed up to <paramref name="index"/>.</summary>
     public ValueTask OnLeaderCommitAsync(long term, long index) => LearnAsync(ref _leaderCommit, new Position(term, index));
 
-    /// <summary>Records that this log is synced, and matches the log of the given term's leader, up to <paramref name="index"/>.</summary>
+    /// <summary>
+    /// Records that the entries up to <paramref name="index"/> are synced on this node and match the log of the given term's leader.
+    /// </summary>
     public ValueTask OnMatchedAsync(long term, long index) => LearnAsync(ref _matched, new Position(term, index));
 
     /// <summary>Returns the last index that this node has acknowledged to the leader of the given term, or 0 if none.</summary>
@@ -28,8 +30,8 @@ internal sealed partial class EntryLog
         Task durable;
         lock (_gate)
         {
-            // Keep the newer position. But always replace a stored position whose term this node has not reached, because it would make all
-            // later notices look outdated.
+            // Keep whichever position is newer, unless the stored one has a higher term than this node's current term. Always overwrite
+            // such a position, or every later notice would look outdated in comparison.
             if (news.CompareTo(known) > 0 || known.Term > _hard.Term)
                 known = news;
             end = Math.Min(_leaderCommit.Index, _matched.Index);

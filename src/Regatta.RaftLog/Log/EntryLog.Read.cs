@@ -11,8 +11,11 @@ internal sealed partial class EntryLog
     /// </summary>
     public const long MaxReadBytes = 4 << 20;
 
-    /// <summary>Loads the log and checks each entry: no gap, no damage, ascending terms, and consistent with the table's state.</summary>
-    /// <param name="applied">The state that the table has on disk.</param>
+    /// <summary>
+    /// Loads the log from disk and validates it. No entry may be missing or damaged, terms must never decrease, and the log must agree with
+    /// the table's last applied entry.
+    /// </summary>
+    /// <param name="applied">The table's applied index and term, as stored on disk.</param>
     /// <exception cref="InvalidDataException">
     /// The log is damaged or does not match the table. The message says where, and what to do.
     /// </exception>
@@ -42,8 +45,8 @@ internal sealed partial class EntryLog
     }
 
     /// <summary>
-    /// Reads a range of entries, up to <see cref="MaxReadBytes"/>. Unless the range is empty, the result can also include later entries, so
-    /// that a lagging follower catches up with one message and one sync.
+    /// Reads the entries from index <c>from</c> through <c>to</c>, but stops at <see cref="MaxReadBytes"/>. For a non-empty range, it may
+    /// also return entries after <c>to</c>, so that a lagging follower can catch up with one message and one sync.
     /// </summary>
     /// <param name="isExact">If true, no entries past the requested range are returned.</param>
     public LogRead Read(long from, long to, bool isExact)

@@ -3,8 +3,8 @@ using System.Diagnostics;
 namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// The Raft log of one group on this node. It keeps bounds, term, vote and the newest entries in memory, and persists the log in
-/// <see cref="RaftLogStore"/>. Changes reach the disk in the order in which they are made under <see cref="_gate"/>. Thread-safe.
+/// The Raft log of one group on this node, persisted in <see cref="RaftLogStore"/>. The first and last index, term, vote and newest entries
+/// are also kept in memory. Changes are made under <see cref="_gate"/>, and reach the disk in the same order. Thread-safe.
 /// </summary>
 internal sealed partial class EntryLog(RaftLogStore store, long group)
 {
@@ -26,7 +26,7 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
     /// <summary>The reason why the group has stopped applying entries, or null while it is running.</summary>
     private string? _abandoned;
 
-    /// <summary>Called, without locks, whenever the commit index has moved. Set before the log is used.</summary>
+    /// <summary>Called whenever the commit index advances. No locks are held during the call. Set this before using the log.</summary>
     public Action? OnCommit { get; set; }
 
     public long Group => group;
@@ -75,7 +75,9 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
             return _hard.Term == term ? (_last, _commit) : null;
     }
 
-    /// <summary>Raft's election restriction: the candidate's last entry is not older than this log's.</summary>
+    /// <summary>
+    /// Whether a candidate's log, given by its last index and term, is at least as up to date as this log (Raft's election restriction).
+    /// </summary>
     public bool IsUpToDate(long lastIndex, long lastTerm)
     {
         lock (_gate)
@@ -113,7 +115,10 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
         return next;
     }
 
-    /// <summary>Completes when the entry is synced. Already completed for entries that are no longer in memory.</summary>
+    /// <summary>
+    /// Returns a task that completes when the entry at the given index is synced. If the entry is no longer cached in memory, the task is
+    /// already complete.
+    /// </summary>
     public Task DurableAt(long index)
     {
         lock (_gate)
@@ -121,8 +126,8 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
     }
 
     /// <summary>
-    /// Advances the commit index once the entries up to it are synced on this node. The wait is needed because the DotNext engine counts
-    /// the leader towards a quorum before the leader has synced.
+    /// Waits until the entries up to <c>end</c> are synced on this node, then advances the commit index to <c>end</c>. The wait is needed
+    /// because the DotNext engine counts the leader towards a quorum before the leader has synced.
     /// </summary>
     /// <returns>The number of entries that this call committed.</returns>
     public async ValueTask<long> CommitAsync(long end, CancellationToken cancellationToken)
@@ -155,7 +160,7 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
     }
 
     /// <summary>
-    /// Drops the references from a range of applied entries to their proposals, so that the proposals can be garbage collected.
+    /// Detaches the proposals from the applied entries in the given index range, so that the proposals can be garbage collected.
     /// </summary>
     public void ForgetProposals(long from, long to)
     {
@@ -167,7 +172,8 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
                     _tail.ForgetProposal(index);
             }
 
-            // Keep the last applied entry cached for term lookups, unless it is large: an idle table would hold it indefinitely.
+            // Evict the applied entries, but keep the last one for term lookups. If that one is large, evict it too, because an idle table
+            // would hold it in memory indefinitely.
             if (_dropsApplied)
                 _tail.DropThrough(_tail.Contains(to) && _tail[to].Record.Length > KeptEntryBytes ? to : to - 1);
         }
@@ -205,7 +211,9 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
         return taken;
     }
 
-    /// <summary>Approximate bytes of the entries after <paramref name="index"/>; 0 only if there are none.</summary>
+    /// <summary>
+    /// Returns the approximate size in bytes of the entries after <paramref name="index"/>. Returns 0 only if there are none.
+    /// </summary>
     public long BytesAfter(long index)
     {
         lock (_gate)
@@ -213,11 +221,12 @@ internal sealed partial class EntryLog(RaftLogStore store, long group)
     }
 
     /// <summary>
-    /// Deletes the entries that the table has flushed to disk. Keeps the newest <paramref name="retainBytes"/> of them, so that lagging
-    /// followers can catch up without a snapshot. Completes when the deletion is synced.
+    /// Deletes the log entries whose effects the table has flushed to disk. Keeps the newest <paramref name="retainBytes"/> bytes of those
+    /// entries, so that lagging followers can catch up without a snapshot. Completes when the deletion is synced.
     /// </summary>
     /// <param name="flushed">
-    /// The table's flushed index. It must be read back from disk, because compacted entries cannot be recovered.
+    /// The index of the last entry that the table has flushed. The caller must read it from the table's files, because a value that is too
+    /// high would lose entries permanently.
     /// </param>
     public Task CompactAsync(long flushed, long retainBytes)
     {

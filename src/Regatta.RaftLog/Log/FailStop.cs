@@ -1,8 +1,8 @@
 namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// Stops the node after a failure that makes acknowledgements unsafe: a failed write or sync of the log, or a failed table database. The
-/// first cause is kept. Thread-safe.
+/// Stops the node when it can no longer safely acknowledge writes, because a log write, a log sync or a table's database has failed. Only
+/// the first failure is recorded. Thread-safe.
 /// </summary>
 internal sealed class FailStop : IDisposable
 {
@@ -15,7 +15,7 @@ internal sealed class FailStop : IDisposable
     /// <summary>Completes with an error message for the operator when the node fails. Never completes on a healthy node.</summary>
     public Task<string> Failure => _failure.Task;
 
-    /// <summary>Cancelled on failure, to end waits that could never complete.</summary>
+    /// <summary>A token that is cancelled when the node fails. Use it to abort waits that would otherwise hang forever.</summary>
     public CancellationToken Token { get; }
 
     /// <summary>The failure's description, or null if there was none. Cheap enough to check before every write.</summary>
@@ -31,7 +31,7 @@ internal sealed class FailStop : IDisposable
         }
 
         _failure.SetResult(cause);
-        // Cancels on another thread: the caller may hold locks.
+        // Cancel the token on another thread, because cancelling runs callbacks and our caller may be holding locks.
         ThreadPool.UnsafeQueueUserWorkItem(static self => self.Cancel(), this, preferLocal: false);
     }
 

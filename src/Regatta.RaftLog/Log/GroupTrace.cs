@@ -11,9 +11,10 @@ namespace Regatta.RaftLog.Log;
 /// explains the events). Thread-safe.
 /// </summary>
 /// <remarks>
-/// One line per event: <c>[time] [node] [number] [event] [group] [numbers]</c>. The time is the machine's monotonic clock in nanoseconds,
-/// so traces of several processes can be merged; <c>[number]</c> counts the lines since the node's start. A line is written before other
-/// nodes can see the event; only readers of a table may see it slightly earlier. The last line may be incomplete after a kill.
+/// Each event is one line: <c>[time] [node] [sequence] [event] [group] [arguments]</c>. The time is the machine's monotonic clock in
+/// nanoseconds, so traces of several processes can be merged. The sequence number counts the lines since the node started. An event is
+/// traced before other nodes can observe it, but a table's readers may observe it slightly earlier. If the process is killed, the last line
+/// may be incomplete.
 /// </remarks>
 /// <param name="members">Number of nodes in the site, this one included.</param>
 /// <param name="output">The stream that receives the trace, one write per line.</param>
@@ -24,7 +25,7 @@ internal sealed class GroupTrace(long node, int members, Stream output) : IConse
     private long _number;
     private bool _ended;
 
-    /// <summary>Creates a new file for this run of the node.</summary>
+    /// <summary>Creates a trace that writes to a new file in the given directory. Each run of the node gets its own file.</summary>
     /// <exception cref="IOException">The file cannot be created.</exception>
     public static GroupTrace Open(string directory, long node, int members)
     {
@@ -74,9 +75,10 @@ internal sealed class GroupTrace(long node, int members, Stream output) : IConse
 
     public void Committed(long group, long index) => Write("committed", group, index);
 
+    /// <summary>Records that the group's entries up to the given index have been applied to its table.</summary>
     /// <param name="states">
-    /// The newly applied revisions, each with the hash of the table's history up to it. The latest comes first. The others are included
-    /// only if they are still in the changelog.
+    /// The newly applied revisions, each with the hash of the table's history at that revision. The latest revision comes first. Earlier
+    /// ones are included only if they are still in the changelog.
     /// </param>
     public void Applied(long group, long index, ReadOnlySpan<(long Revision, ChainHash Chain)> states)
     {
@@ -141,7 +143,7 @@ internal sealed class GroupTrace(long node, int members, Stream output) : IConse
         }
         catch (IOException)
         {
-            // A failed trace does not stop the node. The trace ends here.
+            // If the trace cannot be written, stop tracing and keep the node running.
             _ended = true;
         }
     }

@@ -13,7 +13,8 @@ internal static class LogKey
     public const long HardState = 0;
 
     /// <summary>
-    /// A reserved group id, whose only record counts the log's group commits (synced write batches). See <see cref="SyncCounter"/>.
+    /// A reserved id that no Raft group uses. The single record under this id stores the number of synced write batches (group commits).
+    /// See <see cref="SyncCounter"/>.
     /// </summary>
     public const long GroupCommits = 0;
 

@@ -15,10 +15,10 @@ internal readonly struct LogOp
 
     public long Group { get; }
 
-    /// <summary>Index of the record, or the first one to delete.</summary>
+    /// <summary>For a put, the index of the record. For a deletion, the first index to delete.</summary>
     public long Index { get; }
 
-    /// <summary>First index after the range to delete.</summary>
+    /// <summary>For a deletion, the exclusive end of the index range.</summary>
     public long End { get; }
 
     /// <summary>The record to write, including its checksum. Null if the operation is a deletion.</summary>
@@ -28,6 +28,8 @@ internal readonly struct LogOp
 
     public static LogOp Put(long group, HardState state) => new(group, LogKey.HardState, 0, state.Encode(group));
 
-    /// <summary>Deletes <paramref name="from"/> up to and including <paramref name="to"/>.</summary>
+    /// <summary>
+    /// Creates an operation that deletes a group's records from index <paramref name="from"/> to <paramref name="to"/>, inclusive.
+    /// </summary>
     public static LogOp Delete(long group, long from, long to) => new(group, from, to + 1, null);
 }

@@ -3,10 +3,10 @@ using System.IO.Hashing;
 
 namespace Regatta.RaftLog.Log;
 
-/// <summary>Encodes Raft log entries for the disk, and verifies their checksums.</summary>
+/// <summary>Encodes Raft log entries as records for storage on disk, and verifies their checksums.</summary>
 /// <remarks>
-/// Layout: <c>[checksum u64 LE][format u8 = 1][flags u8][term i64 LE][payload]</c>. The checksum (XXH3) covers all following bytes and the
-/// key, so that misplaced records are detected, too.
+/// Layout: <c>[checksum u64 LE][format u8 = 1][flags u8][term i64 LE][payload]</c>. The checksum (XXH3) covers the rest of the record. It
+/// also covers the record's key (group and index), to detect a record that is stored under the wrong key.
 /// </remarks>
 internal static class LogRecord
 {

@@ -1,8 +1,9 @@
 namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// Estimates the bytes in a Raft log, in total or after an index, to decide when to flush and how far to compact. It records a running
-/// total about every 64 KiB (a mark) instead of a size per entry, and is accurate to one mark. Not thread-safe.
+/// Estimates the size of a Raft log, or of the part after a given index. The estimates decide when to flush and how far to compact. Instead
+/// of storing each entry's size, it stores a running total (a mark) about every 64 KiB, so results are accurate to about 64 KiB. Not
+/// thread-safe.
 /// </summary>
 internal sealed class LogSizes
 {
@@ -13,7 +14,7 @@ internal sealed class LogSizes
     private long _start;
     private long _total;
 
-    /// <summary>Bytes in the log.</summary>
+    /// <summary>The approximate size of the log in bytes.</summary>
     public long Bytes => _total - _start;
 
     public void Append(long index, int bytes)
@@ -25,7 +26,8 @@ internal sealed class LogSizes
     }
 
     /// <summary>
-    /// The size of the entries after <paramref name="index"/>, overestimated by up to about 64 KiB. 0 only if there are none.
+    /// Returns the size in bytes of the entries after <paramref name="index"/>. The result can be up to about 64 KiB too high, and is 0
+    /// only if there are no such entries.
     /// </summary>
     public long BytesAfter(long index)
     {
@@ -36,8 +38,8 @@ internal sealed class LogSizes
     }
 
     /// <summary>
-    /// Finds how far the log can be compacted. Returns the highest index that is at least <paramref name="bytes"/> bytes before the index
-    /// <paramref name="limit"/>, or 0 if there is none.
+    /// Returns the highest index up to which the log can be compacted, while keeping at least <paramref name="bytes"/> bytes of the entries
+    /// at or before index <paramref name="limit"/>. Returns 0 if nothing can be compacted.
     /// </summary>
     public long IndexLeaving(long bytes, long limit)
     {
@@ -69,7 +71,7 @@ internal sealed class LogSizes
         _last = last;
     }
 
-    /// <summary>The log is now empty and continues after <paramref name="last"/>.</summary>
+    /// <summary>Records that the log was emptied. Its next entry will have index <paramref name="last"/> + 1.</summary>
     public void Restart(long last)
     {
         _marks.Clear();

@@ -1,11 +1,15 @@
 namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// The newest entries of a log, in memory: indices <see cref="First"/> up to <see cref="Last"/> without holes. Not thread-safe.
+/// An in-memory cache of a Raft log's newest entries. It holds every entry from index <see cref="First"/> through <see cref="Last"/>. Not
+/// thread-safe.
 /// </summary>
 internal sealed class LogTail
 {
-    /// <summary>The slots of dropped entries are reclaimed once there are at least this many and they make up half of the list.</summary>
+    /// <summary>
+    /// The minimum number of empty slots that is worth removing. Evicted entries leave empty slots at the front of <c>_slots</c>, which are
+    /// removed once they reach this number and make up half of the list.
+    /// </summary>
     private const int ReclaimFrom = 256;
 
     private readonly List<StoredEntry> _slots = [];
@@ -18,7 +22,7 @@ internal sealed class LogTail
 
     public int Count => _slots.Count - _dropped;
 
-    /// <summary>Bytes of the records in memory.</summary>
+    /// <summary>The total size of the cached records in bytes.</summary>
     public long Bytes { get; private set; }
 
     public StoredEntry this[long index] => _slots[_dropped + (int)(index - First)];
@@ -31,7 +35,7 @@ internal sealed class LogTail
         Bytes += entry.Record.Length;
     }
 
-    /// <summary>Forgets the oldest entry.</summary>
+    /// <summary>Evicts the oldest entry from the cache.</summary>
     public void DropFirst()
     {
         Bytes -= _slots[_dropped].Record.Length;
@@ -44,7 +48,10 @@ internal sealed class LogTail
         _dropped = 0;
     }
 
-    /// <summary>Drops everything up to <paramref name="index"/>; an empty tail then starts after it.</summary>
+    /// <summary>
+    /// Evicts the entries up to and including <paramref name="index"/>. Afterwards <c>First</c> is greater than that index, even if the
+    /// cache is empty.
+    /// </summary>
     public void DropThrough(long index)
     {
         while (Count > 0 && First <= index)
@@ -66,7 +73,7 @@ internal sealed class LogTail
         return removed;
     }
 
-    /// <summary>Forgets everything; the next entry added is <paramref name="first"/>.</summary>
+    /// <summary>Clears the cache. The next entry added will have index <paramref name="first"/>.</summary>
     public void Restart(long first)
     {
         _slots.Clear();

@@ -3,8 +3,8 @@ using Regatta.Core.Apply;
 namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// Links a log entry that was proposed on this node to the callers that wait for its result. The log keeps it with the entry, so that they
-/// can be answered when the entry is applied.
+/// Links a log entry that was proposed on this node to the callers that wait for its result. The log keeps this object next to the entry,
+/// so that the callers can be answered when the entry is applied.
 /// </summary>
 internal sealed class ProposedEntry(IProposalWaiters waiters)
 {
@@ -23,7 +23,7 @@ internal sealed class ProposedEntry(IProposalWaiters waiters)
 /// </summary>
 internal interface IProposalWaiters : ICommandResults
 {
-    /// <summary>Completes when all callers have their outcome.</summary>
+    /// <summary>Completes when every caller has been given a result or an error.</summary>
     Task Settled { get; }
 
     /// <summary>Allows the next batch of writes to be built into an entry and proposed.</summary>
@@ -32,10 +32,13 @@ internal interface IProposalWaiters : ICommandResults
     /// <summary>Called when the entry is committed but not yet applied. The next entry can now be proposed.</summary>
     void Committed();
 
-    /// <summary>The entry is applied and its results are visible to readers.</summary>
+    /// <summary>Called when the entry has been applied and its changes are visible to readers.</summary>
     void Applied();
 
-    /// <summary>The entry was replaced by another leader, or its outcome is unknown.</summary>
+    /// <summary>
+    /// Tells the callers that their writes may or may not be applied. Called when another leader replaces the entry, or when this node
+    /// cannot determine the entry's outcome.
+    /// </summary>
     void Lost(string reason);
 
     /// <summary>Fails all callers that are still waiting. Does nothing if the entry's outcome was reported before.</summary>

@@ -24,7 +24,7 @@ public sealed record RaftLogOptions
     /// </summary>
     public long BlockCacheBytes { get; init; } = 8L << 20;
 
-    /// <summary>Files that RocksDB keeps open. 20 or more.</summary>
+    /// <summary>The maximum number of files that RocksDB keeps open. Must be at least 20.</summary>
     public int OpenFiles { get; init; } = 256;
 
     /// <summary>
@@ -32,6 +32,9 @@ public sealed record RaftLogOptions
     /// </summary>
     public long MaxPendingBytes { get; init; } = 64L << 20;
 
-    /// <summary>Bytes of the newest entries of one group that are kept in memory for the applier and for peers.</summary>
+    /// <summary>
+    /// The size of each group's in-memory cache of its newest entries, in bytes. Cached entries can be applied and replicated without
+    /// reading the disk.
+    /// </summary>
     public long TailCacheBytes { get; init; } = 4L << 20;
 }

@@ -21,8 +21,8 @@ internal sealed class RaftLogStore : IDisposable
     private readonly RaftLogWriter _writer;
 
     /// <summary>
-    /// Counts running reads, plus one until the store is disposed. Closing waits for zero, because reading a closed RocksDB crashes the
-    /// process.
+    /// The database's reference count: one for each read in progress, and one for the store itself. <c>Dispose</c> waits for the count to
+    /// reach zero, because reading a closed RocksDB crashes the process.
     /// </summary>
     private readonly CountdownEvent _uses = new(1);
     private volatile bool _isClosing;
@@ -48,7 +48,7 @@ internal sealed class RaftLogStore : IDisposable
     /// <summary>The trace of Raft events, or null if tracing is off.</summary>
     public GroupTrace? Trace { get; }
 
-    /// <summary>Number of group commits since the log was created.</summary>
+    /// <summary>The number of group commits (synced write batches) since the log was created.</summary>
     public long GroupCommits => _syncCounter.Count;
 
     /// <summary>
@@ -57,6 +57,7 @@ internal sealed class RaftLogStore : IDisposable
     /// </summary>
     public ByteBudget Budget { get; }
 
+    /// <summary>Opens or creates the Raft log's database in the given directory, and starts its writer thread.</summary>
     /// <param name="trace">An optional trace of Raft events. The caller keeps ownership of it.</param>
     /// <exception cref="InvalidDataException">A file is damaged: a checksum does not match, or a write-ahead log is truncated.</exception>
     /// <exception cref="IOException">The files cannot be read or written.</exception>
@@ -98,10 +99,10 @@ internal sealed class RaftLogStore : IDisposable
     /// <inheritdoc cref="RaftLogWriter.Wake"/>
     public void Wake() => _writer.Wake();
 
-    /// <summary>Deletes all records of a group in one group commit.</summary>
+    /// <summary>Atomically deletes all records of a Raft group. Completes when the deletion is synced.</summary>
     public Task DropAsync(long group) => Enqueue(LogOp.Delete(group, LogKey.HardState, long.MaxValue - 1));
 
-    /// <summary>All groups that have a record here, in order of their ids.</summary>
+    /// <summary>Returns the ids of all Raft groups that have records in this store, in ascending order.</summary>
     public List<long> Groups()
     {
         List<long> groups = [];
@@ -139,8 +140,8 @@ internal sealed class RaftLogStore : IDisposable
     }
 
     /// <summary>
-    /// Visits the verified records from <paramref name="from"/> to <paramref name="to"/> in order until the visitor returns false. The
-    /// visitor must detect gaps.
+    /// Calls <c>visit</c> for each record from index <paramref name="from"/> through <paramref name="to"/>, in order, until it returns
+    /// false. Checksums are verified, but missing records are skipped silently, so the caller must check for gaps.
     /// </summary>
     /// <exception cref="InvalidDataException">A record is damaged.</exception>
     public void Scan(long group, long from, long to, Func<long, byte[], bool> visit) => Scan(
@@ -151,7 +152,7 @@ internal sealed class RaftLogStore : IDisposable
     public InvalidDataException Damaged(long group, string what, string fault) =>
         new($"The Raft log in '{Directory}' is damaged: group {group}, {what}: {fault}. {Advice}");
 
-    /// <summary>The error of RocksDB's background work (flush, compaction); null if there is none.</summary>
+    /// <summary>Returns an error message if a background flush or compaction in RocksDB has failed, or null otherwise.</summary>
     public string? BackgroundError()
     {
         using Use use = new(this);
@@ -160,8 +161,8 @@ internal sealed class RaftLogStore : IDisposable
             : null;
     }
 
-    /// <summary>Releases the disk space of deleted entries.</summary>
-    /// <exception cref="StorageException">The flush failed. <see cref="BackgroundError"/> reports it, too.</exception>
+    /// <summary>Reclaims the disk space that deleted entries still occupy.</summary>
+    /// <exception cref="StorageException">RocksDB failed to flush. <see cref="BackgroundError"/> also reports this failure.</exception>
     public void ReleaseSpace()
     {
         using Use use = new(this);
@@ -169,10 +170,10 @@ internal sealed class RaftLogStore : IDisposable
     }
 
     /// <summary>
-    /// Rewrites the log's files to physically remove the deleted entries of a range of groups. Blocks until done. Copies can remain in the
-    /// <see cref="UnusedFiles"/>.
+    /// Rewrites the log's files to physically remove the deleted entries of a range of groups. Blocks until done. The entries can still
+    /// exist in obsolete files that have not been deleted yet. See <see cref="UnusedFiles"/>.
     /// </summary>
-    /// <exception cref="StorageException">The rewrite failed. <see cref="BackgroundError"/> reports the failure too.</exception>
+    /// <exception cref="StorageException">The rewrite failed. <see cref="BackgroundError"/> also reports this failure.</exception>
     public void RewriteFiles(long firstGroup, long lastGroup, CancellationToken cancellationToken)
     {
         using Use use = new(this);
@@ -187,7 +188,8 @@ internal sealed class RaftLogStore : IDisposable
     }
 
     /// <summary>
-    /// Writes and syncs what is queued, waits for reads, then closes. Later reads fail with <see cref="ObjectDisposedException"/>.
+    /// Syncs all queued writes, waits for running reads to finish, and closes the database. Later reads throw
+    /// <see cref="ObjectDisposedException"/>.
     /// </summary>
     public void Dispose()
     {
@@ -209,12 +211,13 @@ internal sealed class RaftLogStore : IDisposable
         $"write_buffer_size={options.WriteBufferBytes}", $"max_write_buffer_number={options.WriteBuffers}",
         $"max_total_wal_size={options.MaxTotalWalBytes}", $"max_open_files={options.OpenFiles}",
         "target_file_size_base=64M", "block_based_table_factory.block_size=32K",
-        // Each group appends to its own key range, so let RocksDB start each memtable insert at the group's previous key.
+        // Each group appends to its own key range. This hint lets RocksDB search for the insert position from the group's last inserted
+        // key.
         $"memtable_insert_with_hint_prefix_extractor=fixed:{sizeof(long)}", "allow_concurrent_memtable_write=false",
         "info_log_level=WARN_LEVEL", "keep_log_file_num=2", "stats_dump_period_sec=0",
-        // By default LOG grows without limit, and MANIFEST up to 1 GiB.
+        // Limit the size of RocksDB's LOG and MANIFEST files. By default, LOG is unlimited and MANIFEST can grow to 1 GiB.
         "max_log_file_size=1M", "max_manifest_file_size=4M",
-        // kPointInTimeRecovery, the default, would silently drop all records after a flipped byte.
+        // Do not use RocksDB's default mode, kPointInTimeRecovery. It silently drops all records that follow a corrupt byte.
         "wal_recovery_mode=kTolerateCorruptedTailRecords",
         "avoid_flush_during_recovery=false", "avoid_flush_during_shutdown=true",
         "track_and_verify_wals_in_manifest=true", "track_and_verify_wals=true",
@@ -229,7 +232,12 @@ internal sealed class RaftLogStore : IDisposable
             ? $" in the file '{path}'"
             : "";
 
-    /// <param name="newest">The newest write-ahead log before the database was opened, if any.</param>
+    /// <summary>
+    /// Returns the number of synced write batches (group commits) in the database. Throws if the sync counter shows that some were lost.
+    /// </summary>
+    /// <param name="newest">
+    /// The file to name in the error: the write-ahead log that was newest before the database was opened. Null if there was none.
+    /// </param>
     private long CheckGroupCommits(string? newest)
     {
         byte[]? record = Get(LogKey.GroupCommits, 0);

@@ -31,7 +31,8 @@ internal sealed class RaftLogWriter(
     private Thread? _thread;
     private ConsensusLoop? _loop;
 
-    /// <param name="groupCommits">Number of group commits that are on disk.</param>
+    /// <summary>Starts the writer thread.</summary>
+    /// <param name="groupCommits">The number of group commits (synced write batches) that are already on disk.</param>
     public void Start(long groupCommits)
     {
         _groupCommits = groupCommits;
@@ -87,7 +88,7 @@ internal sealed class RaftLogWriter(
         }
     }
 
-    /// <summary>Writes what is queued, then ends the thread. Nothing can be queued any more.</summary>
+    /// <summary>Stops accepting operations, and waits for the writer thread to write the queued ones and exit.</summary>
     public void Dispose()
     {
         lock (_gate)
@@ -142,6 +143,7 @@ internal sealed class RaftLogWriter(
         }
     }
 
+    /// <summary>Blocks until operations are queued, the consensus loop needs to run, or the writer is told to stop.</summary>
     /// <returns>False if the writer is stopping and has nothing left to write.</returns>
     private bool WaitForWork()
     {
@@ -160,7 +162,8 @@ internal sealed class RaftLogWriter(
         }
     }
 
-    /// <returns>The queued operations, now owned by the writer thread; or null if none are queued.</returns>
+    /// <summary>Dequeues all pending operations, so that the writer thread can write them as one batch.</summary>
+    /// <returns>The operations and the task to complete once they are synced, or null if the queue is empty.</returns>
     private (List<LogOp> Ops, TaskCompletionSource GroupCommit)? TakeGroupCommit()
     {
         lock (_gate)
@@ -201,7 +204,7 @@ internal sealed class RaftLogWriter(
             return false;
         }
 
-        // Release the reservation first, because a caller that waits for this commit may reserve again at once.
+        // Return the bytes to the budget before completing the task, because a waiting caller may immediately try to reserve more.
         budget.Release(bytes);
         groupCommit.SetResult();
         return true;

@@ -8,15 +8,20 @@ namespace Regatta.RaftLog.Log;
 /// <param name="Term">The term of the snapshot's last entry.</param>
 internal readonly record struct StateSwitch(UInt128? State, long Index, long Term)
 {
-    /// <summary>The term of the node that served the snapshot. This node adopts it if it is higher than its own.</summary>
+    /// <summary>The current term of the node that sent the snapshot. If this node's term is lower, it advances to this term.</summary>
     public long LeaderTerm { get; init; }
 
     /// <summary>The vote to record if this node adopts <c>LeaderTerm</c> as a new term, or 0 for none.</summary>
     public long Vote { get; init; }
 
-    /// <summary>The group's committed members as of the snapshot or later. Null if they are the site's original nodes.</summary>
+    /// <summary>
+    /// The group's committed membership, which is at least as recent as the snapshot. Null if the members are the site's original nodes.
+    /// </summary>
     public GroupMembers? Members { get; init; }
 
-    /// <summary>Whether this node's old copy had diverged from the leader's history, so that its whole log is discarded.</summary>
+    /// <summary>
+    /// Whether the snapshot replaces a copy of the table that has diverged from the leader's. If true, this node discards the group's
+    /// entire log.
+    /// </summary>
     public bool IsOtherHistory { get; init; }
 }

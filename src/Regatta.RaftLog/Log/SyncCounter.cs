@@ -5,12 +5,13 @@ using Microsoft.Win32.SafeHandles;
 namespace Regatta.RaftLog.Log;
 
 /// <summary>
-/// Counts the Raft log's group commits in a separate file, to detect when synced records are lost from the end of the log.
+/// Detects the loss of synced records from the end of the Raft log, by counting the log's synced write batches (group commits) in a
+/// separate file.
 /// </summary>
 /// <remarks>
 /// RocksDB mistakes a damaged length field in its write-ahead log for an interrupted write, and silently drops all later records. To detect
-/// this, each group commit also stores its sequence number in the database. If that number is below the file's count, records were lost.
-/// The file is updated after each sync, but is never synced itself. A power loss can therefore only make its count too low, which is safe.
+/// this, each batch also stores its sequence number in the database. If that number is below the file's count, records were lost. The file
+/// is updated after each sync, but is never synced itself. A power loss can therefore only make its count too low, which is safe.
 /// </remarks>
 internal sealed class SyncCounter : IDisposable
 {
@@ -27,9 +28,10 @@ internal sealed class SyncCounter : IDisposable
         _count = count;
     }
 
-    /// <summary>At least this many group commits were synced. May be read from any thread.</summary>
+    /// <summary>A lower bound on the number of write batches that have been synced to the Raft log. May be read from any thread.</summary>
     public long Count => Volatile.Read(ref _count);
 
+    /// <summary>Opens the counter file in the given directory, or creates it if it does not exist.</summary>
     /// <exception cref="InvalidDataException">The file is damaged.</exception>
     public static SyncCounter Open(string directory)
     {
@@ -38,7 +40,7 @@ internal sealed class SyncCounter : IDisposable
         Span<byte> content = stackalloc byte[Bytes];
         content.Clear();
         int read = RandomAccess.Read(file, content, 0);
-        // A power loss right after the file was made leaves it empty or full of zeros.
+        // Treat an empty or all-zero file as new. A power loss just after the file was created can leave it in that state.
         if (!content.ContainsAnyExcept((byte)0))
             return new SyncCounter(file, 0);
         if (read == Bytes && BinaryPrimitives.ReadUInt64LittleEndian(content) == XxHash3.HashToUInt64(content[sizeof(ulong)..]))

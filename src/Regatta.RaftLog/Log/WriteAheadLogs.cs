@@ -9,7 +9,8 @@ internal static class WriteAheadLogs
     private const string Dropping = ": dropping ";
 
     /// <summary>
-    /// The newest write-ahead log that is not empty; null if there is none. Call it before the database is opened, which replaces the file.
+    /// Returns the path of the newest non-empty write-ahead log, or null if there is none. Call this before opening the database, because
+    /// RocksDB replaces that file when it opens.
     /// </summary>
     public static string? Newest(string directory) => new DirectoryInfo(directory)
         .EnumerateFiles("*.log")

@@ -8,27 +8,31 @@ using Regatta.Tables;
 namespace Regatta.Replication.Feed;
 
 /// <summary>
-/// Streams a table's changes to a follower site, starting at a given revision. Holds only a position and one batch, so a slow follower
-/// delays no one. If the follower's next revision was compacted, the feed tells it to fetch a snapshot.
+/// Streams a table's changes to a follower site, starting at a given revision. The feed holds only its position and one batch of changes,
+/// so a slow follower does not delay writes or other followers. If the follower's next revision was compacted, the feed tells it to fetch a
+/// snapshot.
 /// </summary>
 /// <remarks>
-/// Run a read barrier (Raft's ReadIndex) first. Otherwise a lagging node would wrongly report that the follower is ahead.
+/// The caller must run a read barrier (Raft's ReadIndex) before reading the feed. Otherwise, if this node is lagging, it could wrongly
+/// report that the follower is ahead.
 /// </remarks>
-/// <param name="incarnation">The table's incarnation (its identity, which changes when it is deleted and created again).</param>
+/// <param name="incarnation">The table's identity, which changes when the table is deleted and created again.</param>
 /// <param name="batchBytes">
 /// The approximate size limit of one <see cref="FeedItem.Commands"/>, in bytes. A revision that exceeds it is sent alone.
 /// </param>
 public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int batchBytes, TimeProvider time)
 {
-    /// <summary>How often an idle follower gets an <see cref="FeedItem.End"/>.</summary>
+    /// <summary>
+    /// How often the feed repeats <see cref="FeedItem.End"/> to a follower that has caught up, while there are no new changes.
+    /// </summary>
     public static readonly TimeSpan IdleInterval = TimeSpan.FromSeconds(1);
 
     /// <summary>
     /// Streams the table's changes from the given position. Stops early if the follower is ahead, has diverged or needs a snapshot.
     /// </summary>
     /// <param name="follow">If true, waits for new revisions at the end of the changelog. If false, stops there.</param>
-    /// <exception cref="TableClosedException">The table was deleted, or the node stops.</exception>
-    /// <exception cref="OperationCanceledException">Cancelled.</exception>
+    /// <exception cref="TableClosedException">The table was deleted, or the node is stopping.</exception>
+    /// <exception cref="OperationCanceledException">The call was cancelled.</exception>
     public async IAsyncEnumerable<FeedItem> ReadAsync(
         FeedPosition position, bool follow, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
@@ -68,9 +72,10 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
     }
 
     /// <summary>
-    /// Reads one item without waiting, and moves the position past it. Check the starting position with <see cref="Refusal"/> first.
+    /// Reads the feed's next item without waiting for new revisions, and advances the position past any changes that it returns. The caller
+    /// must first validate the starting position with <see cref="Refusal"/>.
     /// </summary>
-    /// <param name="bytes">The approximate limit of the batch.</param>
+    /// <param name="bytes">The approximate maximum size of the changes to read, in bytes.</param>
     /// <returns>The item, or null if the table's store was closed during the read.</returns>
     public FeedItem? TryRead(ref FeedPosition position, int bytes)
     {
@@ -87,10 +92,12 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
 
         if (read is not ChangelogRead.Records { Items: var records })
             return read is ChangelogRead.Compacted ? new FeedItem.UseSnapshot { BytesBehind = source.BytesLeft } : new FeedItem.End();
-        // A Go Regatta follower needs a snapshot to get past a record that skips revisions (a history break or a staged release).
+        // A follower that sends no incarnation runs Go Regatta. It cannot apply a record that skips revisions (a history break or a staged
+        // release), so it needs a snapshot instead.
         if (position.Incarnation is null && records.Any(static record => ChangeCodec.ReadPrevious(record.Record.Span) is not null))
             return new FeedItem.UseSnapshot { BytesBehind = source.BytesLeft };
-        // Check the chain hash on every read, because a snapshot with a different history can replace the table at any time.
+        // Check by hash that these records continue the follower's history. This is needed on every read, because a snapshot with a
+        // different history can replace our table at any time.
         if (ChainBefore(position) is { } before && !ChangeCodec.Continues(before, records[0].Revision, records[0].Record))
             return new FeedItem.Diverged(incarnation);
         StoredChange last = records[^1];
@@ -98,7 +105,10 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
         return new FeedItem.Commands(ImmutableArray.CreateRange(records, CommandOf)) { BytesBehind = source.BytesLeft };
     }
 
-    /// <summary>Returns the item that rejects a follower's position, or null if the position is acceptable. Reads no changes.</summary>
+    /// <summary>
+    /// Checks whether a follower can continue from the given position, without reading any changes. Returns null if it can. Otherwise
+    /// returns an item that tells the follower that it has diverged, is ahead, or needs a snapshot.
+    /// </summary>
     public FeedItem? Refusal(FeedPosition position)
     {
         if (position.Incarnation is { } known && known != incarnation)
@@ -110,8 +120,8 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
         // from ours, so it needs a snapshot.
         if (position.Incarnation is null && position.Next <= group.Reader.Break.Revision)
             return new FeedItem.UseSnapshot();
-        // Compare the chain hashes now. If the follower is at the newest revision, the next record that would reveal a divergence might not
-        // be written for a long time.
+        // Compare the follower's history hash with ours now, instead of when the next record is read. If the follower is already at the
+        // newest revision, there might be no next record for a long time.
         bool isDivergent = ChainBefore(position) is { } chain && position.Next > 1
             && group.Reader.ReadChain(position.Next - 1) is { Found: true } ours && ours.Chain != chain;
         return isDivergent ? new FeedItem.Diverged(incarnation) : null;
@@ -120,7 +130,7 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
     private static RevisedCommand CommandOf(StoredChange record) =>
         new(record.Revision, ChangeCodec.Read(record.Record).ToCommand() with { Origin = ChangeCodec.ReadOrigin(record.Record) });
 
-    /// <returns>False if the idle interval passed before the revision was written.</returns>
+    /// <summary>Waits for the table to reach the given revision. Returns false if <c>IdleInterval</c> elapses first.</summary>
     private async Task<bool> WaitAsync(long revision, CancellationToken cancellationToken)
     {
         using CancellationTokenSource limit = new(IdleInterval, time);

@@ -5,8 +5,8 @@ using Regatta.Core;
 namespace Regatta.Replication.Feed;
 
 /// <summary>
-/// One message of the change feed from the leader site to a follower site. The feed continues after <see cref="Commands"/>. If it waits for
-/// new revisions, it also continues after <see cref="End"/>. Any other message ends it.
+/// One message in the stream of changes from the leader site to a follower site. Every message ends the stream, with two exceptions:
+/// <see cref="Commands"/>, and <see cref="End"/> if the follower asked to wait for new revisions.
 /// </summary>
 public abstract record FeedItem
 {
@@ -22,12 +22,12 @@ public abstract record FeedItem
     public sealed record Commands(ImmutableArray<RevisedCommand> Items) : FeedItem;
 
     /// <summary>
-    /// Marks the current end of the changelog: the follower has caught up. A feed that waits for new revisions stays open and may repeat
-    /// this; any other feed ends here.
+    /// Tells the follower that it has caught up with the changelog. If the follower asked to wait for new revisions, the stream stays open
+    /// and may repeat this message. Otherwise the stream ends.
     /// </summary>
     public sealed record End : FeedItem;
 
-    /// <summary>The next revision was compacted: a snapshot is needed.</summary>
+    /// <summary>Tells the follower to fetch a snapshot, typically because the next revision that it needs has been compacted.</summary>
     public sealed record UseSnapshot : FeedItem;
 
     /// <summary>The follower has revisions that the leader site does not have.</summary>

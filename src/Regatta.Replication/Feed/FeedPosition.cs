@@ -17,11 +17,9 @@ namespace Regatta.Replication.Feed;
 /// </param>
 public readonly record struct FeedPosition(long Next, Incarnation? Incarnation, ChainHash? Chain)
 {
-    /// <summary>The latest epoch that the follower knows of. Each promotion of a site starts a new epoch.</summary>
+    /// <summary>The latest epoch that the follower site knows of.</summary>
     public SiteEpoch FollowedEpoch { get; init; }
 
-    /// <summary>
-    /// The latest epoch recorded in the follower's copy of the table, or null if unknown. Each promotion of a site starts a new epoch.
-    /// </summary>
+    /// <summary>The latest epoch recorded in the follower's copy of the table, or null if unknown.</summary>
     public SiteEpoch? TableEpoch { get; init; }
 }

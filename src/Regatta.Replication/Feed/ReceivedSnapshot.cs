@@ -13,7 +13,7 @@ namespace Regatta.Replication.Feed;
 /// </summary>
 public sealed class ReceivedSnapshot : IDisposable
 {
-    /// <summary>The largest value size that can be configured, plus room for the key.</summary>
+    /// <summary>The maximum size of a record in bytes. It allows for the largest configurable value size plus a key.</summary>
     private const int LargestRecord = 66 << 20;
 
     private const ulong HighestRevision = 1L << 53;
@@ -23,7 +23,10 @@ public sealed class ReceivedSnapshot : IDisposable
 
     private ReceivedSnapshot(FileStream file) => _file = file;
 
-    /// <summary>The table's revision. Null for a backup, or for a snapshot whose end marker is missing.</summary>
+    /// <summary>
+    /// The revision at which the snapshot was taken. Null for a backup, or if the snapshot's final record, which holds the revision, is
+    /// missing.
+    /// </summary>
     public long? Revision { get; private set; }
 
     /// <summary>Writes the chunks to a temporary file, and validates all records.</summary>
@@ -74,7 +77,7 @@ public sealed class ReceivedSnapshot : IDisposable
         yield return page;
     }
 
-    /// <summary>Reads the keys and values from the start. A key may be repeated.</summary>
+    /// <summary>Reads all key-value pairs from the beginning of the snapshot. A key can occur more than once.</summary>
     public IEnumerable<KeyValuePair<ReadOnlyMemory<byte>, ReadOnlyMemory<byte>>> Pairs(CancellationToken cancellationToken)
     {
         _file.Position = 0;

@@ -40,7 +40,7 @@ public sealed class SnapshotWriter : IDisposable
         _snappy = new SnappyStream(_compressed, CompressionMode.Compress, leaveOpen: true);
     }
 
-    /// <summary>Produces the next chunk of the snapshot. Every chunk but the last has at least <c>leastBytes</c> bytes.</summary>
+    /// <summary>Produces the next chunk of the snapshot. Every chunk except the last is at least <c>leastBytes</c> bytes long.</summary>
     /// <param name="bytes">The chunk, which is valid until the next call.</param>
     /// <returns>False if the whole snapshot has already been read.</returns>
     public bool TryRead(int leastBytes, out ReadOnlyMemory<byte> bytes, CancellationToken cancellationToken)
@@ -80,7 +80,7 @@ public sealed class SnapshotWriter : IDisposable
         _isComplete = true;
     }
 
-    /// <returns>The length-prefixed record, valid until the next call.</returns>
+    /// <summary>Serializes a command with a length prefix. The result is valid only until the next call, which reuses the buffer.</summary>
     private ReadOnlySpan<byte> Encode(Command command)
     {
         int length = command.CalculateSize();

@@ -22,10 +22,14 @@ public readonly record struct FreshnessWatermark(long Revision, ChainHash Chain,
         return ChainAt(reader, revision) is { } chain ? new FreshnessWatermark(revision, chain, timestamp) : null;
     }
 
-    /// <summary>Whether the table's history matches this watermark at the watermark's revision. False if that cannot be verified.</summary>
+    /// <summary>
+    /// Whether the given table contains this watermark's revision with the same history hash. Returns false if the table's hash at that
+    /// revision cannot be read.
+    /// </summary>
     internal bool IsIn(ITableReader reader) => ChainAt(reader, Revision) == Chain;
 
-    // Returning null is safe: a watermark without a hash is ignored, which can only overestimate the table's staleness.
+    // Returns the hash of the table's history at the given revision, or null if it cannot be read. Callers then ignore the watermark. That
+    // is safe, because it can only make the table appear more stale than it is.
     private static ChainHash? ChainAt(ITableReader reader, long revision)
     {
         try

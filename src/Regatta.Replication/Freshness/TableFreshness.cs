@@ -5,8 +5,8 @@ namespace Regatta.Replication.Freshness;
 
 /// <summary>Tracks an upper bound on a table's staleness on this node, for bounded-staleness reads (guarantee G5). Thread-safe.</summary>
 /// <remarks>
-/// The leader site sends watermarks, which say "revision R includes every write committed before time T". Once this node has applied R with
-/// the same history, the table is known to be current as of T. Reading that time usually costs one comparison.
+/// The leader site sends watermarks, which say "revision R includes every write committed before time T". Once this node has applied R, and
+/// its history hash at R matches the leader site's, the table is known to be current as of T. Reading that time usually takes no lock.
 /// </remarks>
 public sealed class TableFreshness(ITableGroup group)
 {
@@ -14,8 +14,8 @@ public sealed class TableFreshness(ITableGroup group)
     public const long Unknown = long.MinValue;
 
     /// <summary>
-    /// The maximum number of pending watermarks. If more arrive, every other one is dropped, which makes the reported staleness less
-    /// precise for a while.
+    /// The maximum number of watermarks that can wait for this node to reach their revision. If more arrive, every second one is dropped,
+    /// which makes the reported staleness less precise for a while.
     /// </summary>
     private const int MaxWaiting = 16;
 
@@ -63,7 +63,10 @@ public sealed class TableFreshness(ITableGroup group)
         }
     }
 
-    /// <summary>Whether the table's chain hash has matched any watermark, even one from before the latest history break.</summary>
+    /// <summary>
+    /// Whether a watermark has confirmed that this node's copy of the table has the same history as the leader site's. Stays true after a
+    /// history break.
+    /// </summary>
     public bool HasMatched => Timestamp != Unknown || _hasMatched;
 
     /// <summary>The newest watermark from the leader site, even if this node has not reached its revision. Null if there is none.</summary>
@@ -95,8 +98,8 @@ public sealed class TableFreshness(ITableGroup group)
     }
 
     /// <summary>
-    /// Adds a watermark that this node, at the leader site, created from its own copy of the table. It needs no verification, because the
-    /// node already has that revision.
+    /// Adds a watermark that this node created from its own copy of the table. Used at the leader site. The watermark needs no
+    /// verification, because the node already has its revision.
     /// </summary>
     public void Confirm(in FreshnessWatermark own)
     {

@@ -4,26 +4,27 @@ using Regatta.Replication.Feed;
 namespace Regatta.Replication.Pull;
 
 /// <summary>
-/// A follower site's client for the leader site: lists its tables and streams their changes. Tests simulate it. Thread-safe.
+/// The client that a follower site uses to list the leader site's tables and stream their changes. Tests use a simulated implementation.
+/// Thread-safe.
 /// </summary>
 public interface ILeaderSite
 {
-    /// <summary>Requests the leader site's history id and the names of its tables.</summary>
-    /// <exception cref="LeaderSiteException">There is no answer.</exception>
+    /// <summary>Fetches the leader site's table names, and the id that tells its history apart from that of unrelated sites.</summary>
+    /// <exception cref="LeaderSiteException">The leader site does not answer.</exception>
     Task<LeaderSiteTables> TablesAsync(CancellationToken cancellationToken);
 
     /// <summary>
-    /// Streams a table's changes from the given position. After the newest change, a Regatta leader site keeps the stream open, whereas Go
-    /// Regatta closes it.
+    /// Streams a table's changes from the given position. The stream stays open for new changes. However, a leader site that runs Go
+    /// Regatta (jamf/regatta) closes it after the newest change.
     /// </summary>
     /// <exception cref="LeaderSiteException">The stream could not be opened, or has broken.</exception>
-    /// <exception cref="InvalidDataException">The leader site sent something invalid.</exception>
-    /// <exception cref="OperationCanceledException">Cancelled.</exception>
+    /// <exception cref="InvalidDataException">The leader site sent an invalid message.</exception>
+    /// <exception cref="OperationCanceledException">The call was cancelled.</exception>
     IAsyncEnumerable<PulledItem> PullAsync(string table, FeedPosition position, CancellationToken cancellationToken);
 
     /// <summary>
-    /// Asks the leader site to make a history break that skips the revisions that this site is about to discard. Completes when the break
-    /// has been made.
+    /// Asks the leader site for a history break that moves the table's revision past <c>above</c>, and waits until that is done. This site
+    /// calls it before discarding writes, so that their revision numbers are not reused.
     /// </summary>
     /// <returns>
     /// False if the other site cannot make history breaks: it runs Go Regatta, or it only serves as a data source for a forced promotion.
@@ -39,7 +40,7 @@ public interface ILeaderSite
 /// <param name="Names">The names of its tables.</param>
 public sealed record LeaderSiteTables(Guid? History, IReadOnlyList<string> Names)
 {
-    /// <summary>The name under which a leader site serves its catalogue to follower sites. No table can have it.</summary>
+    /// <summary>The reserved table name that follower sites use to pull the catalogue. No other table can have this name.</summary>
     public const string Catalogue = "$catalogue";
 }
 
@@ -51,7 +52,7 @@ public sealed record LeaderSiteTables(Guid? History, IReadOnlyList<string> Names
 /// </param>
 public readonly record struct PulledItem(FeedItem Item, long LeaderSiteRevision, Incarnation? Incarnation)
 {
-    /// <summary>The revision to which the upstream's table is compacted. See <see cref="CompactCommand"/>.</summary>
+    /// <summary>The revision up to which the sending site has compacted the table. See <see cref="CompactCommand"/>.</summary>
     public long Compacted { get; init; }
 
     /// <summary>Whether the table takes part in staged releases at the leader site, as a staged table or as one of its rings.</summary>

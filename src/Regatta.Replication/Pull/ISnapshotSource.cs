@@ -3,7 +3,7 @@ using Regatta.Tables;
 
 namespace Regatta.Replication.Pull;
 
-/// <summary>Fetches snapshots for tables whose next revision was compacted at the leader site. Thread-safe.</summary>
+/// <summary>Fetches a table's snapshot when the leader site has already compacted the changes that this site needs. Thread-safe.</summary>
 public interface ISnapshotSource
 {
     /// <summary>

@@ -10,8 +10,8 @@ public sealed record PullOptions
     public long WindowBytes { get; init; } = 1 << 20;
 
     /// <summary>
-    /// Maximum bytes of changes to buffer so that an aborted release and the change that reverts it can be applied together. A site that
-    /// would need more fetches a snapshot instead.
+    /// The maximum number of bytes to buffer for an aborted release. Its changes are held back until the revert arrives, so that readers
+    /// never see them. If they exceed this limit, the site fetches a snapshot instead.
     /// </summary>
     public long HeldBytes { get; init; } = 4 << 20;
 
@@ -23,10 +23,13 @@ public sealed record PullOptions
     public TimeSpan LongestWait { get; init; } = TimeSpan.FromSeconds(5);
 
     /// <summary>
-    /// The interval for polling a leader site that does not keep streams open (Go Regatta), and for retrying a compaction.
+    /// How long to wait before reopening a stream that the leader site has closed, as Go Regatta does after the newest change. Also the
+    /// delay between attempts to apply a replicated compaction.
     /// </summary>
     public TimeSpan PollInterval { get; init; } = TimeSpan.FromSeconds(1);
 
-    /// <summary>Maximum number of consecutive revisions that the leader site may skip. They are filled with empty commands.</summary>
+    /// <summary>
+    /// The largest gap in revision numbers to accept from the leader site. Each missing revision is filled with a no-op command.
+    /// </summary>
     public int LargestGap { get; init; } = 100_000;
 }

@@ -3,13 +3,13 @@ namespace Regatta.Replication.Pull;
 /// <summary>State of a table's replication at a follower site.</summary>
 public enum PullState
 {
-    /// <summary>The table has all known revisions, and the stream is open.</summary>
+    /// <summary>The table has caught up with the leader site's last reported revision, and the change stream is open.</summary>
     Following,
 
     /// <summary>The table lags behind the leader site and is catching up.</summary>
     CatchingUp,
 
-    /// <summary>The next revision was compacted at the leader site: a snapshot is being fetched.</summary>
+    /// <summary>This site is fetching a snapshot, for example because the leader site has compacted the changes that it needs.</summary>
     Snapshot,
 
     /// <summary>

@@ -10,8 +10,9 @@ namespace Regatta.Replication.Pull;
 /// meanwhile form the next batch. Stops after the first failed batch. Used by one <c>TablePuller</c>.
 /// </summary>
 /// <remarks>
-/// Pipelining batches would be unsafe, because a batch checks only the revision that it builds on, not the history. If the leader site was
-/// restored from a backup and written to again, another puller could have reached the same revision with different changes.
+/// Pipelining batches would be unsafe. A batch is applied whenever the table is at the expected revision, regardless of how it got there.
+/// If the leader site was restored from a backup and written to again, another node's puller could have brought the table to that revision
+/// with different changes.
 /// </remarks>
 /// <param name="mostBytes">Roughly how many bytes of commands to buffer. A larger batch is accepted only if the buffer is empty.</param>
 /// <param name="failed">The window cancels this when a batch fails.</param>
@@ -32,15 +33,16 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
     /// <summary>Why a batch was not applied; null while none has failed.</summary>
     public string? Failure => _failure;
 
-    // True while the buffered changes end before the revision passed to HoldBelow. Checking release and break commands is enough: only the
-    // tables of release rings are held back, and they get no other commands.
+    // Whether the buffer must not be proposed yet, because its last change is below the revision passed to HoldBelow. Only ring tables are
+    // held back, and they receive only release and history break commands, so other commands need no check.
     private bool IsHeld => _waiting is [.., { Commands: [.., var last] }]
         && ((last as ReleaseCommand)?.Revision ?? (last as BreakCommand)?.Revision) < _leastEnd;
 
     /// <summary>
-    /// Holds back changes until they reach the given revision, so that they are proposed as one batch. Used for staged releases.
+    /// Delays proposing until all changes up to the given revision are buffered. This puts an aborted release and its revert into the same
+    /// batch.
     /// </summary>
-    /// <returns>The bytes that are held back.</returns>
+    /// <returns>The number of bytes that are currently held back.</returns>
     public long HoldBelow(long revision)
     {
         lock (_gate)
@@ -50,8 +52,11 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
         }
     }
 
-    /// <summary>Adds the next batch. Waits while too many bytes are pending, unless they are held back.</summary>
-    /// <exception cref="OperationCanceledException">Cancelled, or a batch has failed.</exception>
+    /// <summary>
+    /// Adds a batch to the buffer, first waiting for room if the buffer is full. The size limit does not apply while <c>HoldBelow</c> holds
+    /// changes back.
+    /// </summary>
+    /// <exception cref="OperationCanceledException">The call was cancelled, or a batch has failed.</exception>
     public async Task AddAsync(ReplicatedBatch batch, CancellationToken cancellationToken)
     {
         long bytes = EntryWriter.Measure(batch);
@@ -68,7 +73,7 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
     }
 
     /// <summary>
-    /// Completes when all buffered batches have been processed, or one has failed. Does not wait for batches that are held back.
+    /// Waits until all buffered batches have been applied, or one has failed. Does not wait for batches that <c>HoldBelow</c> holds back.
     /// </summary>
     public Task DrainAsync() => _proposing;
 

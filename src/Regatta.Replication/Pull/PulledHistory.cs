@@ -15,11 +15,11 @@ internal sealed class PulledHistory(Incarnation incarnation, long revision, int 
 {
     private const long HighestRevision = 1L << 53;
 
-    /// <summary>The revision after the last batch.</summary>
+    /// <summary>The revision that the table will reach once all batches returned so far are applied.</summary>
     public long Revision { get; private set; } = revision;
 
-    /// <summary>The next batch; null if the commands contain no new revision.</summary>
-    /// <exception cref="InvalidDataException">The revisions do not ascend, or too many are missing.</exception>
+    /// <summary>Builds the next batch from the received commands. Returns null if they contain no new revision.</summary>
+    /// <exception cref="InvalidDataException">The revisions are not in ascending order, or too many are missing.</exception>
     public ReplicatedBatch? Next(ImmutableArray<RevisedCommand> items)
     {
         ImmutableArray<TableCommand>.Builder commands = ImmutableArray.CreateBuilder<TableCommand>(items.Length);

@@ -10,10 +10,10 @@ namespace Regatta.Replication.Pull;
 /// <param name="Incarnation">The table's incarnation (its identity, which changes when it is deleted and created again).</param>
 public sealed record PullTarget(string Name, Incarnation Incarnation, ITableGroup Group)
 {
-    /// <summary>The epoch (the period of one leader site) that this site follows. The puller is restarted when it changes.</summary>
+    /// <summary>The epoch of the leader site that this site follows. The table's puller is restarted when the epoch changes.</summary>
     public SiteEpoch Epoch { get; init; }
 
-    /// <summary>See <see cref="TablePuller.Hold"/>.</summary>
+    /// <summary>A callback that can pause the table's replication. See <see cref="TablePuller.Hold"/>.</summary>
     public Func<long, PullHold?>? Hold { get; init; }
 }
 
@@ -47,8 +47,8 @@ public sealed partial class SitePuller(
             running.Puller.RetryNow();
     }
 
-    /// <summary>Runs until it is cancelled; returns when every puller has ended.</summary>
-    /// <param name="nextChange">Returns a task that completes when the targets or their leaders may have changed after the call.</param>
+    /// <summary>Starts and stops table pullers as needed. When cancelled, stops all of them and waits for them to finish.</summary>
+    /// <param name="nextChange">Returns a task that completes the next time the tables or their Raft leaders may have changed.</param>
     public async Task RunAsync(Func<Task> nextChange, CancellationToken cancellationToken)
     {
         ArgumentNullException.ThrowIfNull(nextChange);

@@ -2,8 +2,8 @@ using Regatta.Core;
 
 namespace Regatta.Replication.Pull;
 
-// Replicates compactions. A compaction has no revision of its own, and the leader site might report it only once, so the puller retries it
-// in the background while changes keep flowing.
+// Repeats the leader site's compactions at this site. A compaction is not a change with its own revision, and the leader site might report
+// it only once. The puller therefore retries it in the background until it succeeds, and keeps replicating meanwhile.
 public sealed partial class TablePuller
 {
     // Avoids CancelAsync, which continues on the thread pool. Simulation tests must stay on one thread.
@@ -19,8 +19,8 @@ public sealed partial class TablePuller
         CompactCommand compact = new(revision);
         while (IsPending())
         {
-            // Check IsPending again after reading the revision. A release abort might have been applied since the last check, and that
-            // compacts the table too.
+            // Check IsPending again to avoid a redundant proposal. The revert of an aborted release also compacts the table, and one might
+            // have been applied just before we read the revision.
             if (revision <= group.Reader.Revision && IsPending())
                 await group.ProposeAsync(compact, ending).ConfigureAwait(false);
             if (IsPending())

@@ -18,12 +18,13 @@ public sealed partial class TablePuller
     private long _adopts;
 
     /// <summary>
-    /// Allows a snapshot from the leader site to replace this diverged table. The permission applies once, and only at the table's current
-    /// revision. It lapses if replication resumes, the leader site is restored to an older state, or another puller takes over.
+    /// Lets the puller replace this diverged table with a snapshot from the leader site. The permission applies once, and only at the
+    /// table's current revision. It lapses if replication resumes, the leader site is restored to an older state, or another puller takes
+    /// over.
     /// </summary>
     /// <returns>
-    /// The reason why the table cannot be replaced, or null if the request is accepted. The puller then retries until the table is
-    /// replaced.
+    /// Null if the request is accepted, in which case the puller keeps trying until the table is replaced. Otherwise the reason why the
+    /// table cannot be replaced.
     /// </returns>
     public string? Adopt()
     {
@@ -53,8 +54,8 @@ public sealed partial class TablePuller
     }
 
     /// <summary>
-    /// Whether this table has surplus writes, which came from a former leader site and never reached the current one. That is the case if
-    /// the table has diverged or is ahead, and has not entered the current leader site's epoch.
+    /// Whether this table contains writes from a former leader site that never reached the current one. That is the case if the table is
+    /// still in an earlier epoch, and has either diverged from the leader site or is ahead of it.
     /// </summary>
     private bool IsSurplus(Interruption interruption) =>
         (interruption.IsFork || interruption.State == PullState.LeaderBehind) && group.Reader.Epoch < Epoch;
@@ -78,7 +79,10 @@ public sealed partial class TablePuller
         Volatile.Write(ref _adopts, 0);
     }
 
-    /// <summary>Returns the reason why this item ends the stream, or null if the stream continues.</summary>
+    /// <summary>
+    /// Checks a message from the leader site. Returns why streaming must stop, such as a divergence or the need for a snapshot, or null if
+    /// it can continue.
+    /// </summary>
     private Interruption? FindInterruption(PulledItem item, long revision) => item.Item switch
     {
         _ when !comparesHistory && item.Incarnation is { } other => new Interruption(
@@ -102,7 +106,7 @@ public sealed partial class TablePuller
             PullState.Snapshot,
             $"the leader site's changelog no longer has revision {revision + 1}; "
                 + (snapshots is null ? "this site cannot fetch a snapshot from it" : "fetching a snapshot")),
-        // Go Regatta does not say which revision it has.
+        // A leader site that runs Go Regatta does not report its revision, so this message cannot include it.
         FeedItem.LeaderBehind when !comparesHistory => new Interruption(
             PullState.LeaderBehind,
             $"this site has revision {revision}, and the leader site does not: it has lost data, or is another leader site; "

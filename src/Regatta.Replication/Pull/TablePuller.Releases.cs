@@ -3,13 +3,13 @@ using Regatta.Replication.Feed;
 
 namespace Regatta.Replication.Pull;
 
-// Once a site knows that a release was aborted, it never exposes that release (guarantee G10). Reverting a release also compacts the table,
-// and every message from the leader site carries the compacted revision. That is how the site learns of the abort.
+// Keeps readers from seeing a release that this site knows was aborted (guarantee G10). The site can learn of an abort before the revert
+// arrives: reverting a release also compacts the table, and every message from the leader site carries the compacted revision.
 public sealed partial class TablePuller
 {
     /// <summary>
-    /// The revision of the latest retraction (the revert of an aborted release) that any upstream has reported. Kept across streams,
-    /// because the next upstream might be a relay that has not received the retraction yet.
+    /// The highest revision at which an aborted release is known to have been reverted. It is kept across reconnects, because the next
+    /// stream might come from a relay that has not received the revert yet.
     /// </summary>
     private long _retracted;
 

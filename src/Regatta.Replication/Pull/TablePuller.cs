@@ -28,16 +28,16 @@ public sealed partial class TablePuller(
     private TaskCompletionSource _retry = new();
 
     /// <summary>
-    /// The epoch of the leader site that this site follows. Each promotion starts a new epoch. A table that is still in an earlier epoch
-    /// might have writes that the leader site lacks, and the puller discards them.
+    /// The epoch of the leader site that this site follows. A table that is still in an earlier epoch might contain writes that the leader
+    /// site lacks. The puller discards those writes.
     /// </summary>
     public SiteEpoch Epoch { get; init; }
 
     internal string Table => name;
 
     /// <summary>
-    /// A callback that can pause replication before changes or a snapshot are applied. It receives the timestamp of the upstream site's
-    /// first response, and returns a reason to wait, or null to proceed.
+    /// A callback that can pause replication. It is called before changes or a snapshot are applied, and returns a reason to wait, or null
+    /// to proceed. Its argument is the local timestamp at which the stream's first message, or the snapshot, arrived.
     /// </summary>
     public Func<long, PullHold?>? Hold { get; init; }
 
@@ -62,10 +62,10 @@ public sealed partial class TablePuller(
         }
     }
 
-    /// <summary>Skips the current retry delay. Call this when the upstream has changed. Thread-safe.</summary>
+    /// <summary>Skips the current retry delay. Call this after switching to another relay or leader site. Thread-safe.</summary>
     public void RetryNow() => Interlocked.Exchange(ref _retry, new()).SetResult();
 
-    /// <summary>Pulls until it is cancelled.</summary>
+    /// <summary>Replicates the table until cancelled. Opens a new change stream whenever one ends or fails.</summary>
     public async Task RunAsync(CancellationToken cancellationToken)
     {
         Backoff backoff = new(options, random);
@@ -100,7 +100,7 @@ public sealed partial class TablePuller(
             }
             catch (TableClosedException)
             {
-                // The table is being deleted, or its state replaced.
+                // The table is closed because it is being deleted or its state is being replaced. Retry later.
                 wait = backoff.Next();
             }
 
@@ -117,8 +117,8 @@ public sealed partial class TablePuller(
         _ => PullState.Refused,
     };
 
-    /// <summary>Runs one stream until it ends.</summary>
-    /// <returns>The delay before the next stream, or null to back off as after a failure.</returns>
+    /// <summary>Opens a change stream from the leader site, and applies its changes until it ends.</summary>
+    /// <returns>How long to wait before opening the next stream, or null to use the backoff delay.</returns>
     private async Task<TimeSpan?> PullAsync(Backoff backoff, CancellationToken cancellationToken)
     {
         // Wait until the proposals of any earlier puller are applied. Otherwise we would fetch the same changes again, only to skip them.
@@ -159,7 +159,8 @@ public sealed partial class TablePuller(
                     if (interruption.State == PullState.Snapshot)
                         await WaitWhileHeldAsync(answered.Value, ending.Token).ConfigureAwait(false);
 
-                    // Record the leader site's revision only if it is comparable with ours, which it is not after a divergence.
+                    // Do not record the leader site's revision if the table has diverged, because the two sites' revisions are then not
+                    // comparable.
                     SetState(interruption, interruption.State is PullState.Snapshot or PullState.LeaderBehind && !adopts ? item : null);
                     if (interruption.State != PullState.Snapshot || snapshots is null)
                         return null;
@@ -214,7 +215,8 @@ public sealed partial class TablePuller(
     {
         while (Hold?.Invoke(answered) is { } hold)
         {
-            // Keep reporting the Snapshot state during a routine wait (one without a reason), because the snapshot is still needed.
+            // Report the pause as CatchingUp, with one exception: a table that needs a snapshot stays in the Snapshot state if the pause is
+            // routine (its Reason is empty).
             if (hold.Reason.Length > 0 || _current.State != PullState.Snapshot)
                 SetState(PullState.CatchingUp, hold.Reason);
             await hold.Changed.WaitAsync(cancellationToken).ConfigureAwait(false);
@@ -223,8 +225,8 @@ public sealed partial class TablePuller(
 
     private FeedPosition Position(long revision)
     {
-        // The hash is optional, but the incarnation is always sent. That reveals what the leader site runs: Regatta replies with its own
-        // incarnation, and Go Regatta does not.
+        // Send the table's incarnation even when we send no history hash. The reply then reveals which software the leader site runs:
+        // Regatta replies with its own incarnation, and Go Regatta does not.
         ChainHash? chain = comparesHistory && revision > 0 && group.Reader.ReadChain(revision) is { Found: true } read ? read.Chain : null;
         // Read the table's epoch after its revision. If we sent a new revision with an old epoch, a lagging relay could wrongly conclude
         // that this table has diverged.
@@ -260,8 +262,8 @@ public sealed partial class TablePuller(
     }
 
     /// <summary>
-    /// Downloads a snapshot, then waits while replication is on hold. The hold must be checked again, because an interrupted download can
-    /// resume from another node with a different history.
+    /// Downloads a snapshot, then waits until the <c>Hold</c> callback allows installing it. The check before the download is not enough,
+    /// because an interrupted download can resume from another node with a different history.
     /// </summary>
     private async Task<InstallCommand> StageAsync(ISnapshotSource snapshots, long least, CancellationToken cancellationToken)
     {
@@ -271,8 +273,8 @@ public sealed partial class TablePuller(
     }
 
     /// <summary>
-    /// Records the revision that the leader site reports, even if it has decreased. The stream starts after a read barrier, so a lower
-    /// revision is not a stale read.
+    /// Sets the state to Following and records the leader site's revision, even if it has decreased. A lower revision cannot be a stale
+    /// read, because the sender performs a linearizable read before it starts the stream.
     /// </summary>
     private void OnItem(PulledItem item)
     {

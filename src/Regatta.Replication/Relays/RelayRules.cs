@@ -15,11 +15,11 @@ public enum RelayRefusal
     NotArrived,
 
     /// <summary>
-    /// The relay's table has not entered the current leader site's epoch, so it might have writes that the leader site lacks.
+    /// The relay's copy of the table is still in an earlier epoch, so it might contain writes that the current leader site lacks.
     /// </summary>
     BeforeEpoch,
 
-    /// <summary>The relay's table differs from that of its own upstream.</summary>
+    /// <summary>The relay's copy of the table has diverged from the site that the relay pulls from.</summary>
     Fenced,
 
     /// <summary>The caller's copy of the table is ahead of the relay's.</summary>
@@ -27,17 +27,20 @@ public enum RelayRefusal
 }
 
 /// <summary>The state of a relay's copy of a table.</summary>
-/// <param name="Epoch">The latest epoch recorded in the copy. Each promotion of a site starts a new epoch.</param>
+/// <param name="Epoch">The latest epoch recorded in the copy.</param>
 public readonly record struct RelayedTable(SiteEpoch Epoch, bool HasArrived, bool IsFenced);
 
-/// <summary>Decides what a follower site may send to other sites: rules 1 to 3 of docs/design/decisions/0054. Pure.</summary>
+/// <summary>
+/// Decides what a follower site may relay to other sites. Implements rules 1 to 3 of docs/design/decisions/0054. Has no side effects.
+/// </summary>
 public static class RelayRules
 {
     /// <summary>Returns why the relay must not send a table's changes, snapshots and watermarks, or null if sending is allowed.</summary>
     /// <param name="latest">The latest epoch that the relay knows.</param>
-    /// <param name="followed">The latest epoch that the caller knows.</param>
+    /// <param name="followed">The latest epoch that the requesting site knows.</param>
     /// <param name="hasHandedOver">
-    /// The relay is the former leader site and started <paramref name="latest"/> in a planned handover, so all of its writes remain valid.
+    /// Whether the relay was the leader site until a planned promotion began <paramref name="latest"/>. If so, all of its writes remain
+    /// valid.
     /// </param>
     public static RelayRefusal? Refusal(RelayedTable table, SiteEpoch latest, SiteEpoch followed, bool hasHandedOver) =>
         followed > latest || (!hasHandedOver && (followed < latest || table.Epoch > latest)) ? RelayRefusal.OtherEpoch
@@ -47,10 +50,10 @@ public static class RelayRules
         : null;
 
     /// <summary>
-    /// Whether an error from the relay's change feed could be caused merely by the relay's lag. Such an error must not be sent to the
-    /// caller.
+    /// Whether a <c>LeaderBehind</c> or <c>Diverged</c> answer might only mean that the relay lags behind the requesting site. The relay
+    /// must not send such an answer, because that site would treat it as a real conflict.
     /// </summary>
-    /// <param name="epoch">The epoch of the relay's table, read before the feed produced the answer.</param>
+    /// <param name="epoch">The epoch of the relay's table, read before the change feed produced the answer.</param>
     public static bool IsBehind(FeedItem answer, FeedPosition caller, SiteEpoch epoch) => answer switch
     {
         // The caller's revision is higher than the relay's. If the caller is also in an older epoch, it has diverged. Otherwise the relay

@@ -1,10 +1,12 @@
 namespace Regatta.Replication.Relays;
 
 /// <summary>
-/// Decides when a node should switch to another upstream, the relay or leader site that it pulls from. Implements rules 5 and 6 of
+/// Decides when a node should switch to another upstream (the relay or leader site that it pulls from). Implements rules 5 and 6 of
 /// docs/design/decisions/0054. Reads no clock and does no I/O. Not thread-safe.
 /// </summary>
-/// <param name="margin">How much staler than the best upstream's copy a table can be before its upstream counts as lagging.</param>
+/// <param name="margin">
+/// An upstream counts as lagging if its copy of a table is more than this much staler than the freshest upstream's copy.
+/// </param>
 public sealed class UpstreamChoice(TimeSpan margin)
 {
     // Wait before leaving a lagging upstream, because a new table or epoch reaches the relays at slightly different times.
@@ -12,8 +14,8 @@ public sealed class UpstreamChoice(TimeSpan margin)
 
     private static readonly TimeSpan ReturnAfter = TimeSpan.FromSeconds(2);
 
-    // An overloaded relay looks healthy once its followers have left. To limit flapping, a node that returns to a relay and leaves again
-    // within this time waits twice as long before its next return.
+    // If a node switches back to a relay and leaves it again within this time, it doubles the delay before switching back next time. This
+    // limits flapping: an overloaded relay looks healthy as soon as its followers have left.
     private static readonly TimeSpan LastingReturn = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan LongestReturnAfter = TimeSpan.FromSeconds(16);
 
@@ -31,12 +33,13 @@ public sealed class UpstreamChoice(TimeSpan margin)
     /// <summary>Forgets a pending switch. Call this after switching upstreams, and when the node stops comparing them.</summary>
     public void Reset() => _betterSince = null;
 
+    /// <summary>Compares the staleness that the upstreams report, and decides whether to switch now.</summary>
     /// <param name="own">The tables that the node needs, with their staleness on the node.</param>
     /// <param name="candidates">The possible upstreams. If several are equally good, the first is chosen.</param>
     /// <param name="current">
     /// Index of the upstream in use. Negative if there is none, in which case a candidate is chosen without delay.
     /// </param>
-    /// <param name="asked">When the offers were requested, on any monotonic clock.</param>
+    /// <param name="asked">When the candidates were asked for their staleness, on the same monotonic clock as <c>now</c>.</param>
     /// <returns>The index of the candidate to switch to, or null to keep the current upstream.</returns>
     public int? Choose(UpstreamOffer own, IReadOnlyList<UpstreamCandidate> candidates, int current, TimeSpan asked, TimeSpan now)
     {
@@ -70,8 +73,9 @@ public sealed class UpstreamChoice(TimeSpan margin)
             return null;
         Dictionary<long, TimeSpan> best =
             own.Staleness.Keys.ToDictionary(table => table, table => candidates.Min(one => one.Offer.Of(table)));
-        // Ignore a table that is stale at every upstream, unless some upstream's copy is much fresher than ours. Otherwise a table that the
-        // leader site has deleted would keep this node on a failed relay, because only failed relays still offer it.
+        // Ignore a table that is stale at every upstream, unless some upstream's copy is much fresher than ours. The leader site might have
+        // deleted that table. Only relays that have stopped replicating would still offer it, so counting it would keep this node on such a
+        // relay.
         TimeSpan fresh = best.Values.DefaultIfEmpty().Min() + margin;
         best = best.Where(table => table.Value <= fresh || table.Value + margin < own.Of(table.Key)).ToDictionary();
         int freshest = usable.MinBy(index => (Lags(index, margin).Length, candidates[index].Rank));
@@ -89,8 +93,8 @@ public sealed class UpstreamChoice(TimeSpan margin)
     }
 
     /// <summary>
-    /// Whether an upstream is worth considering. Its offer must not be empty. It must also either have a fresher copy of some table than
-    /// this node, or lag this node by at most the margin in every table.
+    /// Whether an upstream is worth considering. It must offer at least one table. In addition, either one of its tables must be fresher
+    /// than this node's copy, or none may be staler than this node's copy by more than the margin.
     /// </summary>
     private bool IsUsable(UpstreamOffer offer, UpstreamOffer own) => offer.Staleness.Count > 0
         && (own.Staleness.Any(table => offer.Of(table.Key) < table.Value)

@@ -6,19 +6,22 @@ namespace Regatta.Replication.Relays;
 /// <param name="Staleness">The staleness of each table that the upstream would send, capped at <see cref="Unknown"/>.</param>
 public sealed record UpstreamOffer(IReadOnlyDictionary<long, TimeSpan> Staleness)
 {
-    /// <summary>The staleness of a table without a watermark.</summary>
+    /// <summary>A very large value that stands for unknown staleness.</summary>
     public static readonly TimeSpan Unknown = TimeSpan.FromDays(1000);
 
     /// <summary>The empty offer, used for an upstream that does not answer or that would create a replication cycle.</summary>
     public static readonly UpstreamOffer None = new(ImmutableDictionary<long, TimeSpan>.Empty);
 
-    /// <summary>The tables that the upstream is still fetching from a working upstream of its own.</summary>
+    /// <summary>
+    /// The tables that the upstream cannot send yet because it is still fetching them. Empty if the upstream's own replication is not
+    /// keeping up.
+    /// </summary>
     public IReadOnlySet<long> Fetching { get; init; } = ImmutableHashSet<long>.Empty;
 
     /// <summary>Returns a table's staleness at the upstream. A table that is not offered counts as staler than any offered table.</summary>
     public TimeSpan Of(long table) => Staleness.GetValueOrDefault(table, 2 * Unknown);
 }
 
-/// <summary>An upstream that a node could use.</summary>
+/// <summary>A node at a relay or at the leader site that this node could pull from.</summary>
 /// <param name="Rank">The order of preference, lowest first. All nodes of a site have the same rank.</param>
 public sealed record UpstreamCandidate(int Rank, UpstreamOffer Offer);

@@ -2,7 +2,10 @@ using System.Collections.Immutable;
 
 namespace Regatta.Replication.Watch;
 
-/// <summary>Caches the bytes of events that go to several watches, so that each protocol encodes them once. Thread-safe.</summary>
+/// <summary>
+/// Caches the serialized form of a batch of events that several watches receive, so that the batch is serialized only once per wire
+/// protocol. Thread-safe.
+/// </summary>
 public sealed class EventEncodings
 {
     private readonly Lock _gate = new();

@@ -30,10 +30,10 @@ internal sealed class IntervalTree<T>
         return node?.Value;
     }
 
-    /// <summary>Adds the values of all ranges that contain the key to a list.</summary>
+    /// <summary>Finds all ranges that contain the key, and appends their values to <c>found</c>.</summary>
     public void FindContaining(ReadOnlySpan<byte> key, List<T> found) => FindContaining(_root, key, found);
 
-    /// <param name="range">Must not be in the tree.</param>
+    /// <param name="range">The range to add. It must not already be in the tree.</param>
     public void Add(in KeyRange range, T value)
     {
         (Node? before, Node? after) = Split(_root, range);

@@ -11,8 +11,8 @@ namespace Regatta.Replication.Watch;
 /// </summary>
 /// <param name="open">Opens a changelog reader that starts at the given revision.</param>
 /// <remarks>
-/// A snapshot can replace the table at any time. After a lookup, the caller must check that the table still has the history that it is
-/// watching.
+/// A snapshot with a different history can replace the table at any time, so a lookup can return a value from the wrong history. After a
+/// lookup, the caller must check that this has not happened.
 /// </remarks>
 internal sealed class PreviousValues(Func<long, ChangeParts, IChangeReader> open)
 {
@@ -23,18 +23,21 @@ internal sealed class PreviousValues(Func<long, ChangeParts, IChangeReader> open
     private long _bytesRead;
     private ImmutableArray<Change> _changes = [];
 
-    /// <summary>Bytes of records that were read.</summary>
+    /// <summary>The total number of bytes read from the changelog so far.</summary>
     public long BytesRead => _past.BytesRead + _bytesRead;
 
     /// <summary>
-    /// Returns a placeholder, with only the key and mod revision, for a previous record that was compacted. Null if the key did not exist
-    /// before.
+    /// Returns the placeholder to use when an event's previous value was compacted. It contains only the key and mod revision. Returns null
+    /// if the key did not exist before the event.
     /// </summary>
     public static KeyRecord? NotKept(in WatchEvent change) =>
         change.Replaced == 0 ? null : new KeyRecord(change.Key, new RecordHeader(0, change.Replaced, 0), default);
 
-    /// <returns>See <see cref="WatchEvent.Previous"/>.</returns>
-    /// <exception cref="TableClosedException">The table was closed, or its state is just being replaced.</exception>
+    /// <summary>Looks up the key's record as it was before the given event.</summary>
+    /// <returns>
+    /// The record, a placeholder if it was compacted, or null if the key did not exist. See <see cref="WatchEvent.Previous"/>.
+    /// </returns>
+    /// <exception cref="TableClosedException">The table was closed, or its state is being replaced.</exception>
     /// <exception cref="InvalidDataException">The changelog is damaged.</exception>
     public KeyRecord? Of(in WatchEvent change)
     {

@@ -5,11 +5,14 @@ using Regatta.Core.Changes;
 namespace Regatta.Replication.Watch;
 
 /// <summary>
-/// Converts changelog records to watch events, in order. It works one record at a time, so it can handle revisions of any size. The keys
-/// that a range delete removed are stored in additional records, and their events come before the rest of the transaction's. Not
+/// Converts changelog records to watch events, in order. It works one record at a time, so it can handle revisions of any size. Not
 /// thread-safe.
 /// </summary>
-/// <param name="before">The chain hash (running hash of the table's history) before the first revision to read, or null if unknown.</param>
+/// <remarks>
+/// The keys that a range delete removed are stored in additional records. The transaction's later operations produce their events only
+/// after those records have been read.
+/// </remarks>
+/// <param name="before">The running hash of the table's history before the first revision to read, or null if unknown.</param>
 internal sealed class RevisionEvents(ChainHash? before)
 {
     private ImmutableArray<Change> _changes = [];
@@ -29,12 +32,16 @@ internal sealed class RevisionEvents(ChainHash? before)
     /// <summary>The hash of the table's history before <see cref="Revision"/>, or null if unknown.</summary>
     public ChainHash? Before => _current is null ? before : _current.Before;
 
-    /// <summary>Checks that the first record read continues the expected chain hash. Always true for later records.</summary>
+    /// <summary>
+    /// Whether the record directly follows the history whose hash was passed to the constructor. Only the first record is checked. Returns
+    /// true for later records, or if that hash is unknown.
+    /// </summary>
     public bool Continues(in StoredChange record) =>
         _current is not null || before is not { } known || ChangeCodec.Continues(known, record.Revision, record.Record);
 
-    /// <param name="record">The next record of the changelog. The first one passed must be the first of a revision.</param>
-    /// <exception cref="InvalidDataException">The record cannot follow the previous one.</exception>
+    /// <summary>Converts a changelog record, and appends the resulting events to <c>events</c>.</summary>
+    /// <param name="record">The next record of the changelog. On the first call, it must be the first record of a revision.</param>
+    /// <exception cref="InvalidDataException">The record is not a valid successor of the previous one.</exception>
     public void Take(in StoredChange record, List<WatchEvent> events)
     {
         if (record.Part == 0)

@@ -16,7 +16,7 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
 
     private const int PageBytes = 256 << 10;
 
-    // The maximum number of events in a revision that the shared reader handles. Each watch reads larger revisions on its own.
+    // If a revision contains more events than this, the shared changelog reader does not deliver it. Each watch reads it on its own.
     private const int LargestShared = 4096;
 
     private readonly Lock _gate = new();
@@ -44,7 +44,9 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         return new Watch(this, keys, start, isReady);
     }
 
-    /// <summary>Ends all watches on the shared reader. Watches that are still catching up end when they try to join it.</summary>
+    /// <summary>
+    /// Stops the shared changelog reader and ends the watches that it serves. Other watches end once they have caught up.
+    /// </summary>
     public async ValueTask DisposeAsync()
     {
         Task tail;
@@ -60,10 +62,7 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         _stopping.Dispose();
     }
 
-    /// <summary>
-    /// The revision of the table's latest history break (the revision jump after a recovery), or 0 if there is none. A watch cannot
-    /// continue across a break.
-    /// </summary>
+    /// <summary>The revision of the table's latest history break, or 0 if there is none. A watch cannot continue across a break.</summary>
     internal long Break => group.Reader.Break.Revision;
 
     /// <inheritdoc cref="ITableReader.Retracted"/>
@@ -72,7 +71,8 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
     internal IChangeReader Open(long from) => group.Reader.OpenChanges(from, ChangeParts.RemovedKeys);
 
     /// <summary>
-    /// Whether the table has the given revision with the same history. Null if the revision was compacted, so that this cannot be checked.
+    /// Whether the given revision is still part of the table's history, which is checked by comparing hashes. Returns null if the revision
+    /// was compacted and cannot be checked.
     /// </summary>
     internal bool? Has(WatchedRevision revision)
     {
@@ -83,10 +83,10 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         return here.Found ? here.Chain == revision.Chain : null;
     }
 
-    /// <summary>Reader of previous values for one watch.</summary>
+    /// <summary>Creates a reader that looks up previous values (etcd's <c>prev_kv</c>) for one watch.</summary>
     internal PreviousValues OpenPrevious() => new((revision, parts) => group.Reader.OpenChanges(revision, parts));
 
-    /// <summary>Adds a watch that has reached the newest revision to the shared reader.</summary>
+    /// <summary>Tries to subscribe a caught-up watch to the shared changelog reader. Starts the reader if it is not running.</summary>
     internal Joining Join(Watch watch, in WatchPosition at)
     {
         TaskCompletionSource? begin = null;
@@ -109,7 +109,7 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
             watch.GoLive();
         }
 
-        // Not under the lock: the continuation may run synchronously.
+        // Start the shared reader outside the lock, because SetResult can run it synchronously on this thread.
         begin?.SetResult();
         return Joining.Joined;
     }
@@ -130,7 +130,7 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         }
     }
 
-    /// <returns>A progress item if the watch has asked for one and has sent all events; else null.</returns>
+    /// <summary>Returns a progress notification if one was requested and the watch has sent all of its events, otherwise null.</summary>
     internal WatchItem.Progress? Progress(Watch watch)
     {
         lock (_gate)
@@ -190,7 +190,8 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         Task next = group.WaitForRevisionAsync(_next, ending.Token).AsTask();
         try
         {
-            // Reuse one wait for all iterations: cancelling it would cost every idle table several exceptions.
+            // Wake up periodically to check for a rollback. Keep awaiting the same task, because cancelling and restarting the wait would
+            // throw several exceptions each time, for every idle table.
             while (await Task.WhenAny(next, Task.Delay(time.Align(Glance), time, ending.Token)).ConfigureAwait(false) != next)
             {
                 ending.Token.ThrowIfCancellationRequested();
@@ -240,7 +241,8 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         }
     }
 
-    /// <returns>False if no watches are left on the shared reader.</returns>
+    /// <summary>Converts changelog records to events, and queues the events for the matching watches.</summary>
+    /// <returns>False if the shared reader must stop, because a revision was too large and all watches were detached.</returns>
     private bool TakeAll(ImmutableArray<StoredChange> records)
     {
         lock (_gate)
@@ -277,6 +279,9 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         }
     }
 
+    /// <summary>
+    /// Checks the history hash of each unverified watch against a changelog record, and marks the watches that match as verified.
+    /// </summary>
     /// <param name="first">The first record of a revision.</param>
     private void Prove(StoredChange first) => _unproven.RemoveWhere(watch => watch.IsContinuedBy(first));
 
@@ -292,8 +297,8 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
 
     private void HandOut()
     {
-        // Detach any watch that needs this revision but whose history could not be verified. It will read the changelog on its own and find
-        // out why.
+        // Do not deliver this revision to a watch whose history hash has not been verified. Detach the watch instead. It then reads the
+        // changelog on its own, and ends with an error if its history differs.
         if (_unproven.Count > 0)
             _detached.AddRange(_unproven.Where(watch => watch.Awaited <= _reading.Revision));
         Detach();

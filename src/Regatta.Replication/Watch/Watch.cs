@@ -15,10 +15,12 @@ public sealed class Watch
     private const int MostBatches = 1024;
     private const int PageBytes = 64 << 10;
 
-    // Small queued batches are merged up to this size, because sending them separately costs more than encoding them again.
+    // Small queued batches are merged into one message of up to this size. The merged batch must be serialized again, but that is cheaper
+    // than sending several messages.
     private const int JoinedBytes = 2 << 10;
 
-    // The size limit of a message with previous values. Those can make a page of events much larger, so the page is split.
+    // The size limit for a message whose events include previous values. These values can add a lot of data, so one changelog page might
+    // need several messages.
     private const int PieceBytes = 256 << 10;
 
     // Events are split into messages of this size, because one revision can exceed what a client accepts in a message.
@@ -42,24 +44,29 @@ public sealed class Watch
     private IChangeReader? _changes;
     private RevisionEvents _reading = new(null);
 
-    /// <summary>Events that were read and not returned yet, without their previous values.</summary>
+    /// <summary>Events left over for a later call of <c>Next</c>. Their previous values have not been looked up yet.</summary>
     private WatchItem.Events? _rest;
 
     /// <summary>The next revision that this watch needs.</summary>
     private long _next;
 
     /// <summary>
-    /// The chain hash at the revision before <c>_next</c>, or null if unknown. It is checked whenever the changelog is reopened, because a
-    /// snapshot might have replaced the table's state.
+    /// The hash of the table's history before revision <c>_next</c>, or null if unknown. It is checked whenever the changelog is reopened,
+    /// because a snapshot might have replaced the table's state.
     /// </summary>
     private ChainHash? _before;
 
     private bool _isProven;
 
-    /// <summary>For a revision that is split over several items: how many of its events were returned before the latest item.</summary>
+    /// <summary>
+    /// The value of <c>_withLast</c> before <c>Next</c> returned its latest batch of events. The watch restarts from here if that batch is
+    /// not sent.
+    /// </summary>
     private (long Revision, long Events) _beforeLast;
 
-    /// <summary>For a revision that is split over several items: how many of its events were returned, including the latest item.</summary>
+    /// <summary>
+    /// If the latest batch of events ended in the middle of a revision, holds that revision and the number of its events returned so far.
+    /// </summary>
     private (long Revision, long Events) _withLast;
 
     /// <summary>Whether the last item returned ended in the middle of a revision.</summary>
@@ -103,10 +110,10 @@ public sealed class Watch
     /// </summary>
     internal long Awaited => Volatile.Read(ref _next);
 
-    /// <summary>True while a requested progress item has not been returned.</summary>
+    /// <summary>Whether a progress notification was requested and is still outstanding.</summary>
     internal bool IsProgressDue => Volatile.Read(ref _isProgressDue);
 
-    /// <summary>Starts the watch, or continues it after <see cref="Next"/> has held events back.</summary>
+    /// <summary>Starts the watch, or resumes it after <see cref="Next"/> has paused at its <c>until</c> revision.</summary>
     public void Start() => Schedule();
 
     /// <summary>Ends the watch.</summary>
@@ -117,7 +124,7 @@ public sealed class Watch
             _queue.Clear();
     }
 
-    /// <summary>Requests a <see cref="WatchItem.Progress"/>, which follows when all events were sent.</summary>
+    /// <summary>Requests a <see cref="WatchItem.Progress"/> notification. <c>Next</c> returns it after all pending events.</summary>
     /// <param name="least">The minimum revision to report. The table must already have reached it.</param>
     public void AskForProgress(long least = 0)
     {
@@ -157,7 +164,10 @@ public sealed class Watch
         return item;
     }
 
-    /// <summary>Closes this watch to free its memory, and returns a new watch that will read the unsent events again.</summary>
+    /// <summary>
+    /// Closes this watch and returns a new one that starts at the first unsent event. This lets the caller drop the unsent events to free
+    /// memory, and read them again later.
+    /// </summary>
     /// <param name="unsent">The events that the latest call of <see cref="Next"/> returned.</param>
     public Watch Again(WatchItem.Events unsent)
     {
@@ -209,7 +219,8 @@ public sealed class Watch
             ImmutableArray<WatchEvent> due =
                 events.Revision <= until ? events.Items : [.. events.Items.TakeWhile(change => change.Revision <= until)];
             ImmutableArray<WatchEvent> piece = _previous is null ? First(due) : WithPrevious(due, _previous);
-            // Previous values come from the table's current state, so check that a snapshot has not changed its history.
+            // The previous values were read later than the events. Check that a snapshot with a different history has not replaced the
+            // table in between.
             switch (_previous is null ? true : _table.Has(piece[^1].In))
             {
                 case false:
@@ -274,7 +285,8 @@ public sealed class Watch
     }
 
     /// <summary>
-    /// Dequeues the events of one or more whole revisions. Null if this watch skips all of them. Call with the lock held.
+    /// Dequeues the events of one or more whole revisions. Returns null if all of them precede this watch's position. Call with the lock
+    /// held.
     /// </summary>
     private WatchItem.Events? Dequeue()
     {
@@ -292,7 +304,10 @@ public sealed class Watch
         return events.Items.IsEmpty ? null : events;
     }
 
-    /// <summary>Reads the next page of events from the changelog. At the end of the changelog, the watch joins the shared reader.</summary>
+    /// <summary>
+    /// Reads the next page of events from the changelog. Once the watch has caught up, it switches to the reader that the table's watches
+    /// share.
+    /// </summary>
     private WatchItem? Read()
     {
         try
@@ -308,12 +323,14 @@ public sealed class Watch
                     case ChangelogRead.Records { Items: [var first, ..] } when !_reading.Continues(first):
                         return Ended(Strayed());
                     case ChangelogRead.Records { Items: var records } when Events(records) is { } events:
-                        // Try to join the shared reader now. Under steady writes, the watch might never see the end of the changelog.
+                        // Try to join the shared reader without waiting to reach the end of the changelog. Under steady writes, the watch
+                        // might never get there.
                         if (_reading.IsComplete && _table.TryRejoin(this, new WatchPosition(_next, _before, _isProven)))
                             _changes = null;
                         Schedule();
                         return events;
-                    // The last item marked its revision as incomplete, but no more events matched. Report that it is complete.
+                    // The previous message told the client that more events of its revision could follow, but none of the rest matched the
+                    // watched keys. Send a progress notification to mark the revision as complete.
                     case ChangelogRead.Records when _isRevisionOpen && _next > _withLast.Revision:
                         _isRevisionOpen = false;
                         Schedule();
@@ -356,8 +373,8 @@ public sealed class Watch
     }
 
     /// <summary>
-    /// Returns the reason for ending a watch whose history does not match the changelog. If it matched earlier, the table's state was
-    /// replaced. Otherwise the client resumed from a different history.
+    /// Returns the reason for ending a watch whose history hash does not match the changelog. If the hash matched earlier, the table's
+    /// state has since been replaced. Otherwise the client resumed with a hash from a different history.
     /// </summary>
     private WatchEnd Strayed() => _isProven ? new WatchEnd.Replaced() : new WatchEnd.OtherHistory();
 
@@ -404,7 +421,10 @@ public sealed class Watch
         _isReady(this);
     }
 
-    /// <summary>Marks this watch as fed by the shared reader. Called by <see cref="TableWatches"/> while holding its lock.</summary>
+    /// <summary>
+    /// Switches this watch from reading the changelog itself to receiving events through its queue. Called by <see cref="TableWatches"/>
+    /// while holding its lock.
+    /// </summary>
     internal void GoLive()
     {
         lock (_gate)
@@ -430,7 +450,10 @@ public sealed class Watch
     }
 
     /// <summary>Queues a batch of events for this watch. Called by <see cref="TableWatches"/> while holding its lock.</summary>
-    /// <param name="oldest">The queue counts as full if its first batch has a lower <see cref="EventBatch.Offset"/> than this.</param>
+    /// <param name="oldest">
+    /// The lowest <see cref="EventBatch.Offset"/> that may still be queued. This limits the queue's size in bytes: a queue with an older
+    /// batch counts as full.
+    /// </param>
     /// <returns>False if the queue is full. The caller must then call <see cref="FallBehind"/>.</returns>
     internal bool Offer(EventBatch batch, long oldest)
     {

@@ -16,7 +16,7 @@ public readonly record struct WatchEvent(
     // The approximate memory that an event uses in addition to its key and value, in bytes.
     private const int Overhead = 80;
 
-    /// <summary>The key's lease after the change; 0: none.</summary>
+    /// <summary>The id of the key's lease after the change, or 0 if it has none.</summary>
     public long Lease { get; init; }
 
     public long Revision => In.Number;

@@ -1,15 +1,18 @@
 namespace Regatta.Replication.Watch;
 
 /// <summary>
-/// The caught-up watches on one key range. Their queues refer to the same batches of events, so each batch is stored only once. The group's
-/// queued batches take at most <see cref="BytesPerWatch"/> times the number of watches. Guarded by the lock of <see cref="TableWatches"/>.
+/// Groups the watches that have caught up and watch the same key range. Their queues share batches of events, so each batch is stored only
+/// once. The queued batches use at most <see cref="BytesPerWatch"/> bytes per watch in the group. Guarded by the lock of
+/// <see cref="TableWatches"/>.
 /// </summary>
 internal sealed class WatchGroup
 {
     private const int BytesPerWatch = 16 << 10;
     private const int MostBytes = 16 << 20;
 
-    /// <summary>A batch stops growing at this size, so that its message is small enough to be sent without reserving memory.</summary>
+    /// <summary>
+    /// A batch stops growing at this size. That keeps its message below the size at which the server must reserve memory before sending.
+    /// </summary>
     private const int BatchBytes = 11 << 10;
 
     private readonly HashSet<Watch> _watches = [];
@@ -33,8 +36,11 @@ internal sealed class WatchGroup
             _last = null;
     }
 
-    /// <summary>Collects an event of the revision that is being read.</summary>
-    /// <returns>True for the first event of the revision. The caller must then call <see cref="HandOut"/> after the last one.</returns>
+    /// <summary>Buffers an event of the current revision for the group's watches.</summary>
+    /// <returns>
+    /// True if this is the group's first event in the revision. The caller must then call <see cref="HandOut"/> once the revision is
+    /// complete.
+    /// </returns>
     public bool Collect(in WatchEvent change)
     {
         _revision.Add(change);

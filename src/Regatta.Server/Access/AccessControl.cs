@@ -8,10 +8,10 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Access;
 
 /// <summary>
-/// This node's cache of the access rules and tokens, reloaded after every change of the catalogue (the system table that stores them). A
-/// follower site that is cut off keeps using the last known rules. Thread-safe.
+/// This node's cache of the access rules and tokens, reloaded after every change to the catalogue. A follower site that is cut off keeps
+/// using the last known rules. Thread-safe.
 /// </summary>
-/// <param name="idTokens">Verifies OpenID Connect ID tokens. Null if that kind of sign-in is off.</param>
+/// <param name="idTokens">Verifies OpenID Connect ID tokens. Null if OpenID Connect is not configured.</param>
 internal sealed partial class AccessControl(
     TableCatalogue catalogue, ServedTables served, TimeProvider time, ILogger<AccessControl> logger, IdTokens? idTokens = null)
 {
@@ -47,15 +47,15 @@ internal sealed partial class AccessControl(
         new(idTokens?.Describe() ?? new()) { Name = caller.Name, Groups = { caller.Groups }, Problem = caller.Problem ?? "" };
 
     /// <summary>
-    /// Returns why the given site is not allowed to become the leader site, or null if it is allowed. A new follower site that has not
-    /// received the rules yet trusts its configured nodes, so it always returns null.
+    /// Returns why the given site is not allowed to become the leader site, or null if it is allowed. Always returns null at a new follower
+    /// site that has not received the rules yet, because such a site trusts the nodes in its configuration.
     /// </summary>
     public ServerError? PromotionObjection(Caller site) => Policy is var policy && policy != AccessPolicy.Pending
         ? policy.Objection(site, RequiredAccess.OfSite(AccessRights.Promote))
             ?? (site.IsKnown ? AccessPolicy.Objection(policy.LimitOf(site), RequiredAccess.OfSite(AccessRights.Promote)) : null)
         : null;
 
-    /// <summary>Reads the rules; call it once before calls are served.</summary>
+    /// <summary>Loads the access rules from the catalogue. Call it once before the node starts serving requests.</summary>
     /// <exception cref="InvalidDataException">The stored rules cannot be read.</exception>
     public void Load()
     {
@@ -77,7 +77,10 @@ internal sealed partial class AccessControl(
             Load();
     }
 
-    /// <summary>Makes open streams check their callers again whenever an ID token has become invalid, until cancelled.</summary>
+    /// <summary>
+    /// Periodically looks for OpenID Connect ID tokens that are no longer valid. If it finds any, it makes all open streams check access
+    /// again. Runs until cancelled.
+    /// </summary>
     public Task ExpireTokensAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(
         _ =>
         {
@@ -95,8 +98,8 @@ internal sealed partial class AccessControl(
         SweepInterval, time, logger, cancellationToken);
 
     /// <summary>
-    /// Returns the cached policy. If it has no rules and the catalogue has changed, reloads it first instead of waiting for
-    /// <see cref="RunAsync"/>. Otherwise, after a restore of rules and tables, the node could briefly serve the tables unprotected.
+    /// Returns the cached policy. A policy without rules allows everything, so it is reloaded here if the catalogue has changed. Leaving
+    /// that to <see cref="RunAsync"/> could briefly expose tables that were just restored together with their rules.
     /// </summary>
     private AccessPolicy Current()
     {

@@ -4,7 +4,7 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Access;
 
-// Decides which tables a site may have. See docs/design/decisions/0056.
+// Decides which tables a site is allowed to replicate. See docs/design/decisions/0056.
 internal sealed partial record AccessPolicy
 {
     /// <summary>The placements, which limit sites to certain tables, keyed by <see cref="Placement.Sites"/>.</summary>
@@ -14,9 +14,9 @@ internal sealed partial record AccessPolicy
     public bool AllowsAll => IsOpen && Placements.IsEmpty;
 
     /// <summary>
-    /// Returns the placement that limits a site to certain tables, or null if the site can have all tables. Placements are matched against
-    /// the name and groups in the site's certificate, and the most specific one wins. A site with the <c>promote</c> right is not limited,
-    /// unless an operator has removed it.
+    /// Returns the placement that limits a site to certain tables, or null if the site can replicate all tables. Placements are matched
+    /// against the name and groups in the site's certificate, and the most specific one wins. A site with the <c>promote</c> right is not
+    /// limited, unless an operator has removed the site.
     /// </summary>
     public Placement? LimitOf(Caller site)
     {
@@ -30,8 +30,8 @@ internal sealed partial record AccessPolicy
     }
 
     /// <summary>
-    /// Returns the placement that limits which tables a call can use, or null if none does. A caller with a site's certificate is subject
-    /// to that site's placement on every port, even if it also sends a token.
+    /// Returns the placement (a site's list of allowed tables) that applies to a call, or null if none does. A caller that presents a
+    /// site's certificate cannot bypass that site's placement by using another port or by also sending a token.
     /// </summary>
     public Placement? LimitOf(Call call)
     {
@@ -63,8 +63,8 @@ internal sealed partial record AccessPolicy
     }
 
     /// <summary>
-    /// Returns an error if the sites that forwarded a call are not trusted with it, or null otherwise. A site can claim to act for any
-    /// client, so the client's <c>admin</c> right counts only if every forwarding site has the right <c>promote</c>.
+    /// Returns an error if a forwarded call relies on the client's <c>admin</c> right and one of the forwarding sites lacks the
+    /// <c>promote</c> right. Otherwise returns null. Without this check, any forwarding site could claim to act for an administrator.
     /// </summary>
     public ServerError? ObjectionToForwarding(IEnumerable<Caller> sites, Caller client, RequiredAccess access) =>
         !IsOpen && !Rules.Any(rule => access.Right != AccessRights.Admin && rule.Rights.HasFlag(access.Right) && rule.Concerns(client)
@@ -79,7 +79,10 @@ internal sealed partial record AccessPolicy
     /// <summary>Whether a rule gives a site this right.</summary>
     public bool Grants(Caller site, AccessRights right) => Rules.Any(rule => rule.Rights.HasFlag(right) && rule.Concerns(site));
 
-    /// <summary>Builds the error message for a site that lacks a right. The command that it suggests grants only that right.</summary>
+    /// <summary>
+    /// Builds the error message for a site that lacks a right. Except for <c>promote</c>, the message suggests a command that adds just the
+    /// missing right.
+    /// </summary>
     private string SiteLacks(Caller site, AccessRights right)
     {
         string lack = $"the node {site} lacks the right '{AccessRule.Text(right)}'";

@@ -17,12 +17,12 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
         new(ErrorKind.Unavailable,
             "this node of a new follower site has not received the access rules from the leader site yet; try again, or use another site");
 
-    /// <summary>The catalogue's epoch when this policy was read. Each promotion of a site starts a new epoch.</summary>
+    /// <summary>The catalogue's epoch when this policy was read.</summary>
     public SiteEpoch Epoch { get; init; }
 
     /// <summary>
-    /// Descriptions of the rules and tokens whose revocation awaits an administrator's decision. See
-    /// <see cref="AccessRecord.IsRevocationPending"/>.
+    /// Descriptions of the rules and tokens that a former leader site revoked, but that stay valid here until an administrator decides
+    /// whether to keep them. See <see cref="AccessRecord.IsRevocationPending"/>.
     /// </summary>
     public ImmutableArray<string> PendingRevocations { get; init; } = [];
 
@@ -64,7 +64,8 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
 
     /// <summary>
     /// Returns an error if the caller is not allowed to list tables, nodes and sites, or null otherwise. Any authenticated caller is
-    /// allowed. Anonymous callers are allowed if there are no rules, or if a rule grants a client right to everybody.
+    /// allowed. Anonymous callers are allowed if there are no rules, or if a rule grants some right to everybody. Rights that are meant for
+    /// sites do not count.
     /// </summary>
     public ServerError? ObjectionToListing(Caller caller) => Rules.IsEmpty || caller.IsKnown
         || Rules.Any(static rule => rule.Who == AccessRule.Everybody && (rule.Rights & ~AccessRights.OfSites) != 0)
@@ -72,12 +73,13 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
             : Unidentified(caller, "see its tables, nodes and sites");
 
     /// <summary>
-    /// Refuses an OpenID Connect user unless a rule grants that user a right. Administrators here do not control who has an account at the
-    /// issuer, so an account alone must not give the access that other authenticated callers have.
+    /// Returns the OpenID Connect user if a rule grants that user any right, and a refused caller otherwise. Regatta's administrators do
+    /// not control who has an account at the identity provider, so an account alone must not give any access.
     /// </summary>
     public Caller AdmitSignedIn(Caller user)
     {
-        // Without rules everybody has access, and the user needs an identity to add or restore the first rules.
+        // Also admit the user while there are no rules. Everybody has access then anyway, and only an identified caller can add or restore
+        // the first rules.
         if (!user.IsKnown || IsOpen || Rules.Any(rule => (rule.Rights & ~AccessRights.OfSites) != 0 && rule.Concerns(user)))
             return user;
         const int MostShown = 10;

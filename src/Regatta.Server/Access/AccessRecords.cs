@@ -18,18 +18,21 @@ namespace Regatta.Server.Access;
 internal abstract record AccessRecord([property: JsonPropertyOrder(-1)] int Format, [property: JsonPropertyOrder(-1)] string Who)
 {
     /// <summary>
-    /// The revision of the original grant, saved when <see cref="Revocations"/> rewrites the record. If 0, the record's mod revision is the
-    /// revision of the grant.
+    /// The revision at which this access was granted, or 0 if that is the record's mod revision. <see cref="Revocations"/> sets it when it
+    /// rewrites the record, because rewriting changes the mod revision.
     /// </summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
     public long Granted { get; init; }
 
-    /// <summary>Whether a former leader site revoked this rule or token, but it stays valid here until an administrator decides.</summary>
+    /// <summary>
+    /// Whether a former leader site revoked this rule or token, but applying the revocation here would have left no administrator. The
+    /// record stays valid until an administrator decides whether to keep it.
+    /// </summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
     public bool IsRevocationPending { get; init; }
 }
 
-/// <summary>An access rule as it is stored in the catalogue (the site's system table), in JSON.</summary>
+/// <summary>An access rule as it is stored in the catalogue, in JSON.</summary>
 /// <param name="Format">The version of the record format, currently 1.</param>
 internal sealed record RuleRecord(int Format, string Who, string Tables, byte[] Prefix, AccessRights Rights) : AccessRecord(Format, Who)
 {
@@ -41,7 +44,7 @@ internal sealed record RuleRecord(int Format, string Who, string Tables, byte[] 
 }
 
 /// <summary>
-/// The stored record of a bearer token: its owner and creation time. The token itself is not stored, only its hash, in the key.
+/// The stored record of a bearer token: its owner and creation time. The token itself is not stored. Its hash is part of the record's key.
 /// </summary>
 /// <param name="Format">The version of the record format, currently 1.</param>
 internal sealed record TokenRecord(int Format, string Who, DateTimeOffset Created) : AccessRecord(Format, Who)
@@ -49,14 +52,17 @@ internal sealed record TokenRecord(int Format, string Who, DateTimeOffset Create
     public override string ToString() => string.Create(CultureInfo.InvariantCulture, $"the token of {Who} from {Created:u}");
 }
 
-/// <summary>A <see cref="Placement"/> as it is stored, at <c>access/site/WHO</c>.</summary>
+/// <summary>
+/// The stored form of a <see cref="Placement"/>, which limits the sites that match <c>Who</c> to the tables in <c>Only</c>. Its catalogue
+/// key is <c>access/site/WHO</c>.
+/// </summary>
 /// <param name="Format">The version of the record format, currently 1.</param>
 internal sealed record PlacementRecord(int Format, string Who, ImmutableArray<string> Only) : AccessRecord(Format, Who);
 
 /// <summary>
-/// Encodes and reads the access records in the catalogue, the system table that is replicated to all sites. Rules are stored at
-/// <c>access/rule/HASH</c>, tokens at <c>access/token/HASH</c>, and join tokens at <c>access/invitation/HASH</c>. The keys use hashes
-/// because names and prefixes can have any length.
+/// Encodes and reads the access records in the catalogue. Rules are stored at <c>access/rule/HASH</c>, tokens at <c>access/token/HASH</c>,
+/// and join tokens at <c>access/invitation/HASH</c>. A rule's key uses a hash because the names and the key prefix in a rule can have any
+/// length.
 /// </summary>
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, RespectRequiredConstructorParameters = true)]
 [JsonSerializable(typeof(RuleRecord))]
@@ -76,8 +82,8 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     private static readonly byte[] Placements = "access/site/"u8.ToArray();
 
     /// <summary>
-    /// A key that every rule change writes. It makes concurrent changes conflict, so that they cannot combine to remove the last
-    /// administrator.
+    /// Every transaction that changes a rule also writes this key. That makes concurrent changes conflict, so that they cannot combine to
+    /// remove the last administrator.
     /// </summary>
     public static byte[] VersionKey { get; } = "access/version"u8.ToArray();
 
@@ -89,17 +95,17 @@ internal sealed partial class AccessRecords : JsonSerializerContext
 
     public static byte[] KeyOfPlacement(string sites) => [.. Placements, .. Encoding.UTF8.GetBytes(sites)];
 
-    /// <summary>Returns the site name pattern in a placement's key, or null if the key does not belong to a placement.</summary>
+    /// <summary>Returns the site name pattern from a key of the form <c>access/site/PATTERN</c>, or null for any other key.</summary>
     public static string? SitesIn(ReadOnlySpan<byte> key) =>
         key.StartsWith(Placements) ? Encoding.UTF8.GetString(key[Placements.Length..]) : null;
 
     /// <summary>
-    /// Whether an entry in a backup's list of rules is a placement record. A text search is safe: quotes inside JSON strings are escaped,
-    /// so only the property name can match.
+    /// Whether a JSON entry in a backup's list of rules is a placement (a site's list of allowed tables) rather than a rule. Searching the
+    /// text for the property <c>only</c> is safe: quotes inside JSON strings are escaped, so a value cannot match.
     /// </summary>
     public static bool IsPlacement(string stored) => stored.Contains("\"only\":[", StringComparison.Ordinal);
 
-    /// <summary>The write that adds or replaces a rule.</summary>
+    /// <summary>Returns the put operation that adds or replaces a rule in the catalogue.</summary>
     public static TxnOp.Put Put(AccessRule rule) => new(KeyOf(rule), Encode(rule), WantPrevious: false);
 
     /// <summary>Returns the put that stores a placement, which limits sites to certain tables.</summary>
@@ -137,7 +143,7 @@ internal sealed partial class AccessRecords : JsonSerializerContext
 
     public static byte[] Encode(AccessRecord record) => JsonSerializer.SerializeToUtf8Bytes(record, record.GetType(), Default);
 
-    /// <summary>Whether a key of the catalogue is that of a rule or token.</summary>
+    /// <summary>Whether a catalogue key holds an access rule, a bearer token or a join token.</summary>
     public static bool IsRecord(ReadOnlySpan<byte> key) => key.StartsWith(Rules) || key.StartsWith(Tokens) || key.StartsWith(Invitations);
 
     /// <param name="key">A catalogue key for which <see cref="IsRecord"/> is true.</param>
@@ -147,7 +153,10 @@ internal sealed partial class AccessRecords : JsonSerializerContext
         : key.StartsWith(Invitations) ? Decode(value, Default.InvitationRecord)
         : Decode(value, Default.TokenRecord);
 
-    /// <exception cref="InvalidDataException">A record cannot be decoded. Skipping it could allow forbidden access.</exception>
+    /// <summary>Builds the access policy from all access records in the catalogue.</summary>
+    /// <exception cref="InvalidDataException">
+    /// A record cannot be decoded. Such a record is never skipped, because that could allow access that should be denied.
+    /// </exception>
     public static AccessPolicy Read(ITableView view)
     {
         ImmutableArray<AccessRule>.Builder rules = ImmutableArray.CreateBuilder<AccessRule>();

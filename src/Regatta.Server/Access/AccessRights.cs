@@ -13,7 +13,7 @@ internal enum AccessRights
     /// <summary>Put and delete keys.</summary>
     Write = 2,
 
-    /// <summary>Create and delete tables, and change rules; includes all other rights of clients.</summary>
+    /// <summary>Create and delete tables, and change access rules. Implies every other right except Follow, Forward and Promote.</summary>
     Admin = 4,
 
     /// <summary>
@@ -43,6 +43,6 @@ internal enum AccessRights
     /// <summary>The rights that apply only to staged tables.</summary>
     OfReleases = Release | Hotfix | Reject,
 
-    /// <summary>The rights of sites. <see cref="Admin"/> does not include them.</summary>
+    /// <summary>The rights that are granted to sites rather than to clients. <see cref="Admin"/> does not imply them.</summary>
     OfSites = Follow | Forward | Promote,
 }

@@ -94,8 +94,8 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
             return true;
         if (!keys.Start.Span.StartsWith(prefix))
             return false;
-        // A range's exclusive end can be the first key after the prefix: ["a", "b") is within the prefix "a". For a prefix of only 0xFF
-        // bytes there is no such key, and `end` is empty.
+        // `end` is the first key that sorts after all keys with the prefix, such as "b" for the prefix "a". The range may end there,
+        // because its end is exclusive. If the prefix consists only of 0xFF bytes, no such key exists and `end` is empty.
         ReadOnlySpan<byte> end = KeyRange.WithPrefix(Prefix.Memory).End.Span;
         return keys.Kind switch
         {

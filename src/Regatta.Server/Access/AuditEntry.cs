@@ -21,8 +21,8 @@ internal sealed record AuditEntry(
     private const int MostLetters = 300;
 
     /// <summary>
-    /// For a call from another site, the name in the calling node's certificate. Null for a client's call, or if the replication port has
-    /// no TLS.
+    /// The name of the calling site, from its node's certificate. A relayed call is shown as "ORIGIN via RELAY". Null for a client's call,
+    /// or if the replication port does not use TLS.
     /// </summary>
     public string? Site { get; init; }
 
@@ -32,10 +32,13 @@ internal sealed record AuditEntry(
     /// </summary>
     public string? Detail { get; init; }
 
-    /// <summary>Keeps only the first line of the message. Further lines may quote keys and values.</summary>
+    /// <summary>
+    /// Returns a copy that records the error. Only the first line of the error message is kept, because later lines may quote keys and
+    /// values.
+    /// </summary>
     public AuditEntry With(ServerError error) => this with { Result = error.General.ToString(), Reason = error.Message.Split('\n')[0] };
 
-    /// <summary>A copy with the caller-supplied texts truncated, because they may be as long as a request.</summary>
+    /// <summary>Returns a copy with long fields truncated. They contain text from the request, which a client can make very long.</summary>
     public AuditEntry Short() =>
         this with { Who = Cut(Who)!, Site = Cut(Site), Table = Cut(Table)!, Reason = Cut(Reason), Access = Cut(Access) };
 

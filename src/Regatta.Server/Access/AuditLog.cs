@@ -14,7 +14,8 @@ internal sealed partial class AuditLog : IAsyncDisposable
     private const int MaxWaiting = 10_000;
 
     /// <summary>
-    /// Maximum number of refusals logged per second, so that an unauthorized client cannot rotate other lines out of the file.
+    /// The maximum number of refused calls logged per second. It keeps an unauthorized client from flooding the log until rotation deletes
+    /// older entries.
     /// </summary>
     private const int MostRefused = 10;
 

@@ -22,13 +22,13 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     /// <inheritdoc cref="AccessControl.Changed"/>
     public Signal Changed => control.Changed;
 
-    /// <summary>Whether callers must identify themselves. True while a new follower site does not know its rules.</summary>
+    /// <summary>Whether access rules are in force. Also true at a new follower site that has not received the rules yet.</summary>
     public bool HasRules => !control.Policy.IsOpen;
 
     /// <summary>Whether calls need no checks, because access is unrestricted and auditing is off.</summary>
     private bool IsIdle => audit is null && control.Policy.AllowsAll;
 
-    /// <summary>The caller's identity, from its token or its certificate. Also works while there are no rules.</summary>
+    /// <summary>Returns the caller's identity, from its token or its certificate, even if no access rules exist.</summary>
     public Caller CallerOf(Call call) => !call.IsFromSite && call.BearerToken is { } token ? control.OwnerOf(token) : call.Identity;
 
     /// <summary>Returns the settings that a client needs to sign in, and the caller's current identity. Requires no rights.</summary>
@@ -74,14 +74,17 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
             Authorize(call, RequiredAccess.Of(table.ToStringUtf8(), query));
     }
 
+    /// <summary>Checks that the access rules allow the call.</summary>
     /// <param name="required">
-    /// The rights that the call needs. If empty, any client is allowed, and any site with the right to follow.
+    /// The rights that the call needs. If empty, every client is allowed, but a site still needs the <c>follow</c> right.
     /// </param>
     /// <exception cref="ServerException">The rules do not allow the call.</exception>
     public void Authorize(Call call, params IEnumerable<RequiredAccess> required) => Authorize(call, required, subject: null);
 
-    /// <summary>Authorizes a call that needs no right, but shows names, addresses or sizes.</summary>
-    /// <exception cref="ServerException">The caller has no identity.</exception>
+    /// <summary>
+    /// Authorizes a call that reveals only metadata, such as table names, node addresses or sizes. Any authenticated caller is allowed.
+    /// </summary>
+    /// <exception cref="ServerException">The caller is anonymous, and the rules do not allow anonymous access.</exception>
     public void AuthorizeListing(Call call)
     {
         if (control.Policy.ObjectionToListing(CallerOf(call)) is not { } refusal)
@@ -114,12 +117,15 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     public void AuthorizeSiteChange(Call call, AccessRights right, string subject) =>
         Authorize(call, [RequiredAccess.OfSite(right)], subject);
 
-    /// <summary>Records the use of a join token in the audit log. The token authorizes the call, so no access rules are checked.</summary>
-    /// <param name="subject">The site and the key, for the audit log.</param>
+    /// <summary>
+    /// Records in the audit log that a new node presented a join token, and throws if the token is invalid. The token alone authorizes the
+    /// call, so no access rules are checked.
+    /// </summary>
+    /// <param name="subject">The node's site name and the hash of its public key, for the audit log.</param>
     /// <param name="refusal">The error to throw if the token is invalid, or null if it is valid.</param>
     public void AuthorizeJoin(Call call, string subject, ServerError? refusal)
     {
-        // A joining node is not authenticated by name, so the entry names no caller.
+        // Leave the caller's name empty, because a joining node authenticates only with its join token.
         AuditEntry entry = Entry(call, [], subject) with { Who = "" };
         call.Audit = audit is null || refusal is not null
             ? null
@@ -130,8 +136,8 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
         throw refusal.ToException();
     }
 
-    /// <summary>Authorizes a stream of replies.</summary>
-    /// <returns>To be called before each reply: throws if the rules have changed and no longer allow the stream.</returns>
+    /// <summary>Authorizes a streaming call.</summary>
+    /// <returns>A callback to invoke before each reply. It throws if the access rules have changed and no longer allow the call.</returns>
     public Action AuthorizeStream(Call call, params IEnumerable<RequiredAccess> required)
     {
         AccessPolicy allowedBy = control.Policy;
@@ -160,14 +166,14 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
         return refusal;
     }
 
-    /// <summary>Whether the caller has this right. Records nothing.</summary>
+    /// <summary>Returns whether the caller has the given access, without writing to the audit log.</summary>
     public bool Allows(Call call, RequiredAccess access) =>
         control.Policy is not { AllowsAll: false } policy
         || (Objection(policy, call, CallerOf(call), access) ?? AccessPolicy.Objection(policy.LimitOf(call), access)) is null;
 
     /// <summary>
-    /// Returns a filter for the tables that the calling site is currently allowed to have, for replies that cover many tables. Get a new
-    /// filter after <see cref="Changed"/> is raised.
+    /// Returns a predicate that tells whether the calling site may replicate a table. Use it to filter replies that cover many tables. It
+    /// reflects the current policy, so get a new one after <see cref="Changed"/> is raised.
     /// </summary>
     public Func<string, bool> TablesOf(Call call)
     {
@@ -204,7 +210,8 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
         ?? (call.Sites.Count > 0 && !access.IsOfSite ? policy.ObjectionToForwarding(call.Sites, client, access) : null);
 
     /// <summary>
-    /// Checks the earlier sites on a relayed call's path. Each needs the required site rights and must be allowed to have the table.
+    /// Checks each site that a relayed call passed through before the calling site. Returns an error if one of them lacks the required site
+    /// right or may not replicate the table, and null otherwise.
     /// </summary>
     private static ServerError? ObjectionToEarlierSites(AccessPolicy policy, Call call, RequiredAccess access) => call.Sites.SkipLast(1)
         .Select(site => (access.IsOfSite ? policy.Objection(site, access) : null) ?? AccessPolicy.Objection(policy.LimitOf(site), access))

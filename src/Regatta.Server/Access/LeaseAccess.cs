@@ -10,8 +10,8 @@ namespace Regatta.Server.Access;
 /// </summary>
 internal sealed class LeaseAccess(Authorizer access)
 {
-    /// <summary>Authorizes a command for the leases that it revokes or attaches keys to.</summary>
-    /// <exception cref="ServerException">The rules do not allow it.</exception>
+    /// <summary>If the command revokes a lease or attaches a key to one, checks that the caller may write all keys of that lease.</summary>
+    /// <exception cref="ServerException">The rules do not allow the command.</exception>
     public async ValueTask AuthorizeAsync(Call call, ServedTable table, TableCommand command, CallDeadline deadline)
     {
         if (command is RevokeLeaseCommand revoke)
@@ -23,8 +23,8 @@ internal sealed class LeaseAccess(Authorizer access)
     }
 
     /// <summary>
-    /// Returns the longest prefix of the list that the caller is allowed to renew. Renewing a lease requires write access to all of its
-    /// keys.
+    /// Returns the given leases in order, stopping before the first one that the caller may not renew. Renewing a lease requires write
+    /// access to all of its keys.
     /// </summary>
     /// <exception cref="ServerException">The caller is not allowed to renew the first lease.</exception>
     public async ValueTask<IReadOnlyList<long>> RenewableAsync(
@@ -51,7 +51,8 @@ internal sealed class LeaseAccess(Authorizer access)
     }
 
     /// <summary>
-    /// Returns a lease's keys after checking read access again, because keys might have been attached since the first check.
+    /// Checks that the caller may read all of a lease's keys, and returns them. The check is needed because more keys might have been
+    /// attached since the call was authorized.
     /// </summary>
     /// <exception cref="ServerException">The caller is not allowed to read all of the keys.</exception>
     public IReadOnlyList<ReadOnlyMemory<byte>> Readable(Call call, ServedTable table, TableLease lease)

@@ -13,7 +13,7 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
     /// <summary>The access needed to administer the whole site: admin on all tables.</summary>
     public static readonly RequiredAccess SiteAdmin = new(AccessRights.Admin, AccessRule.AllTables, AllKeys);
 
-    /// <summary>The id of the lease that the keys are attached to, for the error message. 0 if the call names the keys directly.</summary>
+    /// <summary>The lease id to show in the error message, if the call accesses the keys through a lease. Otherwise 0.</summary>
     public long Lease { get; init; }
 
     /// <summary>Whether this right is required of the calling site, rather than of the client on whose behalf the site calls.</summary>
@@ -30,7 +30,10 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
     /// <summary>The access needed to read a whole table, or all tables.</summary>
     public static RequiredAccess ReadAll(string table) => new(AccessRights.Read, table, AllKeys);
 
-    /// <summary>Requires the right on at least some keys of a table. Uses an empty key range, which every rule's prefix covers.</summary>
+    /// <summary>
+    /// Creates a requirement that is met if the caller has the right on any part of the table. It uses an empty key range, which matches
+    /// every rule's key prefix.
+    /// </summary>
     public static RequiredAccess Any(AccessRights right, string table) => new(right, table, KeyRange.Interval(default, default));
 
     /// <summary>The rights that a command needs, including the right to read whatever its reply can reveal.</summary>
@@ -66,7 +69,7 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
             AccessRights.Reject => "reject releases of",
             _ => AccessRule.Text(Right),
         };
-        // Truncate the name: it may be as long as a request, and error messages are sent in a header.
+        // Truncate the table name. A client can send a very long one, and the error message must fit in a response header.
         string table = Table.Length > TableName.MaxLength ? Table[..TableName.MaxLength] + "..." : Table;
         return Table == AccessRule.AllTables ? $"{right} all tables"
             : Right is AccessRights.Admin or AccessRights.Follow or AccessRights.Release or AccessRights.Reject ? $"{right} table '{table}'"
@@ -74,7 +77,8 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
             : $"{right} these keys of table '{table}'";
     }
 
-    // With etcd semantics every delete returns the number of deleted keys, so that count must not require read access.
+    // Asking for the number of deleted keys normally requires read access. Deletes with etcd semantics are exempt, because they always
+    // return that number.
     private static RequiredAccess[] Of(string table, TxnOp operation, bool isEtcd) => operation switch
     {
         TxnOp.Put put => Write(table, put.Keys(), put.WantPrevious),

@@ -5,19 +5,20 @@ using Regatta.Replication.Watch;
 
 namespace Regatta.Server.Access;
 
-/// <summary>Keeps a forced promotion from undoing the revocation of a token or right. No side effects.</summary>
+/// <summary>Ensures that revoked tokens and rights stay revoked after a forced promotion. The methods have no side effects.</summary>
 /// <remarks>
-/// A site that must discard catalogue changes reports which versions of access records it had replaced or deleted. The new leader site
-/// revokes any of these versions that it still has. Access that was granted again has a different version, so it is kept.
+/// The new leader site might have missed recent revocations. So a site that must discard catalogue changes reports the rules and tokens
+/// that it had revoked, and the new leader site revokes them again. Each report names the exact version of the record, so access that was
+/// granted again later is not affected.
 /// </remarks>
 internal static class Revocations
 {
-    // Maximum number of revocations, so that they fit into one request. The newest are sent, because the leader site is most likely to have
-    // missed them.
+    // The maximum number of revocations to report, so that they fit in one request. If there are more, we send the newest, which the leader
+    // site is most likely to have missed.
     private const int Most = 10_000;
 
     /// <summary>Lists the revocations in a catalogue's changelog, including any that the leader site has already applied.</summary>
-    /// <exception cref="InvalidDataException">This version cannot read a record.</exception>
+    /// <exception cref="InvalidDataException">This version of Regatta cannot read one of the records.</exception>
     public static IEnumerable<Revocation> Of(ITableReader catalogue) => SurplusChanges.Read(catalogue, first: 1, catalogue.Revision)
         .Where(static change => change.Replaced != 0 && AccessRecords.IsRecord(change.Key.Span))
         .TakeLast(Most)
@@ -30,7 +31,8 @@ internal static class Revocations
     public static TxnOp[] Repeat(IEnumerable<Revocation> revocations, ITableReader catalogue, AccessPolicy policy)
     {
         Revoked[] open = [.. revocations.Select(one => Find(one, catalogue)).OfType<Revoked>().DistinctBy(static one => one.Key)];
-        // If no administrator would remain, only mark the revocations of administrators as pending, for an operator to decide.
+        // If the revocations would lock out every administrator, do not apply those that affect administrators. Mark them as pending
+        // instead, so that an operator can decide.
         bool locksOut = LocksOut(open, policy);
         bool Waits(Revoked one) => locksOut && IsOfAdministrator(one.Record, policy);
         return [.. open.Where(one => !(Waits(one) && one.Record.IsRevocationPending)).Select(one => Waits(one) ? one.Mark() : one.Apply())];
@@ -61,7 +63,8 @@ internal static class Revocations
         long revision = (long)revocation.Revision;
         if (revision == 0 || (revision != read.Header.ModRevision && revision != record.Granted))
             return null;
-        // Compare chain hashes too: after diverging, both sites might have granted the same rule at the same revision.
+        // Equal revisions are not enough: after diverging, the two sites might each have granted this rule at the same revision. So also
+        // compare the hashes of their histories up to that revision.
         if (!revocation.ChainHash.IsEmpty && Chain(catalogue, revision) is { IsEmpty: false } chain && chain != revocation.ChainHash)
             return null;
         AccessRights remaining = (AccessRights)revocation.RemainingRights;

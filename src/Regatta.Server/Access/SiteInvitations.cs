@@ -17,7 +17,10 @@ internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord 
 
     public IEnumerable<InvitationRecord> Of(string site) => _bySite[site].Select(static one => one.Record);
 
-    /// <summary>Returns the catalogue deletes that revoke a site's join tokens and the certificates issued for them.</summary>
+    /// <summary>
+    /// Returns the operations that delete a site's invitations from the catalogue. Applying them revokes the site's join tokens and the
+    /// certificates issued for those tokens.
+    /// </summary>
     public IEnumerable<TxnOp> Revoke(string site) => _bySite[site].Select(static one => TableCatalogue.Delete(one.Key));
 
     /// <summary>

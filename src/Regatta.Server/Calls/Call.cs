@@ -17,7 +17,7 @@ internal abstract class Call
     /// <summary>The caller's deadline in UTC, or <see cref="DateTime.MaxValue"/> to use the node's default.</summary>
     public abstract DateTime Deadline { get; }
 
-    /// <summary>Cancelled when the caller is gone.</summary>
+    /// <summary>Cancelled when the caller cancels the call or disconnects.</summary>
     public abstract CancellationToken Cancellation { get; }
 
     /// <summary>The bearer token that the caller sent, or null if it sent none.</summary>
@@ -39,7 +39,7 @@ internal abstract class Call
 
     /// <summary>
     /// The site where the call originated, followed by the relays that forwarded it. Only the last one, <see cref="Site"/>, is
-    /// authenticated, so the call gets only the access that all of these sites have.
+    /// authenticated. Access is therefore granted only if every site in the list is allowed.
     /// </summary>
     public abstract IReadOnlyList<Caller> Sites { get; }
 
@@ -57,7 +57,9 @@ internal abstract class Call
     /// </summary>
     public abstract bool IsObserver { get; }
 
-    /// <summary>The name under which the caller accepts and rejects releases; empty if it has sent none.</summary>
+    /// <summary>
+    /// The application name that the caller sent, or empty if it sent none. It identifies the caller when it accepts or rejects a release.
+    /// </summary>
     public abstract string Application { get; }
 
     /// <summary>Cancelled when the caller's connection closes. Remains valid after the call.</summary>
@@ -75,14 +77,17 @@ internal abstract class Call
     /// </summary>
     public abstract SessionToken? Session { get; set; }
 
-    /// <summary>The caller's description of its write, for the table's history; empty if there is none.</summary>
-    /// <exception cref="ServerException">It is too long.</exception>
+    /// <summary>
+    /// The description that the caller attached to its write, like a commit message, for the table's history. Empty if there is none.
+    /// </summary>
+    /// <exception cref="ServerException">The description is too long.</exception>
     public abstract string Message { get; }
 
     public abstract IReplyMemory Memory { get; }
 
     /// <summary>
-    /// The call has etcd's revision semantics, even for a plain put: an empty table is at revision 1, and the first put gets revision 2.
+    /// Whether the call numbers revisions as etcd does, even if it is a plain put. In etcd, a new store starts at revision 1, so the first
+    /// put gets revision 2.
     /// </summary>
     public bool HasEtcdRules { get; set; }
 
@@ -90,8 +95,8 @@ internal abstract class Call
     public bool CoversSteps => StepsRunAs is not null;
 
     /// <summary>
-    /// The caller's identity, saved when a multi-step call is authorized as a whole. The call's reads and writes are forwarded under this
-    /// identity, even if the caller's token expires in the meantime.
+    /// For a call that is authorized once and then performs several reads and writes, such as acquiring a lock, the caller's identity at
+    /// the start. These steps are forwarded under that identity even if the caller's token expires. Null for other calls.
     /// </summary>
     public Caller? StepsRunAs { get; set; }
 
@@ -120,21 +125,25 @@ internal abstract class Call
     }
 }
 
-/// <summary>Reserves memory for one call's replies from the node's budget. A reply counts until the client has received it.</summary>
+/// <summary>
+/// Reserves memory for one call's replies from the node's budget. The memory stays reserved until the client has received the reply.
+/// </summary>
 internal interface IReplyMemory
 {
-    /// <summary>Replies up to this many bytes need no reservation.</summary>
+    /// <summary>The size in bytes of the largest reply that can be sent without reserving memory.</summary>
     const int Small = 16 << 10;
 
     /// <summary>Tries to reserve memory for the next reply. Returns false if not enough is available.</summary>
     bool TryTakeReply(long bytes);
 
-    /// <summary>Waits until memory for the next reply is reserved. The caller must not keep the reply in memory while it waits.</summary>
+    /// <summary>
+    /// Reserves memory for the next reply, waiting if too little is free. The caller must not hold the reply in memory during the wait.
+    /// </summary>
     ValueTask TakeReplyAsync(long bytes, CancellationToken cancellationToken);
 
-    /// <summary>Waits until memory is reserved for building a reply whose size is not known yet.</summary>
+    /// <summary>Reserves a fixed amount of memory for a reply whose size is not known yet. Waits if too little is free.</summary>
     ValueTask TakeToReadAsync(CancellationToken cancellationToken);
 
-    /// <summary>Releases reserved memory except for <paramref name="needed"/> bytes.</summary>
+    /// <summary>Shrinks the reservation to at most <paramref name="needed"/> bytes, and releases the rest.</summary>
     void TrimReply(long needed);
 }

@@ -4,9 +4,12 @@ using Regatta.Protocol.Channels;
 namespace Regatta.Server.Calls;
 
 /// <summary>
-/// The deadline of one call. The token is cancelled shortly before the client's deadline (or the node's default one), so that the client
-/// still receives an answer, and at once when the client disconnects. Pooled; owned by one call at a time.
+/// Provides the cancellation token that enforces a call's deadline. Instances are pooled, and owned by one call at a time.
 /// </summary>
+/// <remarks>
+/// The token is cancelled shortly before the client's deadline, so that the error still reaches the client. If the client set no deadline,
+/// the node's default applies. The token is also cancelled as soon as the client disconnects.
+/// </remarks>
 internal sealed class CallDeadline : IDisposable
 {
     // A call expires early, by a margin, so that its error reaches the client before the client's own deadline. This works if a network
@@ -21,7 +24,8 @@ internal sealed class CallDeadline : IDisposable
 
     private readonly CallDeadlines _pool;
 
-    // A separate timer cancels this source. With a built-in timer, TryReset would fail for any TimeProvider but the system's.
+    // We cancel this source from our own timer instead of giving it a timeout. A source with a timeout cannot be reused with a custom
+    // TimeProvider, because TryReset fails.
     [SuppressMessage("Usage", "CA2213", Justification = "It owns nothing, and a late timer may still cancel it.")]
     private readonly CancellationTokenSource _source = new();
     private readonly ITimer _timer;
@@ -41,7 +45,7 @@ internal sealed class CallDeadline : IDisposable
     /// <summary>The time at which the token is cancelled. Requests to other nodes for this call must complete before then.</summary>
     public DateTime Until { get; private set; } = DateTime.MaxValue;
 
-    /// <summary>The client cancelled or its connection broke, before the deadline.</summary>
+    /// <summary>Whether the client cancelled the call or disconnected before the deadline.</summary>
     public bool CallerIsGone => _callerIsGone;
 
     /// <summary>Creates the error for a call that was cancelled or ran past its deadline.</summary>
@@ -60,7 +64,8 @@ internal sealed class CallDeadline : IDisposable
 
     public void Dispose()
     {
-        // Dispose waits for a running cancellation callback, so that the callback cannot affect the next call to reuse this object.
+        // Disposing the registration waits for its callback to finish, so the callback cannot cancel the next call that uses this pooled
+        // object.
         _caller.Dispose();
         _caller = default;
         _timer.Change(Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);

@@ -2,7 +2,9 @@ using System.Collections.Concurrent;
 
 namespace Regatta.Server.Calls;
 
-/// <summary>A pool of <see cref="CallDeadline"/>s. Saves a timer and a token source per call. Thread-safe.</summary>
+/// <summary>
+/// A pool of <see cref="CallDeadline"/> objects, which avoids allocating a timer and a token source for each call. Thread-safe.
+/// </summary>
 internal sealed class CallDeadlines(TimeSpan defaultDeadline, TimeProvider time)
 {
     // Maximum pool size, chosen above the usual number of concurrent calls. Extra deadlines are left to the garbage collector.
@@ -15,7 +17,8 @@ internal sealed class CallDeadlines(TimeSpan defaultDeadline, TimeProvider time)
 
     public CallDeadline Start(Call call) => Start(call, defaultDeadline);
 
-    /// <param name="byDefault">Applies if the caller has set no deadline.</param>
+    /// <summary>Takes a deadline from the pool and starts it for the call.</summary>
+    /// <param name="byDefault">The timeout to use if the client set no deadline.</param>
     public CallDeadline Start(Call call, TimeSpan byDefault)
     {
         if (_free.TryDequeue(out CallDeadline? deadline))

@@ -23,7 +23,9 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
     /// <summary>A caller that connected to the replication port over TLS without presenting a certificate.</summary>
     public static Caller UncertifiedSite { get; } = Refused("the nodes of a site need a certificate: set tls.cert, or use a join token");
 
-    /// <summary>For a node that has joined with a token: the hash of its key. Otherwise null.</summary>
+    /// <summary>
+    /// The hash of the calling node's public key, if the node obtained its certificate with a join token. Otherwise null.
+    /// </summary>
     public string? JoinedKey { get; private init; }
 
     /// <summary>Why the caller's token or certificate was rejected. Null if it was accepted, or if none was sent.</summary>
@@ -55,11 +57,11 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
             : named with { IsServer = CertificateNames.IsForServers(certificate) };
     }
 
-    /// <summary>The identity in a valid ID token.</summary>
+    /// <summary>Creates a caller from the user name and groups in a verified OpenID Connect ID token.</summary>
     public static Caller OfIssuer(string name, IEnumerable<string> groups) =>
         Of(IssuerPrefix + name, [.. groups.Select(static group => IssuerPrefix + group)]);
 
-    /// <summary>A site of which only the name is known.</summary>
+    /// <summary>Creates a site's identity from its name alone. The name is also used as its only group.</summary>
     public static Caller OfSiteName(string name) => new(name, [name]);
 
     /// <summary>Returns the site identity in a node's validated certificate. A client certificate is refused.</summary>

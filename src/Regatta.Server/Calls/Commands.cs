@@ -25,7 +25,10 @@ internal static class Commands
     public static KeyRecord? Replaced(CommandResult put) =>
         put is PutResult plain ? plain.Previous : ((TxnOpResult.Put)((TxnResult)put).Responses[0]).Previous;
 
-    /// <summary>Whether the request also exists in Go Regatta (jamf/regatta). All other requests follow etcd semantics.</summary>
+    /// <summary>
+    /// Whether the command belongs to the basic API that is shared with Go Regatta (jamf/regatta). All other commands follow etcd
+    /// semantics.
+    /// </summary>
     public static bool IsBasic(this TableCommand command) => command is PutCommand or DeleteRangeCommand or TxnCommand { IsEtcd: false };
 
     /// <inheritdoc cref="IsBasic(TableCommand)"/>

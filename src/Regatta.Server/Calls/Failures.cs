@@ -40,7 +40,7 @@ internal static class Failures
         _ => new(ErrorKind.Compacted, "this revision was compacted"),
     };
 
-    /// <summary>Waits until this node has applied everything that its site had committed before.</summary>
+    /// <summary>Waits until this node has applied every entry that the Raft group committed before this call.</summary>
     public static async ValueTask BarrierAsync(this ITableGroup group, CallDeadline deadline)
     {
         if (await group.ReadBarrierAsync(deadline.Token) is not { Succeeded: false } failed)
@@ -50,7 +50,10 @@ internal static class Failures
             : Of(failed.Failure, failed.Reason);
     }
 
-    /// <summary>As <see cref="BarrierAsync"/>, for a write that reads the state before it is proposed.</summary>
+    /// <summary>
+    /// Like <see cref="BarrierAsync"/>, but for use before proposing a write. On a timeout, the error tells the client that nothing was
+    /// written.
+    /// </summary>
     public static async ValueTask BarrierBeforeWriteAsync(this ITableGroup group, CallDeadline deadline)
     {
         if (await group.ReadBarrierAsync(deadline.Token) is { Succeeded: false } failed)

@@ -3,8 +3,8 @@ using Regatta.Core;
 namespace Regatta.Server.Calls;
 
 /// <summary>
-/// A follower site's position in a table's history, sent with a forwarded call so that the leader site can detect divergence. If the leader
-/// site's table never had this state, a forwarded write would never be replicated back to the follower site.
+/// A follower site's position in a table's history. It is sent with a forwarded call, so that the leader site can detect that the two
+/// copies have diverged. A diverged follower site would never receive its forwarded write back through replication.
 /// </summary>
 /// <param name="Incarnation">The table's incarnation number, which distinguishes it from other tables that had the same name.</param>
 /// <param name="Chain">The hash over all of the table's changes up to <c>Revision</c>.</param>

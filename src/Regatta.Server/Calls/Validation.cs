@@ -124,6 +124,8 @@ internal static class Validation
                 .With("part", part).With("bytes", bytes).With("limit", limit);
     }
 
-    /// <summary>A part of a transaction, such as success[2].</summary>
+    /// <summary>
+    /// The position of a compare or operation within a transaction. Error messages show it in the form <c>success[2]</c>.
+    /// </summary>
     private sealed record Place(string List, int Index);
 }

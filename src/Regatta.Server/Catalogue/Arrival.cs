@@ -1,8 +1,8 @@
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// The revision at which this node's initial sync of a table, or of the catalogue, is complete. It is the leader site's revision from when
-/// the sync began. Until the local copy reaches it, data is missing and clients cannot read the table. Thread-safe.
+/// Holds the revision that this node must reach to finish its initial sync of a table or the catalogue. This target is the leader site's
+/// revision at the start of the sync. Until then the local copy is incomplete, and clients cannot read it. Thread-safe.
 /// </summary>
 /// <param name="revision">The initial value of <see cref="Revision"/>.</param>
 internal sealed class Arrival(long revision)

@@ -6,12 +6,12 @@ using Regatta.Storage.Files;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// Persists the target revision of the initial sync (<see cref="Arrival"/>) for each Raft group that this node fetches from another site.
-/// Changes are durable before they are visible. Thread-safe.
+/// For each table that this node copies from another site, stores the revision at which the initial sync is complete
+/// (<see cref="Arrival"/>). Changes are written to disk before they become visible. Thread-safe.
 /// </summary>
 /// <remarks>
-/// The record is written before the group's files. So if a group has no record, this site created it, and it needs no sync. The record is
-/// kept after the sync, because a crash can roll the table back to an earlier revision.
+/// A table's entry is written before its files are created. A table without an entry was therefore created at this site, and needs no sync.
+/// The entry is kept after the sync, because a crash can roll the table back to an earlier revision.
 /// </remarks>
 internal sealed class ArrivalStore
 {
@@ -40,7 +40,10 @@ internal sealed class ArrivalStore
             return _groups.GetValueOrDefault(groupId) ?? new Arrival(0);
     }
 
-    /// <summary>Call this before the catalogue's group is created at a follower site.</summary>
+    /// <summary>
+    /// Records that this node is new and needs an initial sync of the catalogue. At a follower site, call this before creating the
+    /// catalogue's Raft group.
+    /// </summary>
     public void ExpectCatalogue()
     {
         lock (_gate)

@@ -5,20 +5,18 @@ using Regatta.Tables.Site;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>
-/// The key layout of the catalogue (the system table that lists the site's tables), and the numbering of tables and their Raft groups.
-/// </summary>
+/// <summary>Defines the keys of the catalogue, and how tables and their Raft groups are numbered.</summary>
 /// <remarks>
 /// <para><c>table/NAME</c> describes an existing table.</para>
 /// <para>
-/// <c>tombstone/GROUP</c> tells every node to delete the data of a deleted table. Tombstones never expire, because a node can be offline
+/// <c>tombstone/GROUP</c> tells every node to remove the data of a deleted table. Tombstones never expire, because a node can be offline
 /// for any length of time.
 /// </para>
-/// <para><c>restore/NAME</c> describes a table that is being restored from a backup, and will get that name.</para>
-/// <para><c>site/SITE/NODE</c> holds the address of a node of any site.</para>
+/// <para><c>restore/NAME</c> describes a table that is being restored from a backup as NAME.</para>
+/// <para><c>site/SITE/NODE</c> holds a node's address.</para>
 /// <para><c>deleted/NAME</c> holds the last revision of a deleted table.</para>
 /// <para><c>recovery</c> exists if a leader site has ever been lost.</para>
-/// <para><c>witnesses</c> lists the sites that grant the leader site's lease.</para>
+/// <para><c>witnesses</c> lists the witness sites.</para>
 /// </remarks>
 internal static class CatalogueKeys
 {
@@ -28,7 +26,7 @@ internal static class CatalogueKeys
     /// <summary>The catalogue's incarnation number. It is constant, because the catalogue is never deleted and recreated.</summary>
     public const long CatalogueIncarnation = 0;
 
-    // Lower numbers are reserved for system groups. Go Regatta counts its tables from 10001, too.
+    // The Raft group ids of tables start above this value, as they do in Go Regatta. Lower ids are reserved for system groups.
     private const long FirstTableGroup = 10_000;
 
     // The low bits of a table's incarnation number hold the catalogue revision that created the table. The high bits hold the site epoch.
@@ -72,10 +70,10 @@ internal static class CatalogueKeys
         Utf8Parser.TryParse(tombstone[Tombstones.Length..], out groupId, out int read) && read == tombstone.Length - Tombstones.Length;
 
     /// <summary>
-    /// Computes a table's unique incarnation number. Each catalogue revision creates at most one table. The epoch is included because a new
-    /// leader site can reuse catalogue revisions of a lost one.
+    /// Computes a table's incarnation number, which identifies it uniquely. A catalogue revision creates at most one table, but revisions
+    /// can repeat after a leader site is lost. The number therefore combines the revision with the epoch.
     /// </summary>
-    /// <param name="epoch">Number of the site epoch in which the table was created.</param>
+    /// <param name="epoch">The epoch in which the table was created.</param>
     public static long NumberOf(long epoch, long createRevision) => (epoch << RevisionBits) | createRevision;
 
     public static long GroupOf(long number) => FirstTableGroup + number;
@@ -83,9 +81,9 @@ internal static class CatalogueKeys
     /// <summary>Converts a Raft group id to its table's incarnation number.</summary>
     public static long NumberIn(long groupId) => groupId - FirstTableGroup;
 
-    /// <summary>The catalogue revision that created a table.</summary>
+    /// <summary>Given a table's incarnation number, returns the catalogue revision that created the table.</summary>
     public static long RevisionOf(long number) => number & ((1L << RevisionBits) - 1);
 
-    /// <summary>Number of the site epoch in which a table was created.</summary>
+    /// <summary>Given a table's incarnation number, returns the epoch in which the table was created.</summary>
     public static long EpochOf(long number) => number >> RevisionBits;
 }

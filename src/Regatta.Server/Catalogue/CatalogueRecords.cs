@@ -5,14 +5,14 @@ using Regatta.Server.Options;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>The stored record of a table in the catalogue (the site's list of tables), at the key <c>table/NAME</c>.</summary>
+/// <summary>The catalogue record of a table, stored at the key <c>table/NAME</c>.</summary>
 /// <param name="Format">The version of the record format, currently 1.</param>
-/// <param name="Created">When the table was created, by the clock of the node that took the request; for display only.</param>
+/// <param name="Created">When the table was created, by the clock of the node that handled the request. For display only.</param>
 /// <param name="Incarnation">
 /// Distinguishes the table from others that had the same name. It is stored only for a table restored from a backup. If 0, the incarnation
 /// is derived from <c>Epoch</c> and the key's create revision.
 /// </param>
-/// <param name="Epoch">The epoch (the numbered period of one leader site) in which the table was created.</param>
+/// <param name="Epoch">The epoch in which the table was created.</param>
 /// <param name="First">See <see cref="CatalogueTable.First"/>.</param>
 /// <param name="GoShard">See <see cref="CatalogueTable.GoShard"/>.</param>
 /// <param name="Import">The state of the table's import, or null if the table was not imported.</param>
@@ -30,10 +30,11 @@ internal sealed record TableRecord(
 internal sealed record TableImport(string Source, long Finished);
 
 /// <summary>
-/// The catalogue record at <c>deleted/NAME</c>. It lets the next table of that name start at a revision above the deleted table's.
+/// Records a deleted table's last revision, so that a new table with the same name can start at a higher one. Stored at the catalogue key
+/// <c>deleted/NAME</c>.
 /// </summary>
 /// <param name="Format">The version of the record format, currently 1.</param>
-/// <param name="Revision">The last revision that the deleting node knew.</param>
+/// <param name="Revision">The table's last revision, as seen by the node that deleted it.</param>
 internal sealed record DeletedRecord(int Format, long Revision);
 
 /// <summary>
@@ -41,17 +42,16 @@ internal sealed record DeletedRecord(int Format, long Revision);
 /// </summary>
 /// <param name="Format">The version of the record format, currently 1.</param>
 /// <param name="ClockOffset">
-/// The sum of all <c>--bump-revision</c> values that operators have given. See <see cref="Core.HistoryBreak.Above"/>.
+/// The sum of all <c>--bump-revision</c> values that operators have given. A history break derives its revision from the clock plus this
+/// offset. See <see cref="Core.HistoryBreak.Above"/>.
 /// </param>
-/// <param name="Bump">The <c>--bump-revision</c> of the latest recovery only.</param>
+/// <param name="Bump">The <c>--bump-revision</c> value given for the most recent recovery.</param>
 internal sealed record RecoveryRecord(int Format, long ClockOffset, long Bump);
 
-/// <summary>
-/// The stored record of a restore in progress, at the key <c>restore/NAME</c> of the catalogue (the site's list of tables).
-/// </summary>
+/// <summary>The catalogue record of a restore in progress, stored at the key <c>restore/NAME</c>.</summary>
 /// <param name="Format">The version of the record format, currently 1.</param>
 /// <param name="NodeId">The node that runs the restore. If that node restarts, it aborts the restore.</param>
-/// <param name="Epoch">The epoch (the numbered period of one leader site) in which the restore began.</param>
+/// <param name="Epoch">The epoch in which the restore began.</param>
 /// <param name="First">See <see cref="CatalogueTable.First"/>.</param>
 /// <param name="Import">The import that fills the table, or null if the table is restored from a backup.</param>
 internal sealed record RestoreRecord(
@@ -59,9 +59,7 @@ internal sealed record RestoreRecord(
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)] long Epoch = 0, long First = 0,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] TableImport? Import = null);
 
-/// <summary>
-/// The address at which other sites reach a node, as stored in the catalogue (the system table that all sites replicate).
-/// </summary>
+/// <summary>The catalogue record that tells other sites how to reach a node.</summary>
 /// <param name="Format">The version of the record format, currently 1.</param>
 /// <param name="Site">The id of the node's site.</param>
 /// <param name="SiteName">The name of the node's site, for display.</param>
@@ -77,15 +75,13 @@ internal sealed record SiteNodeRecord(
     [JsonIgnore]
     public string Name => NameOf(Site, SiteName);
 
-    /// <summary>What the operator calls a site: its name, or its id if it has none.</summary>
+    /// <summary>Returns a site's display name: its configured name, or its id if the name was left at the default.</summary>
     public static string NameOf(Guid site, string name) => name == ServerOptions.DefaultClusterName ? site.ToString("N") : name;
 }
 
-/// <summary>
-/// The record of a deleted table in the catalogue (the site's list of tables). It tells every node to delete the table's data.
-/// </summary>
+/// <summary>The catalogue record of a deleted table. It tells every node to remove the table's data.</summary>
 /// <param name="Format">The version of the record format, currently 1.</param>
-/// <param name="Deleted">When the table was deleted, by the clock of the node that took the request; for display only.</param>
+/// <param name="Deleted">When the table was deleted, by the clock of the node that handled the request. For display only.</param>
 /// <param name="ReplacedBy">If a restore replaced this table, the Raft group id of the restored table. Otherwise 0.</param>
 /// <param name="First">See <see cref="CatalogueTable.First"/>.</param>
 internal sealed record TombstoneRecord(
@@ -99,8 +95,7 @@ internal sealed record TombstoneRecord(
 }
 
 /// <summary>
-/// Encodes and decodes the records of the catalogue (the site's list of tables). They are JSON: they are few and small, and an operator can
-/// read them.
+/// Encodes and decodes catalogue records. The records are few and small, so they are stored as JSON, which operators can read.
 /// </summary>
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, RespectRequiredConstructorParameters = true)]
 [JsonSerializable(typeof(TableRecord))]

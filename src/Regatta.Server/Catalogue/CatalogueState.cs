@@ -68,9 +68,7 @@ internal sealed record CatalogueRestore(string Name, long Number, long NodeId, l
     public CatalogueTable Table => CatalogueTable.Of(this);
 }
 
-/// <summary>
-/// The decoded content of the catalogue (the site's list of tables) at one revision: tables, restores and deleted tables.
-/// </summary>
+/// <summary>The decoded content of the catalogue at one revision: tables, restores in progress and deleted tables.</summary>
 /// <param name="Tables">The existing tables, sorted by name.</param>
 /// <param name="Restores">Tables that are being restored.</param>
 /// <param name="Dropped">The Raft group ids of deleted tables.</param>
@@ -86,8 +84,10 @@ internal sealed record CatalogueState(
 
     public bool Has(string table) => Tables.Any(known => known.Name == table);
 
+    /// <summary>Decodes the catalogue from the given view.</summary>
     /// <exception cref="InvalidDataException">
-    /// This version cannot read a record or key. Ignoring it could start or delete the wrong table.
+    /// This version of Regatta cannot decode a record or key. It is not skipped, because the node might then open or delete the wrong
+    /// table.
     /// </exception>
     public static CatalogueState Read(ITableView view)
     {

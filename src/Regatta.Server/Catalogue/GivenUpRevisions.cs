@@ -24,7 +24,8 @@ internal static class GivenUpRevisions
         if (latest.Skips(revision) || !latest.MaySkip(revision))
             return latest.Skips(revision);
 
-        // All revisions that a history break skips share the break's chain hash, so equal consecutive hashes reveal a skipped revision.
+        // The chain hash covers the table's history, so it normally changes with every revision. But revisions that a history break skipped
+        // share the break's hash. If the next revision has the same hash, this one was skipped.
         return table.ReadChain(revision) is { Found: true } at && table.ReadChain(revision + 1) is { Found: true } next
             ? at.Chain == next.Chain
             : null;

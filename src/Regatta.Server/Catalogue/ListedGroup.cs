@@ -10,9 +10,9 @@ namespace Regatta.Server.Catalogue;
 /// this node's copy of the catalogue lags. Thread-safe.
 /// </summary>
 /// <remarks>
-/// Before a table is removed from the catalogue, a <see cref="RetireCommand"/> is committed to the table's own log. Any call that starts
-/// after the removal therefore finds the table marked as retiring when it completes. Only calls that find this mark need to check the
-/// catalogue with a read barrier. See decision 0061.
+/// Before a table is removed from the catalogue, a <see cref="RetireCommand"/> in the table's own log marks it as retiring. Each operation
+/// checks this mark when it completes. If the mark is absent, the table still existed when the operation began. Otherwise the operation
+/// consults the catalogue, after a read barrier. See decision 0061.
 /// </remarks>
 internal sealed class ListedGroup(ITableGroup group, TableCatalogue catalogue) : ITableGroup
 {
@@ -36,7 +36,8 @@ internal sealed class ListedGroup(ITableGroup group, TableCatalogue catalogue) :
     public async ValueTask<ProposalOutcome> ProposeAsync(TableCommand command, CancellationToken cancellationToken)
     {
         ProposalOutcome outcome = await group.ProposeAsync(command, cancellationToken);
-        // Report an unknown outcome, because readers may have seen the write before the table was dropped.
+        // If the write was applied but the table might have been deleted meanwhile, report the outcome as unknown rather than failed.
+        // Readers may have seen the write before the deletion.
         return outcome.Result is not null && Reader.IsRetiring && await ConfirmAsync(cancellationToken) is { Succeeded: false } failed
             ? new ProposalOutcome(Result: null, GroupFailure.Unknown, failed.Reason)
             : outcome;

@@ -2,10 +2,11 @@ using System.Collections.Immutable;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>Limits some sites to some tables. A pattern is a name, or a prefix followed by *. Immutable.</summary>
-/// <param name="Sites">A pattern for the names of sites.</param>
+/// <summary>A rule that restricts which tables the matching sites may replicate. Immutable.</summary>
+/// <param name="Sites">The sites that the rule applies to: a site name, or a name prefix followed by *.</param>
 /// <param name="Tables">
-/// Patterns for the allowed tables. A staged table includes its draft and rings. Empty if an operator has removed (forgotten) the site.
+/// The allowed tables, each a name or a name prefix followed by *. Allowing a staged table also allows its draft and rings. Empty if the
+/// site was removed with <c>regatta site forget</c>.
 /// </param>
 internal sealed record Placement(string Sites, ImmutableArray<string> Tables)
 {
@@ -21,7 +22,7 @@ internal sealed record Placement(string Sites, ImmutableArray<string> Tables)
 
     public bool Covers(string table) => Tables.Any(pattern => Matches(pattern, StagedName.TableOf(table)));
 
-    /// <summary>Whether this covers every table that another placement does.</summary>
+    /// <summary>Whether this placement allows every table that <c>other</c> allows.</summary>
     public bool Includes(Placement other) => other.Tables.All(Covers);
 
     /// <summary>Returns the error for a request to a table that this placement excludes, or null if the table is allowed.</summary>

@@ -6,7 +6,7 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// Helpers for the protobuf messages of staged releases. In these helpers, a null value means that the key does not exist.
+/// Helpers for the protobuf messages of staged releases. Where they take or return a key's value, null means that the key does not exist.
 /// </summary>
 internal static class ReleaseMessages
 {
@@ -42,7 +42,7 @@ internal static class ReleaseMessages
     public static IEnumerable<ByteString> InKeyOrder(this IEnumerable<ByteString> keys) =>
         keys.OrderBy(static key => key.Memory, KeyComparer.Instance);
 
-    /// <returns>Null if the release is unknown, or no longer kept.</returns>
+    /// <summary>Returns the release with the given id, or null if it never existed or has been dropped from the release history.</summary>
     public static Release? Find(this Decision decision, long release) => decision.Releases.FirstOrDefault(kept => kept.Id == release);
 
     /// <summary>
@@ -55,11 +55,11 @@ internal static class ReleaseMessages
     public static bool NeedsRecovery(this Decision decision, ITableReader table) =>
         decision.NeedsRecovery(table.Break.Revision, table.Epoch);
 
-    /// <summary>The completed releases that are kept, oldest first. The last one is the stable release.</summary>
+    /// <summary>Returns the completed releases in the release history, oldest first. The last one is the current stable release.</summary>
     public static IEnumerable<Release> Completed(this Decision decision) =>
         decision.Releases.Where(static release => release.State == Release.Types.State.Completed);
 
-    /// <summary>The changes of a release that no later hotfix overrides.</summary>
+    /// <summary>Returns a release's changes, except those to keys that a later hotfix has overwritten.</summary>
     public static IEnumerable<ValueChange> Effective(this Decision decision, StagedView table, long release)
     {
         HashSet<ByteString> overridden = [.. decision.Hotfixes.Where(fix => fix.Id > release).Select(static fix => fix.Key)];
@@ -90,8 +90,8 @@ internal static class ReleaseMessages
         decision.DeadlineMs > 0 && now.ToUnixTimeMilliseconds() >= decision.DeadlineMs;
 
     /// <summary>
-    /// Returns a copy of the stored health evidence for the current release. Returns empty evidence if the stored evidence belongs to
-    /// another release, which can happen after a recovery.
+    /// Returns a copy of the health data stored for the current release, such as rejections by applications. Returns an empty record if the
+    /// stored data belongs to another release, which can happen after a recovery.
     /// </summary>
     public static KeptEvidence CopyKept(this Decision decision) =>
         decision.Kept?.Release == decision.Release ? decision.Kept.Clone() : new KeptEvidence { Release = decision.Release };

@@ -9,11 +9,13 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// Redirects reads of a staged table to this site's ring table, which holds the content released to this site. Until the node has the ring
-/// table, reads use the staged table itself. Lookups never wait, and allocate only after a change or while the ring table is missing.
-/// Thread-safe.
+/// Redirects reads of a staged table to this site's ring table, a separate table that holds the content released to this site's ring. Until
+/// the ring table has been replicated to this node, reads use the staged table itself. Thread-safe.
 /// </summary>
-/// <remarks>See docs/design/decisions/0051-appendix.md.</remarks>
+/// <remarks>
+/// Lookups never block. Once the ring table is present, the result is cached, so a lookup allocates only after a change. See
+/// docs/design/decisions/0051-appendix.md.
+/// </remarks>
 internal sealed class RingAlias(
     ServedTables served, StagedTables staged, ServerOptions options, TimeProvider time, ILogger<RingAlias> logger)
 {
@@ -23,7 +25,8 @@ internal sealed class RingAlias(
     public Signal Changed { get; } = new();
 
     /// <summary>
-    /// Returns the table to read from: this site's ring table if the table is staged and the node has it, else the table itself.
+    /// Returns the table that serves reads of the given table. For a staged table, that is this site's ring table, once it is on this node.
+    /// Otherwise it is the given table itself.
     /// </summary>
     public ServedTable Serving(ServedTable table) => Resolve(table)?.Ring ?? table;
 
@@ -37,6 +40,7 @@ internal sealed class RingAlias(
     public ReplyHeader Newest(ServedTable table) =>
         Resolve(table) is { } choice ? table.Header(choice.Shown(choice.Source.Group.Reader.Revision)) : table.Header();
 
+    /// <summary>Determines which table serves the reads of a staged table on this node.</summary>
     /// <returns>Null if the table is not staged, or if this node has not finished its initial sync of the table.</returns>
     public RingChoice? Resolve(ServedTable? table)
     {
@@ -52,7 +56,7 @@ internal sealed class RingAlias(
         }
         catch (TableClosedException)
         {
-            // The table is being deleted, or replaced by a snapshot.
+            // The table was closed because it is being deleted or replaced by a snapshot. Fall back to the cached result.
             return last;
         }
     }

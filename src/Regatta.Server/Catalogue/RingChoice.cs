@@ -4,9 +4,13 @@ using Regatta.Core;
 namespace Regatta.Server.Catalogue;
 
 /// <summary>Records which table currently serves the reads of a staged table on this node. Immutable.</summary>
-/// <param name="Table">The staged table. Clients always see its name and incarnation.</param>
-/// <param name="Ring">The table with the content released to this site's ring, or null if this node does not have it yet.</param>
-/// <param name="Slot">The ring's slot, which determines the revision numbers that the ring uses.</param>
+/// <param name="Table">The staged table. Clients see this table's name and incarnation, whichever table serves the read.</param>
+/// <param name="Ring">
+/// The table with the content released to this site's ring, or null if it has not been replicated to this node yet.
+/// </param>
+/// <param name="Slot">
+/// The number assigned to the ring, from 1 to 31. Rings use disjoint sets of revision numbers, and this number selects the set.
+/// </param>
 /// <param name="Planned">The revision at which the release plan was set.</param>
 internal sealed record RingChoice(ServedTable Table, ServedTable? Ring, ByteString RingName, int Slot, long Planned)
 {
@@ -17,14 +21,23 @@ internal sealed record RingChoice(ServedTable Table, ServedTable? Ring, ByteStri
     /// </summary>
     public long Since => Table.Group.Reader.Staging.Since;
 
-    /// <summary>The set of open tables and the staged table's revision for which this choice is valid. Used as a cache key.</summary>
+    /// <summary>
+    /// The node's open tables and the staged table's revision when this object was created. If either changes, the cached object is out of
+    /// date.
+    /// </summary>
     public (TableSnapshot Tables, long Revision) MadeAt { get; init; }
 
-    /// <summary>True if the revision belongs to this site's ring, but this node does not have the ring's table yet.</summary>
+    /// <summary>
+    /// Whether the revision comes from this site's ring table, and that table has not been replicated to this node yet. Each ring uses its
+    /// own revision numbers.
+    /// </summary>
     public bool Awaits(long revision) =>
         Ring is null && Table.Group.Reader.Staging is var own && !own.Owns(revision) && (own with { Slot = Slot }).Owns(revision);
 
-    /// <summary>Whether a revision that a client sent belongs to a ring other than this site's.</summary>
+    /// <summary>
+    /// Whether a client's revision comes from a ring other than this site's. Each ring uses its own revision numbers, so the number
+    /// identifies the ring.
+    /// </summary>
     public bool IsForeign(long revision) => !Source.Group.Reader.Staging.Owns(revision) && !Awaits(revision);
 
     /// <inheritdoc cref="Staging.Shown"/>

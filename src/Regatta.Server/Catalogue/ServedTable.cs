@@ -51,7 +51,8 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     public bool HasArrived => (CompleteAt == 0 || CompleteAt <= Group.Reader.Revision) && !Group.Reader.IsErased;
 
     /// <summary>
-    /// The table that had this name before a restore, or null. It no longer changes, and is kept until this node has synced the new table.
+    /// The old table that this one replaced in a restore, or null. The old table no longer changes, and is kept until this node has synced
+    /// the new one.
     /// </summary>
     public ServedTable? Replaced
     {
@@ -71,8 +72,8 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
         HasArrived ? Task.CompletedTask : NextChange.TryUntilAsync(next => WatchedBy(next).HasArrived, time, cancellationToken);
 
     /// <summary>
-    /// Subscribes <c>next</c> to this table. It wakes up when the initial sync might have finished or, if the table is already synced, at
-    /// the next change.
+    /// Registers <c>next</c> to be signalled when this table's initial sync might have finished. If the sync is already complete,
+    /// <c>next</c> is signalled when the table changes. Returns this table.
     /// </summary>
     public ServedTable WatchedBy(NextChange next)
     {
@@ -81,9 +82,9 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
         return this;
     }
 
-    /// <summary>The header of a reply that shows the table at <paramref name="revision"/>.</summary>
+    /// <summary>Creates a reply header for this table at <paramref name="revision"/>.</summary>
     public ReplyHeader Header(long revision) => new(Group.GroupId, nodeId, revision, Group.Term, Group.LeaderNodeId);
 
-    /// <summary>The header of a reply that shows the newest revision.</summary>
+    /// <summary>Creates a reply header with the table's latest revision on this node.</summary>
     public ReplyHeader Header() => Header(Group.Reader.Revision);
 }

@@ -19,8 +19,8 @@ internal sealed class ServedTables
     public Arrival CatalogueArrival { get; init; } = new(0);
 
     /// <summary>
-    /// Whether this node has finished its initial sync of the catalogue and opened the listed tables. Until then it knows neither all
-    /// tables nor the access rules.
+    /// Whether this node has finished its initial sync of the catalogue and opened the tables listed in it. Until then, the node's list of
+    /// tables and its access rules are incomplete.
     /// </summary>
     public bool HasCatalogue => _snapshot.Revision >= CatalogueArrival.Revision;
 
@@ -81,8 +81,8 @@ internal sealed class ServedTables
     }
 
     /// <summary>
-    /// Returns the previous table of this name while this node is still syncing the table that replaces it, or null otherwise. Only for
-    /// calls that accept stale data.
+    /// If the named table has been replaced and this node is still syncing the new one, returns the old table. Otherwise returns null. Use
+    /// it only for calls that accept stale data.
     /// </summary>
     public ServedTable? FindReplaced(ByteString name) =>
         _closed is null && Find(name) is { Replaced: { Group.Withheld: null } replaced, HasArrived: false } ? replaced : null;

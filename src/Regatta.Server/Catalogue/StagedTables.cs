@@ -3,7 +3,10 @@ using Regatta.Protocol.Peer;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>Finds this node's staged tables and their ring tables, and reads the release state stored in them. Thread-safe.</summary>
+/// <summary>
+/// Finds this node's staged tables and reads their release state. Also finds their ring tables: each ring's content is stored in a separate
+/// table named <c>TABLE@RING</c>. Thread-safe.
+/// </summary>
 internal sealed class StagedTables(ServedTables served)
 {
     private readonly ConditionalWeakTable<ServedTable, Tuple<long, Decision?>> _decisions = [];
@@ -18,7 +21,8 @@ internal sealed class StagedTables(ServedTables served)
         ? $"'{name}' is a draft or a ring of a table with staged releases; use the name '{StagedName.TableOf(name)}'"
         : $"table '{name}' does not use staged releases; set them up with `regatta release init {name} --plan FILE`");
 
-    /// <param name="ring">A ring table that has finished its initial sync on this node.</param>
+    /// <summary>Reads a ring's release state from the table that stores the ring's content.</summary>
+    /// <param name="ring">The ring's table. It must have finished its initial sync on this node.</param>
     public static RingState StateOf(ServedTable ring)
     {
         using StagedView view = Open(ring);
@@ -40,7 +44,9 @@ internal sealed class StagedTables(ServedTables served)
         return cached.Item2;
     }
 
-    /// <summary>Waits for a condition on a table, its draft and its rings.</summary>
+    /// <summary>
+    /// Waits until <c>holds</c> returns true. Calls it again whenever the named table, its draft or one of its rings changes.
+    /// </summary>
     /// <returns>False if the wait was cancelled.</returns>
     public Task<bool> TryUntilAsync(string name, Func<bool> holds, TimeProvider time, CancellationToken token) => NextChange.TryUntilAsync(
         next =>
@@ -57,13 +63,16 @@ internal sealed class StagedTables(ServedTables served)
         served.Snapshot.Tables.Where(ring => StagedName.IsRing(ring.Name) && StagedName.TableOf(ring.Name) == table.Name);
 
     /// <summary>
-    /// Whether a ring table is fully synced and current, rather than left over from an earlier plan or from before a restore.
+    /// Whether the table <c>ring</c> can serve reads for the ring <c>target</c>. It must have finished its initial sync, and must not be
+    /// left over from an earlier release plan or from before a restore.
     /// </summary>
     public static bool Serves(ServedTable ring, ServedTable table, RingTarget target) =>
         ring.HasArrived && ring.Group.Reader.Staging is var staging && staging.Slot == target.Slot
             && staging.Since == table.Group.Reader.Staging.Since && staging.Fork >= table.First;
 
-    /// <returns>Null if this node has no table that <see cref="Serves"/> the ring.</returns>
+    /// <summary>
+    /// Returns the table that stores a ring's content, or null if this node has no usable one (see <see cref="Serves"/>).
+    /// </summary>
     public ServedTable? FindRing(ServedTable table, RingTarget target) =>
         served.Snapshot.Find(StagedName.RingOf(table.Name, target.Name)) is { } ring && Serves(ring, table, target) ? ring : null;
 }

@@ -30,12 +30,14 @@ internal sealed class StagedView(ITableReader table, Incarnation incarnation) : 
 
     public static HiddenRecord RecordOf(IMessage? state) => new(StateRecord, state?.ToByteArray());
 
-    /// <param name="value">Null deletes the key.</param>
+    /// <summary>Builds a transaction operation that puts or deletes a key.</summary>
+    /// <param name="value">The new value, or null to delete the key.</param>
     public static TxnOp Write(ByteString key, ByteString? value) => value is null
         ? new TxnOp.DeleteRange(KeyRange.Single(key.Memory), WantPrevious: false, WantCount: false)
         : new TxnOp.Put(key.Memory, value.Memory, WantPrevious: false);
 
-    /// <returns>Null if this is a ring, or the table is not staged.</returns>
+    /// <summary>Reads the record that says what each ring should contain.</summary>
+    /// <returns>Null if the table is not staged, or if this is a view of one of its rings.</returns>
     public Decision? ReadDecision() =>
         !Staging.IsRing && Keys.GetHidden(StateRecord) is { IsEmpty: false } record ? Decision.Parser.ParseFrom(record.Span) : null;
 
@@ -48,7 +50,7 @@ internal sealed class StagedView(ITableReader table, Incarnation incarnation) : 
 
     public ChangeHashes ReadHashes(long release) => ChangeHashes.Parser.ParseFrom(Keys.GetHidden(HashRecord(release)).Span);
 
-    /// <returns>Null if the key does not exist.</returns>
+    /// <summary>Returns the key's value, or null if the key does not exist.</summary>
     public ByteString? Get(ByteString key) => Keys.TryGet(key.Span, out _, out ReadOnlyMemory<byte> value) ? WireBytes.Bytes(value) : null;
 
     public ReleaseCommand Command(long revision, Staging staging, ImmutableArray<HiddenRecord> records) =>

@@ -22,7 +22,9 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
 
     public ITableGroup Group { get; } = group;
 
-    /// <summary>The history id: a random id, generated with the first leader site, that all sites with the same data share.</summary>
+    /// <summary>
+    /// A random id shared by all sites that replicate the same data. It is generated when the first leader site is created.
+    /// </summary>
     public Guid History => history;
 
     public Incarnation Incarnation => new(history, CatalogueKeys.CatalogueIncarnation);
@@ -43,7 +45,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     public CataloguePlace Place => new(Epoch, Group.Reader.Revision);
 
     /// <summary>
-    /// Records that the leader site no longer runs Go Regatta. Call this when the leader site replies with our history id.
+    /// Records that the leader site no longer runs Go Regatta (jamf/regatta). Call this when a reply from the leader site contains our
+    /// history id, because Go Regatta has no such id.
     /// </summary>
     public void NoteRegattaLeaderSite() => _mayFollowGo = false;
 
@@ -54,17 +57,18 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         return spec with
         {
             FlushesAtOnce = true,
-            // Keep the changelog: a lost site can return after weeks, with access revocations that are recorded nowhere else.
+            // Keep old changelog entries. A failed site can return weeks later, and its changelog might be the only record that some access
+            // rights were revoked.
             KeepsOldChanges = true,
             UsesReserve = command => IsDeletion(command) || spec.UsesReserve(command),
         };
     }
 
     /// <summary>
-    /// Creates a table. <see cref="TxnResult.Succeeded"/> is false if the name is taken. Otherwise the result's revision determines the new
-    /// table's incarnation number.
+    /// Creates a table. <see cref="TxnResult.Succeeded"/> is false if the name is taken. Otherwise the revision of this write determines
+    /// the table's incarnation number, which distinguishes it from earlier tables with the same name.
     /// </summary>
-    /// <param name="epoch">The number of the current site epoch.</param>
+    /// <param name="epoch">The number of the current epoch.</param>
     public async ValueTask<ProposalOutcome> CreateAsync(string name, long epoch, CancellationToken cancellationToken)
     {
         (byte[] key, byte[] deleted) = (CatalogueKeys.Table(name), CatalogueKeys.Deleted(name));
@@ -84,8 +88,9 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     }
 
     /// <summary>
-    /// Creates an empty table to replicate a shard of a Go Regatta leader site. Like a restore, it replaces any table of that name.
-    /// <see cref="ReplicatedResult.IsApplied"/> is false if the catalogue has changed since revision <paramref name="seen"/>.
+    /// Creates an empty table that will replicate a shard from a leader site running Go Regatta (jamf/regatta). Replaces any existing table
+    /// with the same name. <see cref="ReplicatedResult.IsApplied"/> is false if the catalogue has changed since revision
+    /// <paramref name="seen"/>.
     /// </summary>
     public ValueTask<ProposalOutcome> FollowShardAsync(long seen, string name, long shard, CancellationToken cancellationToken)
     {
@@ -98,18 +103,21 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     }
 
     /// <summary>
-    /// Removes a table like <see cref="ForgetAsync"/>, but only if the catalogue is still at revision <c>seen</c>. The result is the same
-    /// as for <see cref="FollowShardAsync"/>.
+    /// Removes a table from the catalogue without deleting its data, like <see cref="ForgetAsync"/>. If the catalogue has changed since
+    /// revision <c>seen</c>, nothing is removed and the result's <c>IsApplied</c> is false.
     /// </summary>
     public ValueTask<ProposalOutcome> ForgetShardAsync(long seen, CatalogueTable table, CancellationToken cancellationToken) =>
         Group.ProposeAsync(new ReplicatedBatch(Incarnation, seen, [Forgetting(table, revision: 0)]), cancellationToken);
 
-    /// <summary>Returns the highest known revision of earlier tables with this name, or null if there certainly were none.</summary>
+    /// <summary>
+    /// Returns the highest revision that a deleted table with this name is known to have reached. Returns null only if no such table can
+    /// have existed.
+    /// </summary>
     public long? FormerRevision(string name)
     {
         if (Group.Reader.Get(CatalogueKeys.Deleted(name), withValue: true) is { Found: true } deleted)
             return CatalogueRecords.DecodeDeleted(deleted.Value.Span).Revision;
-        // After a recovery, the lost leader site may have had a table of that name.
+        // If writes were ever lost, as in a forced promotion, they might have created a table with this name.
         return Recovery is not null ? 0 : null;
     }
 
@@ -117,8 +125,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     public bool HasDeleted(string name) => Written(CatalogueKeys.Deleted(name)) > 0;
 
     /// <summary>
-    /// Whether a client has seen a revision of the table that is newer than the table's last known deletion. If so, the table was
-    /// recreated, or a recovery undid the deletion.
+    /// Whether a table with this name was deleted, and the client's revision <c>seen</c> is so high that it must come from after the
+    /// deletion. This happens if the table was recreated, or if the deletion was lost in a disaster recovery.
     /// </summary>
     public bool IsAfterDeletion(string name, long seen) => HasDeleted(name) && HistoryBreak.IsBetween(FormerRevision(name) ?? 0, seen);
 
@@ -127,14 +135,17 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// </summary>
     public long BreakAbove(long known) => HistoryBreak.Above(known, time.GetUtcNow(), ClockOffset);
 
-    /// <summary>The sum of all <c>--bump-revision</c> values so far. Every history break jumps this many revisions further.</summary>
+    /// <summary>
+    /// The offset added to the clock-based revision that a history break jumps to. It is the sum of the <c>--bump-revision</c> values of
+    /// all forced promotions so far.
+    /// </summary>
     public long ClockOffset => Recovery?.ClockOffset ?? 0;
 
     /// <summary>The <c>--bump-revision</c> that the operator gave for the latest forced promotion.</summary>
     public long Bump => Recovery?.Bump ?? 0;
 
     /// <summary>
-    /// The catalogue revision that recorded the latest recovery (see <see cref="NoteRecovery"/>), or 0 if there was none.
+    /// The catalogue revision at which a loss of writes was last recorded (see <see cref="NoteRecovery"/>), or 0 if none was.
     /// </summary>
     public long RecoveryRevision =>
         Group.Reader.Get(CatalogueKeys.Recovery.Span, withValue: false) is { Found: true } read ? read.Header.ModRevision : 0;
@@ -172,24 +183,25 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     }
 
     /// <summary>
-    /// Deletes a table and writes a tombstone for its group. <see cref="TxnResult.Succeeded"/> is false if the name does not belong to that
-    /// table any more.
+    /// Deletes a table and writes a tombstone, which tells every node to delete the table's data. <see cref="TxnResult.Succeeded"/> is
+    /// false if the table has already been deleted or replaced.
     /// </summary>
-    /// <param name="revision">The table's revision, as far as this node knows it.</param>
+    /// <param name="revision">The table's latest revision known to this node.</param>
     public ValueTask<ProposalOutcome> DeleteAsync(CatalogueTable table, long revision, CancellationToken cancellationToken) =>
         Group.ProposeAsync(Removal(table, revision, [Tombstone(table)]), cancellationToken);
 
     /// <summary>
-    /// Removes a table without writing a tombstone, so that every site quarantines its copy instead of deleting it. Also removes the
-    /// tombstones of the tables that it replaced, because one of them might be the last full copy of the data.
+    /// Removes a table from the catalogue but keeps its data. No tombstone is written, so every site moves its copy to the quarantine
+    /// directory. If the table replaced older tables, their tombstones are removed, because one of those tables might be the last full copy
+    /// of the data.
     /// </summary>
     /// <param name="revision">The table's highest known revision.</param>
     public ValueTask<ProposalOutcome> ForgetAsync(CatalogueTable table, long revision, CancellationToken cancellationToken) =>
         Group.ProposeAsync(Forgetting(table, revision), cancellationToken);
 
     /// <summary>
-    /// Begins to restore a table by creating its Raft group on all nodes, hidden from clients. <see cref="TxnResult.Succeeded"/> is false
-    /// if a table of that name is already being restored. Otherwise the result's revision determines the new table's number.
+    /// Starts a restore by creating a new table on all nodes, hidden from clients. The table's Raft group id is derived from the revision
+    /// of this write. <see cref="TxnResult.Succeeded"/> is false if a table with this name is already being restored.
     /// </summary>
     public ValueTask<ProposalOutcome> BeginRestoreAsync(
         string name, long nodeId, long epoch, long first, TableImport? import, CancellationToken cancellationToken)
@@ -221,7 +233,10 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
             cancellationToken);
     }
 
-    /// <summary>Lets clients write to an imported table. <see cref="TxnResult.Succeeded"/> is false if its record has changed.</summary>
+    /// <summary>
+    /// Marks a table's import as finished, so that clients can write to the table. <see cref="TxnResult.Succeeded"/> is false if the
+    /// table's catalogue entry has changed since the caller read it.
+    /// </summary>
     /// <param name="revision">The last imported revision.</param>
     public ValueTask<ProposalOutcome> FinishImportAsync(CatalogueTable table, long revision, CancellationToken cancellationToken)
     {
@@ -243,8 +258,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     }
 
     /// <summary>
-    /// Whether a command deletes a table or the record of a restore. It is accepted even if the disk is nearly full: it writes a small
-    /// tombstone and frees the files of a table.
+    /// Whether a command removes a table or a pending restore from the catalogue. Such commands are accepted even if the disk is nearly
+    /// full, because they write little and free the space of a table's files.
     /// </summary>
     public static bool IsDeletion(TableCommand command) =>
         command is TxnCommand transaction && transaction.Success.Any(static operation => operation is TxnOp.DeleteRange);
@@ -268,8 +283,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// <summary>Reads the list of all tables. This is a local read, so run a read barrier first.</summary>
     public CatalogueState Read() => Read(CatalogueState.Read);
 
-    /// <summary>Reads any part of the catalogue from one view. Starts again if a snapshot replaces the state meanwhile.</summary>
-    /// <exception cref="TableClosedException">The node has stopped. Its background loops end before that.</exception>
+    /// <summary>Calls <c>read</c> with a consistent view of the catalogue. Retries if a snapshot is installed during the read.</summary>
+    /// <exception cref="TableClosedException">The node has stopped. Background loops never see this, because they stop first.</exception>
     public T Read<T>(Func<ITableView, T> read)
     {
         while (true)
@@ -281,7 +296,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
             }
             catch (TableClosedException) when (view.Ending.IsCancellationRequested)
             {
-                // Retry at once: a snapshot's new state is installed before the views of the old state are closed.
+                // A snapshot replaced the catalogue and closed this view. Retry at once, because the new state is already installed.
             }
         }
     }
@@ -292,7 +307,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// <returns>True if the catalogue only advanced. False if its revision went back or its epoch changed.</returns>
     public async Task<bool> WaitForChangeAsync(CataloguePlace seen, CancellationToken cancellationToken)
     {
-        // Reuse one wait for all iterations: cancelling it throws exceptions, which are slow.
+        // Start the wait once, outside the loop. Cancelling and restarting it in each iteration would throw exceptions, which is slow.
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         Task advanced = Group.WaitForRevisionAsync(seen.Revision + 1, ending.Token).AsTask();
         while (await Task.WhenAny(advanced, Task.Delay(time.Align(LookAgain), time, CancellationToken.None)) != advanced)
@@ -331,7 +346,7 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
             await Group.ProposeAsync(new PutCommand(key, record, WantPrevious: false), cancellationToken);
     }
 
-    /// <summary>Returns the registered nodes, of all sites, that have an address for replication. Reads this node's state.</summary>
+    /// <summary>Returns every site's nodes that have registered a replication address. Reads the local copy of the catalogue.</summary>
     public ImmutableArray<SiteNodeRecord> SiteNodes() => Parsed().Addressed;
 
     /// <summary>
@@ -363,8 +378,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
 
     private ParsedSiteNodes Parsed()
     {
-        // Read the cache key before the list: a list that is newer than its key only causes one extra read. The key includes the chain
-        // hash, because a snapshot can change the content without changing the revision.
+        // Read the cache key before the node list, so that a concurrent change causes at worst an extra reload. The key includes the hash
+        // of the catalogue's history, because installing a snapshot can change the content without changing the revision.
         (long Revision, ChainHash) state = Group.Reader.Revision is var revision && revision > 0
             ? (revision, Group.Reader.ReadChain(revision).Chain)
             : default;
@@ -378,7 +393,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     private TxnCommand Forgetting(CatalogueTable table, long revision)
     {
         List<long> line = [table.GroupId];
-        // Follow the chain of replaced tables backwards. One descending pass suffices, because a replacement always has a higher id.
+        // Collect the table that this one replaced, then its predecessor, and so on. One pass in descending order finds them all, because a
+        // table always has a higher group id than its predecessor.
         foreach (long groupId in Read().Dropped.OrderDescending())
         {
             if (FindTombstone(groupId)?.ReplacedBy == line[^1])
@@ -388,7 +404,10 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         return Removal(table, revision, line.Skip(1).Select(static id => Delete(CatalogueKeys.Tombstone(id))));
     }
 
-    /// <summary>Builds the transaction that deletes a table's record and saves its last revision for the next table of that name.</summary>
+    /// <summary>
+    /// Builds the transaction that removes a table from the catalogue. It also saves the table's last revision, so that a new table with
+    /// the same name can start at a higher one.
+    /// </summary>
     private static TxnCommand Removal(CatalogueTable table, long revision, IEnumerable<TxnOp> tombstones)
     {
         byte[] key = CatalogueKeys.Table(table.Name);
@@ -417,16 +436,14 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
             new TombstoneRecord(CatalogueRecords.CurrentFormat, table.Name, table.GroupId, time.GetUtcNow(), replacedBy, table.First)),
         WantPrevious: false);
 
-    /// <summary>The nodes of all sites in one state of the catalogue.</summary>
+    /// <summary>The cached list of all sites' nodes, and the catalogue version that it was read from.</summary>
     private sealed record ParsedSiteNodes((long Revision, ChainHash Chain) State, ImmutableArray<SiteNodeRecord> All)
     {
         public ImmutableArray<SiteNodeRecord> Addressed { get; } = All.RemoveAll(LacksAddress);
     }
 }
 
-/// <summary>
-/// The version of the catalogue (the site's list of tables) that a reader has seen, so that it can wait for the next change.
-/// </summary>
-/// <remarks>Read <c>Epoch</c> before <c>Revision</c>, so that a change between the two reads is not missed.</remarks>
-/// <param name="Epoch">The catalogue's epoch: the numbered period of one leader site.</param>
+/// <summary>Identifies a version of the catalogue. A reader remembers it in order to detect or wait for the next change.</summary>
+/// <remarks>When creating one, read the epoch before the revision, so that a change between the two reads is not missed.</remarks>
+/// <param name="Epoch">The catalogue's epoch.</param>
 internal readonly record struct CataloguePlace(SiteEpoch Epoch, long Revision);

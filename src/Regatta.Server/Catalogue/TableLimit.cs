@@ -3,7 +3,7 @@ using Regatta.Storage;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>Derives the maximum number of tables on a node from its limit of open files, and builds the errors for exceeding it.</summary>
+/// <summary>Derives a node's table limit from its open file limit, and builds the errors that report too many tables.</summary>
 internal sealed class TableLimit(long nodeId, OpenFileLimit files)
 {
     public long Files => files.Files;
@@ -17,7 +17,7 @@ internal sealed class TableLimit(long nodeId, OpenFileLimit files)
     /// </summary>
     public int MostOpen => Most + Math.Min(Most / 8, 8);
 
-    /// <summary>Whether the operator should raise the limit.</summary>
+    /// <summary>Whether the number of tables has reached 80% of the limit, at which point the operator should raise the limit.</summary>
     public bool IsNear(int tables) => tables >= 0.8 * Most;
 
     /// <summary>Creates the error for a table that this node has not opened because of its limit of open files.</summary>
@@ -27,7 +27,7 @@ internal sealed class TableLimit(long nodeId, OpenFileLimit files)
             $"table '{table}' is not open on node {nodeId}, which serves {MostOpen} tables: "
                 + $"more would exceed its limit of {Files} open files. {Advice}"));
 
-    /// <summary>Builds the error message for creating a table when the site already has as many as one of its nodes can open.</summary>
+    /// <summary>Builds the error message that says a table cannot be created because a node has reached its table limit.</summary>
     public static string TooMany(long nodeId, int most) =>
         string.Create(CultureInfo.InvariantCulture, $"node {nodeId} can open {most} tables within its limit of open files. {Advice}");
 

@@ -1,17 +1,18 @@
 namespace Regatta.Server.Catalogue;
 
 /// <summary>
-/// Limits how many calls of one kind hold a view (a consistent read snapshot of a table) open, and signals when none does. Thread-safe.
+/// Limits how many table views (consistent read snapshots) can be open at once for one kind of API call. Also lets callers wait until all
+/// of those views are closed. Thread-safe.
 /// </summary>
-/// <param name="most">Maximum number of open views.</param>
-/// <param name="calls">The name of this kind of call, for error messages.</param>
+/// <param name="most">The maximum number of open views.</param>
+/// <param name="calls">The name of the API call, for error messages.</param>
 internal sealed class ViewLimit(int most, string calls)
 {
     private readonly Lock _gate = new();
     private TaskCompletionSource _idle = Completed();
     private int _taken;
 
-    /// <summary>Calls that hold a view now.</summary>
+    /// <summary>The number of calls that currently have a table view open.</summary>
     public int Taken => Volatile.Read(ref _taken);
 
     /// <summary>Completes when no view is open.</summary>
@@ -54,7 +55,7 @@ internal sealed class ViewLimit(int most, string calls)
         }
     }
 
-    /// <summary>One call's share of the limit; disposing it releases the share.</summary>
+    /// <summary>A reservation for one open view. Dispose it to release the reservation.</summary>
     private sealed class Slot(ViewLimit slots) : IDisposable
     {
         private ViewLimit? _slots = slots;

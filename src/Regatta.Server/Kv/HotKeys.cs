@@ -30,14 +30,14 @@ internal sealed class HotKeys(TimeProvider time)
     private Counts _now = new(time.GetTimestamp());
     private Counts? _before;
 
-    /// <summary>Counts a write if it is sampled.</summary>
+    /// <summary>Call this for every write. Only a sample of the calls is counted in the statistics.</summary>
     public void Count(ByteString table, TableCommand command)
     {
         if (IsSampled() && Key(command) is { } key)
             Add(table, key, isWrite: true);
     }
 
-    /// <summary>Counts a read if it is sampled.</summary>
+    /// <summary>Call this for every read. Only a sample of the calls is counted in the statistics.</summary>
     public void Count(ByteString table, Query query)
     {
         if (IsSampled() && Key(query) is { } key)
@@ -55,7 +55,7 @@ internal sealed class HotKeys(TimeProvider time)
         }
     }
 
-    /// <summary>Adds up what several nodes have counted.</summary>
+    /// <summary>Merges the reports of several nodes by adding up the call rates of each key and table. Keeps only the busiest.</summary>
     public static HotKeysResponse Sum(IReadOnlyList<HotKeysResponse> parts)
     {
         HotKeysResponse sum = new();

@@ -17,7 +17,9 @@ internal sealed class LeaderPresence(
     ServedTables tables, RingAlias alias, SiteLeadership leadership, Freshness freshness, ServerOptions options, TimeSpan electionTimeout,
     TimeProvider time)
 {
-    /// <summary>Streams survive this many election timeouts without a leader, as in etcd.</summary>
+    /// <summary>
+    /// The number of election timeouts without a Raft leader after which streams that require one are cancelled, as in etcd.
+    /// </summary>
     private const int Timeouts = 3;
 
     private const string KeepAlive = "Lease.LeaseKeepAlive";
@@ -25,7 +27,8 @@ internal sealed class LeaderPresence(
     private static readonly TimeSpan LargestStaleness = TimeSpan.FromSeconds(10);
 
     /// <summary>
-    /// Whether the table has a Raft leader. Also true for an unknown table, so that the call fails with its usual error instead.
+    /// Whether the table has a Raft leader. Also returns true for an unknown table, so that the client gets an error about the missing
+    /// table rather than "no leader".
     /// </summary>
     public bool HasLeader(ByteString name) => tables.Find(name) is not { } table || (IsLed(table) && IsLed(alias.Serving(table)));
 

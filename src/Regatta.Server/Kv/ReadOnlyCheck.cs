@@ -34,19 +34,17 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
         }
         catch (TableClosedException)
         {
-            // Report an unknown outcome below. This exception would wrongly tell the client that nothing was written.
+            // Fall through and report an unknown outcome. Rethrowing would wrongly tell the client that nothing was written.
         }
 
         throw new ServerException(ErrorKind.Unknown, $"table '{draft.Name}' is being deleted: {Failures.FateUnknown}");
     }
 
     /// <summary>
-    /// Checks whether it is safe to acknowledge a write to a table that is marked for removal. The risk is that an import found the table
-    /// empty before the write and is about to replace it.
+    /// Called after a write to a table that is marked for removal. Throws if an import is replacing the table: the import might have found
+    /// the table empty just before the write, and would then discard the write.
     /// </summary>
-    /// <remarks>
-    /// The local catalogue shows any such import, because <see cref="ListedGroup"/> has already run a read barrier on it.
-    /// </remarks>
+    /// <remarks>Reading the local catalogue is enough, because <see cref="ListedGroup"/> has already run a read barrier on it.</remarks>
     /// <exception cref="ServerException">The write must not be acknowledged.</exception>
     public void ConfirmNoImport(ServedTable table)
     {
@@ -58,7 +56,7 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
         }
         catch (TableClosedException)
         {
-            // Report an unknown outcome below. This exception would wrongly tell the client that nothing was written.
+            // Fall through and report an unknown outcome. Rethrowing would wrongly tell the client that nothing was written.
         }
 
         throw new ServerException(ErrorKind.Unknown, $"table '{table.Name}' is being replaced: {Failures.FateUnknown}");

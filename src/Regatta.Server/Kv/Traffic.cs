@@ -17,7 +17,7 @@ internal sealed class Traffic(TimeProvider time)
 
     public void CountRead() => Interlocked.Increment(ref _reads);
 
-    /// <returns>The timestamp for <see cref="CountWrite"/>.</returns>
+    /// <summary>Returns a start timestamp to pass to <see cref="CountWrite"/> when the write succeeds.</summary>
     public long StartWrite() => time.GetTimestamp();
 
     public void CountWrite(long started)

@@ -105,7 +105,8 @@ internal sealed class PurgeAdmin(
             return Remnants(order, latest, differing: []);
         }
 
-        // Compare histories too: a site that has diverged might have reached the purge revision without the write that deleted the value.
+        // Also check that each site's history matches ours. A diverged site can reach the last revision to purge without ever applying the
+        // write that deleted the unwanted value.
         RevisionSitesResponse compared = await revisions.LookAsync(
             new RevisionSitesRequest { Table = ByteString.CopyFromUtf8(order.Table) }, (ulong)order.Through, cancellationToken);
         return Remnants(order, latest, [.. compared.Sites.Where(static site => site.Presence is Presence.Absent or Presence.Unknown)]);
@@ -115,8 +116,8 @@ internal sealed class PurgeAdmin(
     {
         ILookup<ByteString, Remnant> doubts = differing.ToLookup(static site => site.Id, static site => new Remnant { What = site.Reason });
         SiteReport[] listed = [.. reports.LocalWithPositions().Sites];
-        // Also report sites that only the catalogue knows: the site list omits a site that has stopped reporting if another site has the
-        // same name.
+        // Also list sites that are in the catalogue but not in the health reports. The reports omit a site once it has stopped reporting
+        // and another site uses its name, but its disks might still hold the data.
         foreach (SiteNodeRecord former in catalogue.AllSiteNodes()
             .ExceptBy(listed.Select(static site => CommandMessages.Id(site.Id)), static node => node.Site))
         {

@@ -10,7 +10,7 @@ public sealed record EtcdOptions
     public ImmutableArray<EtcdPort> Ports { get; init; } = [];
 
     /// <summary>
-    /// Whether etcd's linearizable reads are linearizable only within this site, so that they do not need the leader site.
+    /// If true, linearizable reads through the etcd API do not contact the leader site, and so are linearizable only within this site.
     /// </summary>
     public bool ReadsSite { get; init; }
 
@@ -23,10 +23,11 @@ public sealed record EtcdOptions
     public long MaxTxnOperations { get; init; } = 128;
 
     /// <summary>
-    /// The maximum key size for tables that have an etcd port, whichever API is used. The default is etcd's request size limit.
+    /// The maximum key size for tables that are served through the etcd API. It also applies when those tables are accessed through other
+    /// APIs. The default is etcd's request size limit.
     /// </summary>
     public long MaxKeyBytes { get; init; } = 1536 << 10;
 
-    /// <summary>The consistency of a read that is not serializable.</summary>
+    /// <summary>The consistency level for etcd reads that do not set the <c>serializable</c> flag.</summary>
     internal ReadConsistency Linearizable => ReadsSite ? ReadConsistency.Site : ReadConsistency.Global;
 }

@@ -14,7 +14,7 @@ public sealed record ListenAddress(IPAddress Address, int Port)
     internal const string Allowed =
         "http://ADDRESS:PORT or https://ADDRESS:PORT with a numeric address or localhost, such as http://127.0.0.1:8443";
 
-    /// <summary>Only reachable from this machine.</summary>
+    /// <summary>Whether the address is reachable only from this machine.</summary>
     public bool IsLoopback => IPAddress.IsLoopback(Address);
 
     /// <summary>Whether the port uses TLS, with the node's certificate. Requesting TLS without a certificate is an error.</summary>

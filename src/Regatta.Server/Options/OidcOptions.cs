@@ -6,7 +6,9 @@ public sealed record OidcOptions
     /// <summary>The identity provider's issuer URL, exactly as it appears in the <c>iss</c> claim. If empty, sign-in is disabled.</summary>
     public string Issuer { get; init; } = "";
 
-    /// <summary>Regatta's client ID at the issuer. Tokens must have it in the claim <c>aud</c>.</summary>
+    /// <summary>
+    /// The client ID under which Regatta is registered with the identity provider. A token's <c>aud</c> claim must contain it.
+    /// </summary>
     public string ClientId { get; init; } = "";
 
     /// <summary>The claim with the user's name.</summary>

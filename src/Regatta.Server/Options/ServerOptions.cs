@@ -27,13 +27,13 @@ public record ServerOptions
     /// <summary>The API address that is advertised to clients. If empty, the listen address is used.</summary>
     public string ApiAdvertiseAddress { get; init; } = "";
 
-    /// <summary>Deadline for requests without one.</summary>
+    /// <summary>The deadline for requests that do not set their own.</summary>
     public TimeSpan ApiDefaultDeadline { get; init; } = TimeSpan.FromSeconds(5);
 
-    /// <summary>How long a stream waits for its client to receive a page.</summary>
+    /// <summary>How long a streaming call waits for the client to read a message before the call is cancelled.</summary>
     public TimeSpan ApiStallTimeout { get; init; } = TimeSpan.FromMinutes(5);
 
-    /// <summary>Time between the progress notifications of a watch that wants them.</summary>
+    /// <summary>The interval between progress notifications, for watches that request them.</summary>
     public TimeSpan ApiProgressInterval { get; init; } = TimeSpan.FromSeconds(10);
 
     /// <summary>
@@ -47,8 +47,8 @@ public record ServerOptions
     public long HeapBytes { get; init; } = 8L << 30;
 
     /// <summary>
-    /// The maximum bytes of replicated changes in flight to this node, over all tables. It is a small share of the heap, because a change
-    /// can be held in memory up to eight times.
+    /// The maximum total size of replicated changes in flight to this node, across all tables. It is a small fraction of the heap, because
+    /// up to eight copies of a change can be in memory at once.
     /// </summary>
     public long ReplicationBudgetBytes => Math.Min(64 << 20, HeapBytes / 128);
 
@@ -64,22 +64,24 @@ public record ServerOptions
     /// <summary>The largest message that is accepted from the leader site.</summary>
     public long ReplicationMaxReceiveBytes { get; init; } = 64 << 20;
 
-    /// <summary>How many tables a node of a follower site restores from snapshots of the leader site at a time.</summary>
+    /// <summary>
+    /// The maximum number of tables that a node of a follower site restores concurrently from the leader site's snapshots.
+    /// </summary>
     public long ReplicationMaxRecoveries { get; init; } = 1;
 
     /// <summary>How often to poll for changes if the leader site closes replication streams instead of keeping them open.</summary>
     public TimeSpan ReplicationPollInterval { get; init; } = TimeSpan.FromSeconds(1);
 
     /// <summary>
-    /// How long a starting leader site blocks writes while it waits for unresponsive sites, one of which might have been promoted in the
-    /// meantime.
+    /// At startup, a leader site blocks writes until the other sites confirm that none of them has been promoted in the meantime. This is
+    /// the longest that it waits for sites that do not respond.
     /// </summary>
     public TimeSpan ReplicationStartWait { get; init; } = TimeSpan.FromSeconds(10);
 
-    /// <summary>How often the node refreshes its tables' freshness watermarks, from which the staleness of reads is calculated.</summary>
+    /// <summary>How often the node checks how up to date its tables are. The staleness of reads is calculated from the result.</summary>
     public TimeSpan ReplicationProbeInterval { get; init; } = TimeSpan.FromMilliseconds(200);
 
-    /// <summary>How often the tables of a Go Regatta leader site are listed.</summary>
+    /// <summary>How often to poll the leader site for its list of tables. Used only if that site runs Go Regatta (jamf/regatta).</summary>
     public TimeSpan ReplicationReconcileInterval { get; init; } = TimeSpan.FromSeconds(30);
 
     public long RaftNodeId { get; init; } = 1;
@@ -115,7 +117,7 @@ public record ServerOptions
 
     public EtcdOptions Etcd { get; init; } = new();
 
-    /// <summary>This node's share of the process's open files.</summary>
+    /// <summary>The limit on this node's open files. If a process runs several nodes, each gets a share of the process's limit.</summary>
     public OpenFileLimit OpenFiles { get; init; } = OpenFileLimit.OfProcess();
 
     /// <summary>The name that is shown to other members and operators.</summary>

@@ -19,7 +19,7 @@ internal sealed partial class Decisions(
     StagedTables staged, ServedTables served, SiteLeadership leadership, TableReconciler reconciler,
     TimeProvider time, ILogger<Decisions> logger)
 {
-    /// <summary>Raised when this node has committed a change to a table's release state (its decision).</summary>
+    /// <summary>Raised when this node has committed a change to a table's release state.</summary>
     public Signal Committed { get; } = new();
 
     /// <summary>
@@ -50,8 +50,8 @@ internal sealed partial class Decisions(
     }
 
     /// <summary>
-    /// Waits until this node has the staged table's latest release state. After a restore or promotion, the ring tables can have newer
-    /// state than the staged table, so their state is merged in.
+    /// Brings the staged table's release state up to date on this node. Normally this only waits for a read barrier. After a restore or
+    /// promotion, it also merges in the ring tables' state, which can be newer, and commits the result.
     /// </summary>
     public async Task RecoverAsync(ServedTable table, CallDeadline deadline)
     {
@@ -69,7 +69,9 @@ internal sealed partial class Decisions(
         }
     }
 
-    /// <summary>Waits until this node has opened all rings of the table that exist, and has their latest state.</summary>
+    /// <summary>
+    /// Returns the staged table's existing ring tables, after waiting for this node to open them and apply their committed entries.
+    /// </summary>
     public async Task<ServedTable[]> CatchUpOnRingsAsync(ServedTable table, CallDeadline deadline)
     {
         await reconciler.CatchUpAsync(deadline);

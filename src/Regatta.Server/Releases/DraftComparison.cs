@@ -39,7 +39,7 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
         }
     }
 
-    /// <returns>Null if the table has no draft: it is still being copied, or was not restored.</returns>
+    /// <returns>The staged table's draft, or null if the draft is still being created or the table was restored without it.</returns>
     /// <exception cref="ServerException">This node cannot serve the draft.</exception>
     public ServedTable? FindDraft(string table)
     {
@@ -71,8 +71,8 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
     }
 
     /// <summary>
-    /// Reports hotfixes that the draft lacks, because a recovery lost them or the disk was full. Releasing such a draft would undo them by
-    /// accident.
+    /// Returns a message for each hotfix that is missing from the draft, because releasing the draft would accidentally undo it. A hotfix
+    /// can be missing if the disk was full when it was written, or if it was lost in a history break.
     /// </summary>
     private static IEnumerable<string> LostHotfixes(Decision decision, List<ValueChange> changes, ITableView draft, HistoryBreak jump) =>
         decision.Hotfixes.Where(fix => (fix.MissedDraft || jump.MaySkip(fix.DraftRevision))

@@ -10,8 +10,11 @@ using Regatta.Server.Sites.Reports;
 
 namespace Regatta.Server.Releases;
 
-/// <summary>Produces the warnings, other than guard violations, that a user sees before releasing a draft. No side effects.</summary>
-/// <param name="hasTable">Returns whether the named site is allowed to have the table.</param>
+/// <summary>
+/// Produces the warnings that a user sees before releasing a draft. Unlike violations of the release plan's guards, warnings do not block
+/// the release. No side effects.
+/// </summary>
+/// <param name="hasTable">Returns whether the named site is allowed to store the table.</param>
 internal sealed class DraftReview(
     StagedView table, Decision decision, DraftChanges draft, IReadOnlyList<SiteReport> reports, Func<string, bool> hasTable)
 {

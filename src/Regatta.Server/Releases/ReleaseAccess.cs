@@ -69,7 +69,7 @@ internal sealed class ReleaseAccess(Authorizer access)
         // An application's reason for rejecting a release can quote a value.
         foreach (Evidence evidence in shown.Judgement?.Evidence.Where(static one => one.Kind == Evidence.Types.Kind.Applications) ?? [])
             evidence.Detail = Hidden;
-        // A message can describe any key of the table, so callers see only their own.
+        // Hide the release messages that the caller did not write, because they could mention keys that the caller is not allowed to read.
         string caller = NameOf(call);
         bool IsOwn(string author) => author.Length > 0 && author == caller;
         foreach (ReleaseEvent entry in shown.Log.Where(one => one.Message.Length > 0 && !IsOwn(one.Author)))

@@ -14,7 +14,8 @@ namespace Regatta.Server.Releases;
 internal sealed class ReleaseAdmission(
     ServedTables served, TableAdmission tables, SiteReports reports, IGroupHost groups, ServerOptions options, TimeProvider time)
 {
-    // How long to wait for a site that the plan names to appear. A site that has just started reports within about two seconds.
+    // How long to wait for a site's first report before rejecting a plan that needs the site. A newly started site reports within about two
+    // seconds.
     private static readonly TimeSpan NewSiteWait = TimeSpan.FromSeconds(4);
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(100);
 
@@ -24,7 +25,8 @@ internal sealed class ReleaseAdmission(
         ThrowIfDiskIsLow();
         if (plan.Webhook is not null)
             await WebhookSecrets.ReadAsync(options, table, deadline.Token);
-        // Subtract all existing draft and ring tables, even obsolete ones, because those are deleted before new ones are created.
+        // Count how many additional tables the plan needs. Existing draft and ring tables all reduce that number, because each is either
+        // reused or deleted before new ones are created.
         int existing = served.Snapshot.Tables.Count(one => StagedName.IsCompanion(one.Name) && StagedName.TableOf(one.Name) == table);
         int more = plan.Rings.Count + 1 - existing;
         if (more > 0 && await tables.ShortageAsync(more, deadline.Token) is { } shortage)
@@ -43,8 +45,8 @@ internal sealed class ReleaseAdmission(
     }
 
     /// <summary>
-    /// Refuses a new plan or release if disk space is low. Release steps can use the reserved disk space, which must stay available for
-    /// aborts, rollbacks and hotfixes.
+    /// Refuses a new plan or release if disk space is low. Without this check, it could use up the reserved disk space that aborts,
+    /// rollbacks and hotfixes need.
     /// </summary>
     public void ThrowIfDiskIsLow()
     {

@@ -44,8 +44,8 @@ internal sealed partial class ReleaseController(
             _loops.Remove(table);
         foreach (ServedTable table in staged.All.Where(table => Leads(table) && !_loops.ContainsKey(table)))
             _loops.Add(table, Task.Run(() => DriveAsync(table, stopping), CancellationToken.None));
-        // Every node of the leader site fetches the reports, so that it can tell which sites have a release without waiting for other
-        // nodes.
+        // Prefetch the sites' health reports on every node of the leader site. Any node can then tell which sites have received a release,
+        // without waiting for other nodes.
         if (leadership.Leads && staged.All.Any())
             await reports.FetchAsync(stopping);
         await Task.WhenAll([.. ended.Select(static loop => loop.Value), .. staged.All.Select(table => AssistAsync(table, stopping))]);
@@ -53,8 +53,8 @@ internal sealed partial class ReleaseController(
     }
 
     /// <summary>
-    /// Acts as a fallback for the staged table's leader, which cannot update a ring table if its own copy of that table is damaged. If this
-    /// node leads a ring table but not the staged table, it applies any overdue ring updates.
+    /// Applies overdue updates to the ring tables, if this node is the Raft leader of a ring table but not of the staged table. The staged
+    /// table's leader normally does this, but it cannot if its own copy of a ring table is damaged.
     /// </summary>
     private async Task AssistAsync(ServedTable table, CancellationToken stopping)
     {
@@ -69,8 +69,8 @@ internal sealed partial class ReleaseController(
         && table.Group.LeaderNodeId == options.RaftNodeId && leadership.Accepts(table);
 
     /// <summary>
-    /// Runs one table's control loop for one Raft term. A new term starts a new loop and restarts the bake time, because this node might
-    /// have missed evidence in between.
+    /// Runs one table's control loop for one Raft term. Each new term restarts the bake timer, because this node might have missed signs of
+    /// a bad release while it was not the leader.
     /// </summary>
     private async Task DriveAsync(ServedTable table, CancellationToken stopping)
     {

@@ -106,7 +106,8 @@ internal sealed class ReleaseOperations(
 
     public Task<ReleaseStatus> ApproveAsync(Call call, ReleaseStepRequest request) => StepAsync(call, request, next =>
     {
-        // Refuse a repeated approval that names no ring: it would accidentally approve the ring after the intended one.
+        // Once a release has been approved and has moved on, a further approval must name the current ring. Otherwise a retry of the first
+        // approval would accidentally approve the next ring too.
         if (request.Ring.Length == 0 && next.Decision is { Phase: ReleasePhase.Baking or ReleasePhase.Paused, IsApproved: false } now
             && now.Log.Any(entry => entry.Kind == ReleaseEvent.Types.Kind.Approved && entry.Release == now.Release))
             throw Conflict(
@@ -174,8 +175,8 @@ internal sealed class ReleaseOperations(
                     + "set up access rules first").ToException();
         await admission.AdmitPlanAsync(table.Name, plan, deadline);
         await checks.ThrowIfUnusableAsync(table.Name, plan, staged.DecisionOf(table)?.Stable ?? 0, deadline.Token);
-        // The table becomes staged at a revision that is chosen in advance. Concurrent writes can reach that revision first, so each retry
-        // leaves more room for them.
+        // The command that turns on staged releases must choose its revision in advance, and fails if concurrent writes reach that revision
+        // first. Each retry therefore chooses a revision further ahead.
         long room = 0;
         Decision decision = await FindSamePlanAsync(table, plan, deadline)
             ?? await decisions.CommitAsync(table, ActorOf(call), PlanAsync, deadline, stages: true);
@@ -195,8 +196,9 @@ internal sealed class ReleaseOperations(
     }
 
     /// <summary>
-    /// Returns the current release state if it already has this plan, so that repeating <c>release init</c> commits nothing. Returns null
-    /// after a restore, because a commit is then needed to recreate a missing draft.
+    /// Returns the current release state if it already contains this plan, so that repeating <c>release init</c> commits nothing. Returns
+    /// null if the plan must be committed. That is also the case after a restore, because the commit causes a missing draft to be
+    /// recreated.
     /// </summary>
     /// <remarks>
     /// A needless commit is harmful while the ring tables are still being copied. Readers would see a revision that the ring tables lack,
@@ -216,8 +218,8 @@ internal sealed class ReleaseOperations(
     /// </summary>
     private async Task<(long Revision, bool IsMissed)> WriteDraftAsync(Decision decision, TxnCommand write, CallDeadline deadline)
     {
-        // If there is no draft, record the hotfix as missed at this step's revision. A draft can still appear later, from a copy or a
-        // restore, but all its keys will be older than that revision.
+        // There is no draft to write to, so return the hotfix's own revision. If a draft is later copied or restored, all its keys will be
+        // older than that revision, so none is mistaken for an edit made after the hotfix.
         if (drafts.FindDraft(decision.Table) is not { } draft)
             return (decision.Mark, true);
         ProposalOutcome outcome =

@@ -12,7 +12,8 @@ namespace Regatta.Server.Releases;
 internal sealed class ReleaseRouter(
     Router router, IForwarder leaderSite, Sessions sessions, ServedTables served, StagedTables staged, RingUpdates rings, TimeProvider time)
 {
-    // How long a follower site waits for a forwarded step to replicate back. A timeout is not an error, because the step has succeeded.
+    // After forwarding a call, a follower site waits this long for the resulting change to be replicated back. A timeout is not an error,
+    // because the leader site has already committed the change.
     private static readonly TimeSpan ArrivalWait = TimeSpan.FromSeconds(5);
 
     /// <param name="request">Forwarded if this is a follower site.</param>
@@ -22,7 +23,7 @@ internal sealed class ReleaseRouter(
     {
         ByteString table = ByteString.CopyFromUtf8(name);
         Validation.ThrowIfEmpty(table);
-        // A forwarding site's session token names the history that the site follows. Check that it matches ours.
+        // If another site forwarded the call, use its session token to check that its history of the table matches ours.
         if (call.IsFromSite)
             await sessions.BeginAsync(call, table);
         return await router.RunAsync(call, table, HereAsync, ThereAsync);

@@ -74,8 +74,8 @@ internal sealed partial class RingTables(
             return () => UnstageAsync(table, decision, deadline);
         if (staged.NamedAfter(table).FirstOrDefault(ring => !IsPlanned(ring)) is { } obsolete)
             return () => DeleteAsync(obsolete, deadline);
-        // Do not create a draft for a table that was just restored, because the draft is expected to be restored as well. Otherwise, the
-        // next `release init` creates it.
+        // Create a missing draft, unless the plan came from a restored backup. In that case the draft is expected to be restored too. If it
+        // never is, the next `release init` creates it.
         if (decision?.Planned > table.First && catalogue.Find(StagedName.DraftOf(table.Name)) is null)
             return () => CopyAsync(table, StagedName.Draft, slot: 0, deadline.Token);
         return decision?.Rings.FirstOrDefault(ring => catalogue.Find(StagedName.RingOf(table.Name, ring.Name)) is null) is { } missing
@@ -85,7 +85,8 @@ internal sealed partial class RingTables(
         bool IsPlanned(ServedTable ring) => decision?.Rings.Any(target => staged.FindRing(table, target) == ring) == true;
     }
 
-    /// <param name="slot">The ring's slot, which determines its revision numbers, or 0 for the draft.</param>
+    /// <summary>Creates the draft or a ring table as a copy of the staged table.</summary>
+    /// <param name="slot">Selects the set of revision numbers that is reserved for the ring table. Pass 0 for the draft.</param>
     private async Task CopyAsync(ServedTable table, string ring, int slot, CancellationToken cancellationToken)
     {
         string name = StagedName.RingOf(table.Name, ring);
@@ -118,8 +119,9 @@ internal sealed partial class RingTables(
     {
         if (decision.Table == table.Name && served.Snapshot.Find(StagedName.DraftOf(table.Name)) is { } draft)
             await DeleteAsync(draft, deadline, decision.HasRemovableDraft ? decision.RemovableDraft : null);
-        // Once unstaged, the table also uses the revision numbers that were reserved for its rings. To avoid reusing any, first jump past
-        // the highest ring revision. Add one Stride, because a ring table might still apply one more command.
+        // Once staged releases are off, the table can use any revision number, including those that were reserved for its rings. Jump past
+        // the highest ring revision first, so that no number is used twice. A ring table might still apply one more command, which would
+        // raise its revision by Stride.
         long used = staged.NamedAfter(table).Select(static ring => ring.Group.Reader.Revision).Append(decision.Mark).Max();
         await breaks.EnsureAboveAsync(table, (ulong)(used + Staging.Stride), mayBreak: true, deadline);
         using StagedView view = StagedTables.Open(table);
@@ -135,8 +137,8 @@ internal sealed partial class RingTables(
         await retirement.AnnounceAsync(entry, deadline.Token);
         if (onlyAt is not null)
         {
-            // This check cannot miss an acknowledged write: once the deletion is announced, ReadOnlyCheck.ConfirmDraftAsync fails all
-            // writes.
+            // Keep the draft if a client has written to it since revision onlyAt. No write can be acknowledged after this check, because
+            // ReadOnlyCheck.ConfirmDraftAsync fails all writes once the deletion has been announced above.
             await table.Group.BarrierBeforeWriteAsync(deadline);
             if (table.Group.Reader.Revision != onlyAt)
                 return;

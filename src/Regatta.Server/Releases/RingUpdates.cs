@@ -10,7 +10,7 @@ using Regatta.Server.Sites;
 namespace Regatta.Server.Releases;
 
 /// <summary>
-/// Updates a staged table's ring tables to hold what its release state (the decision) prescribes for each ring. Runs on any node of the
+/// Updates each ring's copy of a staged table to the content that the table's release state assigns to that ring. Runs on any node of the
 /// leader site. Thread-safe.
 /// </summary>
 internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership, TimeProvider time)
@@ -19,7 +19,8 @@ internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership
     private static readonly TimeSpan HeadStart = TimeSpan.FromSeconds(2);
 
     /// <summary>
-    /// For each out-of-date ring table, its revision and the time at which this node first saw it out of date at that revision.
+    /// Tracks how long each ring table has been waiting for an update: the revision at which it is stuck, and the time at which this node
+    /// first noticed.
     /// </summary>
     private readonly ConditionalWeakTable<ServedTable, Tuple<long, long>> _lagging = [];
 
@@ -95,7 +96,7 @@ internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership
         return time.GetElapsedTime(noticed.Item2) >= HeadStart;
     }
 
-    /// <returns>Whether a command was applied.</returns>
+    /// <summary>Tries once to update the named ring's table, and returns whether an update was applied.</summary>
     private async Task<bool> TryUpdateAsync(ServedTable table, string name, CancellationToken cancellationToken)
     {
         try

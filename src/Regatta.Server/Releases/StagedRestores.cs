@@ -83,8 +83,8 @@ internal sealed class StagedRestores(
     private static bool Stages(Decision decision, string name) => decision.Phase != ReleasePhase.Removing && decision.Table == name;
 
     /// <summary>
-    /// Whether a release in the backup has since been rolled back. Aborted releases do not count, because the ring tables remember an abort
-    /// across a restore.
+    /// Whether a release in the backup has since been rolled back, so that a restore would bring it back. Returns false for an aborted
+    /// release: the ring tables record the abort, so a restore cannot undo it.
     /// </summary>
     private static bool IsRolledBackSince(Decision current, Release old) =>
         old is { IsRolledBack: false, RollbackTo: 0 } && !current.Aborted.Contains(old.Id)

@@ -8,9 +8,12 @@ using Regatta.Server.Releases.Webhooks;
 namespace Regatta.Server.Releases;
 
 /// <summary>
-/// Delivers one table's release events to its webhook during one Raft term of this node as leader. Requests run in the background. Delivery
-/// progress is committed between the release controller's steps, so that it never conflicts with them. Not thread-safe.
+/// Delivers one table's release events to its webhook. An instance runs on the Raft leader and lasts for one term. Not thread-safe.
 /// </summary>
+/// <remarks>
+/// HTTP requests run in the background, but their results are committed only between the release controller's steps, so that the two never
+/// conflict.
+/// </remarks>
 internal sealed class WebhookDelivery(
     ServedTable table, StagedTables staged, Decisions decisions, ReleaseQueries queries, WebhookClient client, CallDeadlines deadlines,
     TimeProvider time) : IAsyncDisposable
@@ -59,15 +62,16 @@ internal sealed class WebhookDelivery(
     }
 
     /// <summary>
-    /// Whether the result of a delivery can still be committed, given the release state <c>from</c> in which it started. False if the
-    /// delivery cursor has moved since then, or if the table was staged again and has a new release log.
+    /// Whether the result of a delivery is still valid. It is not if the delivery cursor has moved in the meantime, or if the table was
+    /// staged again and has a new release log.
     /// </summary>
+    /// <param name="from">The release state at the start of the delivery.</param>
     private bool Continues(Decision decision, Decision from) =>
         from.Webhook.Equals(decision.Webhook) && from.Mark >= table.Group.Reader.Staging.Since;
 
     /// <summary>
-    /// Whether sites are still copying their ring tables after the first <c>release init</c>. A commit during that time would end the
-    /// watches at those sites (decision 0051).
+    /// Whether some sites are still fetching their ring tables after the first <c>release init</c>. Those sites serve the staged table
+    /// meanwhile, so committing delivery progress to it would end their clients' watches. See docs/design/decisions/0051.
     /// </summary>
     private bool AreRingsBeingCopied(Decision decision) => decision.Mark == table.Group.Reader.Staging.Since
         && queries.StatusOf(table, decision).Rings.SelectMany(static ring => ring.Sites).Any(static one => !one.IsCurrent && !one.IsSilent);

@@ -10,8 +10,8 @@ using Regatta.Storage.Files;
 namespace Regatta.Server.Sites;
 
 /// <summary>
-/// Persists the latest accepted announcement of which site is the leader site. After a restart, a replaced leader site therefore still
-/// knows that it must not lead, and the node can still forward the signed announcement. Thread-safe.
+/// Persists the latest epoch announcement that this node has accepted. The announcement names the leader site, so a former leader site
+/// still knows after a restart that it was replaced. The node can also keep forwarding the signed announcement. Thread-safe.
 /// </summary>
 internal sealed partial class AnnouncementStore(NodeDirectory directory, ILogger<AnnouncementStore> logger)
 {

@@ -26,7 +26,8 @@ internal sealed partial class EpochGossip(
     SiteLeadership leadership, TableCatalogue catalogue, IRemoteSites sites, NodeAddresses own, ServerOptions options, TimeProvider time,
     PromotionRights rights, AnnouncementStore announcements, RoundTrips trips, SiteLease lease, ILogger<EpochGossip> logger)
 {
-    // A registration counts as refused if the leader site has answered it this many times and the catalogue still lacks the record.
+    // This node asks the leader site to record its address in the catalogue. If the record is still missing after this many answered
+    // requests, the node assumes a refusal and retries less often.
     private const int PromptRegistrations = 10;
 
     private static readonly TimeSpan RefusedInterval = TimeSpan.FromSeconds(30);
@@ -47,12 +48,14 @@ internal sealed partial class EpochGossip(
     /// <summary>Whether this node has an address that other sites can connect to.</summary>
     public bool HasAddress => own.ForSites is not null;
 
-    /// <summary>Whether the leader site has answered this node's registration, but the record is not in the local catalogue yet.</summary>
+    /// <summary>
+    /// Whether this node has registered with the leader site and is waiting for its entry to appear in the local catalogue.
+    /// </summary>
     public bool AwaitsRecord => _unrecorded is not null;
 
     /// <summary>
-    /// Whether this leader site might have restarted with empty disks. This is suspected if it knows of no other site, but a site with a
-    /// different history id has recently contacted it as if it were that site's leader site.
+    /// Whether this leader site might have lost its data and restarted with empty disks. True if its catalogue lists no sites, yet a site
+    /// with a different history id has recently contacted it. That site might have been its follower before the loss.
     /// </summary>
     public bool MayHaveLostDisks =>
         _lastStranger is { } last && time.GetElapsedTime(last.Value) < 2 * Memory && leadership.Leads && Listed().IsEmpty;
@@ -74,7 +77,9 @@ internal sealed partial class EpochGossip(
                 $"this site cannot be promoted, because other sites would not follow this one: {objection.Message}").ToException();
     }
 
-    /// <summary>Returns warnings for the operator about problems that affect a change of the leader site.</summary>
+    /// <summary>
+    /// Returns warnings for the operator about rejected promotions, and about problems that could affect a future promotion.
+    /// </summary>
     public IEnumerable<string> Warnings()
     {
         if (_doubted is { } doubted && doubted.Epoch > leadership.Latest && time.GetElapsedTime(doubted.At) < 2 * Memory)
@@ -114,8 +119,8 @@ internal sealed partial class EpochGossip(
         if (catalogue.FollowsGoRegatta)
             return null;
         Meeting answer = await sites.GossipAsync(node, Message(), cancellationToken);
-        // If the peer reports witnesses that this site does not know about, believe it only if the peer's site has the right to lead.
-        // Adopting witnesses can block this site's writes.
+        // The peer might report that witnesses are configured although this site knows of none. Believe that only if the peer's site has
+        // the right to be promoted, because needing witnesses can block this site's writes.
         if (answer is { NeedsWitnesses: true, Witnesses: { } theirs } && lease.Witnesses is null
             && Known().Any(known => known.Address == Text(node) && rights.MayLead(known)))
             lease.Hear(theirs);
@@ -141,9 +146,10 @@ internal sealed partial class EpochGossip(
     }
 
     /// <summary>
-    /// Registers this node in the catalogue, even if it has no address, so that its site is still known after a promotion.
+    /// Ensures that the catalogue lists this node. Even a node without an address is registered, so that its site is still known after a
+    /// promotion.
     /// </summary>
-    /// <param name="checksIdentity">Whether to register again if only the names in the node's certificate have changed.</param>
+    /// <param name="checksIdentity">Whether to also check that the registered identity matches the node's current certificate.</param>
     public async Task EnsureRegisteredAsync(bool checksIdentity, CancellationToken cancellationToken)
     {
         (ImmutableArray<SiteNodeRecord> known, SiteNode self) = (Listed(), Self);
@@ -159,8 +165,8 @@ internal sealed partial class EpochGossip(
         bool IsOwn(SiteNodeRecord node) => node.Who == rights.Own?.Name && (rights.Own?.Groups ?? []).SequenceEqual(node.Groups ?? []);
     }
 
-    /// <summary>Answers a node of another site.</summary>
-    /// <param name="path">See <see cref="Call.Sites"/>.</param>
+    /// <summary>Handles a gossip message from another site, and replies with the latest epoch that this node knows.</summary>
+    /// <param name="path">The sending site, followed by the relays that forwarded the message. See <see cref="Call.Sites"/>.</param>
     /// <exception cref="InvalidDataException">The message is malformed.</exception>
     public async Task<Meeting> AnswerAsync(Meeting theirs, IReadOnlyList<Caller> path, CancellationToken cancellationToken)
     {
@@ -172,7 +178,8 @@ internal sealed partial class EpochGossip(
 
         Hear(theirs);
         Caller? identity = path is [var first, ..] ? first : null;
-        // Register a site that has the right to lead only if every relay that forwarded its request has that right too.
+        // A relay could forge the sender's identity. So if the sender has the right to be promoted, register it only if every relay on the
+        // path has that right too.
         bool isVouched = rights.Objection(identity) is not null || path.All(site => rights.Objection(site) is null);
         if (leadership.Leads && isVouched && theirs.Node is { } node)
             await RegisterAsync(node, identity, cancellationToken);
@@ -180,8 +187,8 @@ internal sealed partial class EpochGossip(
     }
 
     /// <summary>
-    /// Answers a site that is not allowed to follow this one. The answer still names the latest epoch, because a replaced leader site might
-    /// otherwise go on leading.
+    /// Replies to gossip from a site that lacks the right to follow this one. The reply still includes the latest epoch, because the caller
+    /// might be a former leader site that needs to learn that it was replaced.
     /// </summary>
     /// <returns>Null if the caller has a different history id.</returns>
     public Meeting? AnswerRefused(Meeting theirs)
@@ -214,7 +221,8 @@ internal sealed partial class EpochGossip(
     public ImmutableArray<Uri> AddressesOf(Guid site)
     {
         SiteNodeRecord[] nodes = [.. catalogue.SiteNodes().Where(node => node.Site == site)];
-        // Prefer the nodes that have the right to lead, because any site could register itself as an extra node of another site.
+        // Prefer nodes whose identity has the right to be promoted. Other entries might be forged, because any site can register a node
+        // under another site's id.
         return [.. (nodes.Any(rights.MayLead) ? nodes.Where(rights.MayLead) : nodes).Select(static node => new Uri(node.Address))];
     }
 
@@ -261,6 +269,7 @@ internal sealed partial class EpochGossip(
                 cancellationToken);
     }
 
+    /// <summary>Verifies the epoch that another node has announced, and adopts it unless it is invalid or outdated.</summary>
     /// <returns>The message that was passed in, whether or not its epoch was accepted.</returns>
     private Meeting Hear(Meeting theirs)
     {
@@ -283,9 +292,10 @@ internal sealed partial class EpochGossip(
     }
 
     /// <summary>
-    /// Returns a reason to reject a new epoch if its promotion bypassed the witnesses, or null otherwise. Such an epoch comes with an
-    /// outdated witness set. A valid promotion announces a newer set, whether it won the witnesses' vote or explicitly dropped them.
+    /// Checks whether the promotion that began a new epoch bypassed the witnesses. This shows as an outdated witness set in the
+    /// announcement, because a valid promotion always announces a newer set, even if it removes the witnesses.
     /// </summary>
+    /// <returns>The reason to reject the epoch, or null if there is none.</returns>
     private string? ObjectionOfWitnesses(SiteEpoch epoch, Meeting theirs) =>
         epoch > leadership.Latest && lease.IsInForce && (theirs.Witnesses ?? new()).IsOlderThan(lease.Record.Set)
             ? "it was promoted without knowing of the witnesses. To make it follow, run "
@@ -308,7 +318,8 @@ internal sealed partial class EpochGossip(
         {
             HistoryId = CommandMessages.Id(catalogue.History),
             Epoch = CommandMessages.Of(latest),
-            // Omit the node until its port is bound. Otherwise the leader site would see an empty address and erase the stored one.
+            // Do not describe this node until its port is bound. Its address would be empty, and the leader site would erase the address
+            // that it has stored.
             Node = own.AreBound ? Self : null,
         };
         bool signs = latest.Number > 0 && latest == catalogue.Epoch && rights.Objection(rights.Own) is null;
@@ -338,8 +349,8 @@ internal sealed partial class EpochGossip(
     private sealed record Doubted(SiteEpoch Epoch, string Reason, long At);
 
     /// <summary>
-    /// How many times the leader site has answered this node's registration without a record appearing in the catalogue, and when it last
-    /// answered.
+    /// Tracks this node's attempts to register while its entry is missing from the catalogue. <c>Answers</c> counts the leader site's
+    /// replies, and <c>At</c> is the timestamp of the last one.
     /// </summary>
     private sealed record Unrecorded(int Answers, long At);
 }

@@ -50,11 +50,14 @@ internal sealed partial class HistoryBreaks(
         }
     }
 
-    /// <summary>Ensures that the table has a history break past the given revision, which another site is discarding.</summary>
+    /// <summary>
+    /// Ensures that the table has a history break past the given revision. Another site is discarding its writes up to that revision, and
+    /// their revision numbers must not be reused.
+    /// </summary>
     /// <param name="mayBreak">
-    /// Whether a new break is allowed. False for an untrusted site, because a new break ends all locks and watches of the table.
+    /// Whether a new break is allowed. False if the requesting site is untrusted, because a break ends all locks and watches of the table.
     /// </param>
-    /// <exception cref="ServerException">The break was refused, or was not made in time.</exception>
+    /// <exception cref="ServerException">The break was refused, or timed out.</exception>
     public async Task EnsureAboveAsync(ServedTable table, ulong revision, bool mayBreak, CallDeadline deadline)
     {
         // The break must also be past revision + 1, because a watch that has seen the discarded revision resumes there.

@@ -11,9 +11,9 @@ internal interface IGoNode
     /// <summary>Asks the node for the id of the Raft shard that currently stores the table.</summary>
     Task<long> ShardAsync(string table, CancellationToken cancellationToken);
 
-    /// <summary>A table's changes from a position up to the node's revision at the time of the call.</summary>
+    /// <summary>Streams a table's changes, from the given position up to the node's revision at the time of the call.</summary>
     IAsyncEnumerable<PulledItem> ChangesAsync(string table, FeedPosition position, CancellationToken cancellationToken);
 
-    /// <summary>The chunks of a table's snapshot.</summary>
+    /// <summary>Streams a snapshot of a table in chunks.</summary>
     IAsyncEnumerable<ReadOnlyMemory<byte>> SnapshotAsync(string table, CancellationToken cancellationToken);
 }

@@ -15,7 +15,8 @@ internal interface IRemoteSites : ILeaderSite
     ImmutableArray<Uri> LeaderAddresses { get; }
 
     /// <summary>
-    /// Replication URLs of the upstream's nodes, which send changes, watermarks and snapshots, and receive reports. Empty if unknown.
+    /// The replication URLs of the upstream's nodes, or empty if unknown. The upstream is the site from which this node gets changes,
+    /// freshness watermarks and snapshots, and to which it sends health reports.
     /// </summary>
     ImmutableArray<Uri> UpstreamAddresses { get; }
 
@@ -27,7 +28,7 @@ internal interface IRemoteSites : ILeaderSite
     /// </summary>
     IGoNode GoNode { get; }
 
-    /// <summary>Sends later requests for the leader site to these nodes.</summary>
+    /// <summary>Sets the addresses to use for future requests to the leader site.</summary>
     void RedirectLeaderSite(ImmutableArray<Uri> addresses);
 
     /// <summary>Switches to another upstream, and ends the replication stream from the previous one.</summary>
@@ -49,15 +50,15 @@ internal interface IRemoteSites : ILeaderSite
     /// <summary>Sends a batch of site health reports to the upstream.</summary>
     Task<ReportReceipt> SendReportsAsync(ReportBatch batch, CancellationToken cancellationToken);
 
-    /// <summary>Asks the upstream for the reports of all sites.</summary>
+    /// <summary>Asks the upstream for the health reports of all sites.</summary>
     Task<ReportList> ListReportsAsync(ReportQuery query, CancellationToken cancellationToken);
 
     /// <summary>Exchanges site epochs with the leader site, which then lists this node in the catalogue.</summary>
     Task<Meeting> RegisterAsync(Meeting own, CancellationToken cancellationToken);
 
     /// <summary>
-    /// Asks the leader site to hand over the leadership. After <see cref="LeaderSiteFailure.Unreachable"/>, a retry goes to that site's
-    /// next node.
+    /// Asks the leader site to hand over its role in a planned promotion. If the call fails with
+    /// <see cref="LeaderSiteFailure.Unreachable"/>, the next call goes to another node of that site.
     /// </summary>
     Task AppointAsync(AppointRequest request, CallDeadline deadline);
 
@@ -79,7 +80,7 @@ internal interface IRemoteSites : ILeaderSite
     /// </summary>
     IRemoteSites SourceAt(Uri node);
 
-    /// <summary>Sends the upstream one request of a snapshot file transfer.</summary>
+    /// <summary>Sends one request to the upstream as part of downloading a snapshot's files.</summary>
     Task<ReadOnlyMemory<byte>> FilesAsync(FilesRequest request, CancellationToken cancellationToken);
 
     /// <summary>Sends later requests to the next node of the upstream.</summary>

@@ -35,7 +35,8 @@ internal sealed class PromotionRights(CertificateStore certificates, Func<Caller
     }
 
     /// <summary>
-    /// Returns the reason to reject an announcement. Null if its signer has the right to lead, or if every site has that right.
+    /// Verifies the announcement of a new epoch, and returns the reason to reject it. Returns null if its signer has the right to lead, or
+    /// if every site has that right.
     /// </summary>
     public string? Problem(Meeting announcement)
     {

@@ -3,12 +3,15 @@ using Regatta.Core;
 
 namespace Regatta.Server.Sites;
 
-/// <summary>An input of <see cref="SiteState.Step"/>. The first five are the actions of <c>tla/SiteEpochs.tla</c>.</summary>
+/// <summary>
+/// An event that drives the site's state machine (<see cref="SiteState.Step"/>). The first five event types below correspond to actions in
+/// the TLA+ model <c>tla/SiteEpochs.tla</c>.
+/// </summary>
 internal abstract record SiteEvent
 {
     private SiteEvent() { }
 
-    /// <summary>The node starts with this epoch in its catalogue.</summary>
+    /// <summary>The node has started. <c>Own</c> is the epoch stored in its catalogue.</summary>
     public sealed record Restart(SiteEpoch Own) : SiteEvent;
 
     /// <summary>The catalogue has applied a new epoch in which this site hands the leadership over to another site.</summary>
@@ -17,10 +20,10 @@ internal abstract record SiteEvent
     /// <summary>The catalogue has applied a new epoch that makes this site the leader site by forced promotion.</summary>
     public sealed record Promote(SiteEpoch Own) : SiteEvent;
 
-    /// <summary>The catalogue has reached an epoch that another site has begun.</summary>
+    /// <summary>The catalogue has replicated a new epoch that was started by another site.</summary>
     public sealed record PullCatalogue(SiteEpoch Own) : SiteEvent;
 
-    /// <summary>Another node has announced an epoch (a period of one leader site), and this node has accepted the announcement.</summary>
+    /// <summary>Another node has announced an epoch, and this node has accepted the announcement.</summary>
     /// <param name="Addresses">Replication URLs of that epoch's leader site. Empty if unknown.</param>
     public sealed record Hear(SiteEpoch Epoch, ImmutableArray<Uri> Addresses) : SiteEvent;
 
@@ -30,7 +33,7 @@ internal abstract record SiteEvent
     /// </summary>
     public sealed record Judge(string? Doubt) : SiteEvent;
 
-    /// <summary>A recovered site could not promote itself.</summary>
+    /// <summary>This site was rebuilt with <c>regatta site recover</c>, and its attempt to promote itself has failed.</summary>
     public sealed record FailTakeover(string Reason) : SiteEvent;
 
     /// <summary>The node has chosen its upstream: a relay, or null for the leader site.</summary>
@@ -40,7 +43,8 @@ internal abstract record SiteEvent
     public sealed record Abandon : SiteEvent;
 
     /// <summary>
-    /// The node has directed its connections to the given epoch's leader site, provided that it knows that site's addresses.
+    /// The node now follows the given epoch. <c>KnowsLeaderSite</c> is true if it knows the addresses of that epoch's leader site, and has
+    /// redirected its connections to them.
     /// </summary>
     public sealed record Follow(SiteEpoch Epoch, bool KnowsLeaderSite, bool MayUseRelays) : SiteEvent;
 

@@ -39,7 +39,8 @@ internal sealed partial class SiteLeadership
     public SiteState Current => _state is var state && state.Own == _catalogue.Epoch ? state : CatchUp();
 
     /// <summary>
-    /// Raised when the role, the startup check's result, an epoch or the leader site's addresses change, or when a site lease is granted.
+    /// Raised when the site's role, an epoch or the leader site's addresses change. Also raised when the witnesses grant a lease, and when
+    /// the startup check for a newer leader site has a new result.
     /// </summary>
     public Signal Changed { get; } = new();
 
@@ -66,8 +67,8 @@ internal sealed partial class SiteLeadership
     public Upstream Upstream => _state.Upstream;
 
     /// <summary>
-    /// The error to return while this leader site has suspended writes, or null if it has not. Writes are suspended during the startup
-    /// check, and while the site lacks a lease from its witnesses.
+    /// The error to return while this leader site has suspended writes, otherwise null. Writes are suspended while a newly started node
+    /// checks whether another site was promoted, and while the site lacks a lease from its witnesses.
     /// </summary>
     public ServerError? Held => Current is { Leads: true } state && (state.Doubt ?? (_lease.Covers(state.Own) ? null : Unleased)) is { } why
         ? ServerError.NotLeaderSite with { Message = $"the leader site is {why}; {Failures.NothingHappened}" }
@@ -96,13 +97,14 @@ internal sealed partial class SiteLeadership
     public bool IsNew(ServedTable table) => Current.IsNew(ProgressOf(table));
 
     /// <summary>
-    /// Whether the table's history has reached <see cref="Latest"/>. Until then it may have writes that the new leader site lacks.
+    /// Whether the table is in the latest known epoch (<see cref="Latest"/>). Until it is, it might contain writes that the new leader site
+    /// lacks.
     /// </summary>
     public bool IsCurrent(ServedTable table) => table.Group.Reader.Epoch == Latest;
 
     /// <summary>
-    /// Whether this site created the given table incarnation in its current epoch as leader site, or in the epoch that it has just ended
-    /// with a handover.
+    /// Whether this site created the table with the given incarnation number while it was the leader site. Only the current epoch counts
+    /// or, if this site has just handed the leadership over, the previous one.
     /// </summary>
     public bool HasCreated(long number) => Current switch
     {

@@ -7,8 +7,8 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Sites;
 
 /// <summary>
-/// The witnesses that the catalogue names, and the lease that they have granted to this node. Thread-safe. Between changes a read takes no
-/// lock and allocates nothing.
+/// Tracks the configured witnesses and the lease that they have granted to this node. The lease is the node's time-limited permission to
+/// accept writes. Thread-safe. Reads take no lock and allocate nothing unless the catalogue has changed.
 /// </summary>
 /// <remarks>See docs/design/decisions/0063.</remarks>
 internal sealed class SiteLease(TableCatalogue catalogue, TimeProvider time)
@@ -50,13 +50,14 @@ internal sealed class SiteLease(TableCatalogue catalogue, TimeProvider time)
     public bool IsInForce => Witnesses is not (null or { IsChanging: true, Former: [] });
 
     /// <summary>
-    /// Whether a trusted site knows of witnesses that this site's catalogue lacks, because this site has outdated disks or was cut off.
+    /// Whether this site's catalogue lists no witnesses, although a trusted site has reported a newer witness configuration. This happens
+    /// if this site was cut off or its disks are outdated.
     /// </summary>
     public bool HasMissedWitnesses => _heard is { } heard && Witnesses is null && Record.Set.IsOlderThan(heard);
 
     /// <summary>
-    /// Whether this node holds an unexpired lease, which rules out a forced promotion elsewhere, or needs none because there are no
-    /// witnesses.
+    /// Whether this node holds an unexpired lease, or needs none because there are no witnesses. While it holds a lease, the witnesses will
+    /// not approve a forced promotion of another site.
     /// </summary>
     public bool IsValid => Witnesses is null ? !HasMissedWitnesses : Lasts(_grant);
 
@@ -79,7 +80,7 @@ internal sealed class SiteLease(TableCatalogue catalogue, TimeProvider time)
 
     /// <summary>Records a renewal of the lease. Calls must not overlap.</summary>
     /// <param name="asked">
-    /// The timestamp from which the lease runs. A majority has granted requests that were sent at this time or later.
+    /// The start of the lease: the timestamp at which this node requested the oldest of the votes that make up the majority.
     /// </param>
     public void Renew(SiteEpoch epoch, long asked) => _grant = new Grant(epoch, asked);
 

@@ -9,14 +9,16 @@ using Regatta.Server.Options;
 
 namespace Regatta.Server.Sites;
 
-/// <summary>
-/// Looks up a site's placement, which is the set of tables that it is allowed to have. Other sites are looked up by name. Incoming calls
-/// are instead authorized by certificate alone, in <see cref="Authorizer"/>. Thread-safe.
-/// </summary>
+/// <summary>Looks up a site's placement, which is the set of tables that it is allowed to store. Thread-safe.</summary>
+/// <remarks>
+/// This class looks up other sites by name. In contrast, <see cref="Authorizer"/> uses only the caller's certificate to authorize an
+/// incoming call.
+/// </remarks>
 internal sealed class SitePlacements(
     AccessControl control, PromotionRights rights, SiteLeadership leadership, EpochGossip gossip, ServerOptions options)
 {
-    // Maximum number of node records of an untrusted site. Leaves room for nodes that were replaced.
+    // The maximum number of nodes that a site can register if it lacks the right to be promoted. Leaves room for the records of replaced
+    // nodes.
     private const int MostRecords = 32;
 
     private volatile Index _index = new([]);
@@ -24,14 +26,17 @@ internal sealed class SitePlacements(
     /// <summary>This site's identity, as other sites see it.</summary>
     public Caller Own => rights.Own ?? Caller.OfSiteName(options.ClusterName);
 
-    /// <summary>The limit on tables that would apply to this site as a follower site. Null if it could have all tables.</summary>
+    /// <summary>
+    /// The tables that this site is allowed to store whenever it is a follower site. Null if it is allowed to store all tables.
+    /// </summary>
     public Placement? OwnAsFollower => control.Policy.LimitOf(Own);
 
     public static Caller IdentityOf(SiteNodeRecord node) =>
         node.Who is null ? Caller.OfSiteName(node.SiteName) : new Caller(node.Who, [.. node.Groups ?? []]);
 
     /// <summary>
-    /// Returns the limit on this site's tables in a view of the catalogue, or null if there is none. The leader site is never limited.
+    /// Returns the tables that this site is allowed to store, according to the given view of the catalogue. Null means all tables, and is
+    /// always the result at the leader site.
     /// </summary>
     public Placement? OwnIn(ITableView view) =>
         leadership.Role is SiteRole.Leader or SiteRole.Recovered || AccessRecords.ReadPlacements(view).IsEmpty
@@ -63,9 +68,9 @@ internal sealed class SitePlacements(
     /// Returns a predicate that tells whether the caller is allowed to send health reports for the site with a given id and name.
     /// </summary>
     /// <remarks>
-    /// A trusted caller can report for any site, and every caller can report for itself. A caller with the <c>forward</c> right can also
-    /// report for a site that is not promotable, if the caller is allowed to have all of that site's tables. That site's consent is checked
-    /// separately.
+    /// Every site can report for itself. A site with the right to be promoted can report for any site. A relay with the <c>forward</c>
+    /// right can report for a site that cannot be promoted, provided that the relay is allowed to store all of that site's tables. The
+    /// relay also needs that site's signed consent, which is checked separately.
     /// </remarks>
     public Func<Guid, string, bool> SitesBelow(Call call)
     {
@@ -100,15 +105,16 @@ internal sealed class SitePlacements(
     }
 
     /// <summary>
-    /// Whether an identity can speak for the site with the given id and names, because it is trusted or is that site itself.
+    /// Whether a caller can act on behalf of the site with the given id and names. It must either be that site, or have the right to be
+    /// promoted.
     /// </summary>
     public bool SpeaksFor(Caller site, Guid id, string[] names) =>
         IsTrusted(site) || Current().ById[id].Select(static node => node.SiteName).Concat(names).All(name => IsOwnName(site, name));
 
     /// <summary>Whether a site is allowed to use a name. The names in its certificate are always allowed.</summary>
     /// <remarks>
-    /// Any other name is allowed under two conditions. The site must not be restricted to certain tables, and no known site can already own
-    /// the requested name or a name in the certificate.
+    /// Any other name is allowed under two conditions. First, the site is not restricted to certain tables. Second, neither the requested
+    /// name nor any name in its certificate is already registered as a certificate-verified site name.
     /// </remarks>
     public bool IsOwnName(Caller site, string name) => site.HasName(name)
         || (control.Policy.LimitOf(site) is null && !site.Groups.Append(site.Name).Append(name).Any(Current().Certified.Contains));
@@ -127,7 +133,7 @@ internal sealed class SitePlacements(
     private bool MayVouch(Caller relay) => control.Policy is var policy && policy.LimitOf(relay) is null
         && policy.Objection(relay, RequiredAccess.OfSite(AccessRights.Forward)) is null;
 
-    /// <summary>The nodes of all sites in one state of the catalogue.</summary>
+    /// <summary>A snapshot of the catalogue's node records for all sites, indexed by site name and site id.</summary>
     private sealed record Index(ImmutableArray<SiteNodeRecord> Nodes)
     {
         public ILookup<string, SiteNodeRecord> ByName { get; } = Nodes.ToLookup(static node => node.SiteName);

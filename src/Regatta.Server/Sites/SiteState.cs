@@ -3,15 +3,13 @@ using Regatta.Core;
 
 namespace Regatta.Server.Sites;
 
-/// <summary>A site's role in the latest epoch that this node knows of. An epoch is like a Raft term, but for leader sites.</summary>
+/// <summary>A site's role in the latest epoch that this node knows of.</summary>
 internal enum SiteRole
 {
     /// <summary>The site pulls changes from its upstream, and forwards writes.</summary>
     Follower,
 
-    /// <summary>
-    /// The site accepts writes to the catalogue, and to every table that has entered its epoch (its period as leader site).
-    /// </summary>
+    /// <summary>The site accepts writes to the catalogue, and to every table that has entered the current epoch.</summary>
     Leader,
 
     /// <summary>The site has handed the leadership over and now follows. The new leader site might still need its last writes.</summary>
@@ -52,7 +50,7 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
 
     public SiteRole Role { get; private init; }
 
-    /// <summary>The epoch of this node's catalogue. Durable.</summary>
+    /// <summary>The epoch stored in this node's catalogue. It survives a restart.</summary>
     public SiteEpoch Own { get; private init; }
 
     /// <summary>The later of <see cref="Own"/> and the epoch that other sites have announced.</summary>
@@ -73,8 +71,8 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
     public bool Leads => Role == SiteRole.Leader;
 
     /// <summary>
-    /// The id of the site whose changes this site needs: the leader site, or the former one if it handed over to this site. Null stands for
-    /// the first leader site (epoch 0).
+    /// The id of the site whose writes this site must replicate. This is normally the leader site. After a handover to this site, it is the
+    /// former leader site. Null in epoch 0, where it means the original leader site.
     /// </summary>
     public Guid? Source => Latest.Number == 0 ? null : Latest.Site == Site ? Latest.By : Latest.Site;
 
@@ -87,7 +85,7 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
 
     private SiteEvent.Hear Heard { get; init; } = new(default, []);
 
-    /// <summary>Whether an epoch's number is in the range that is valid in announcements.</summary>
+    /// <summary>Whether an epoch's number is in the range that nodes accept when they announce epochs to each other.</summary>
     public static bool IsAnnounceable(SiteEpoch epoch) => epoch.Number is > 0 and <= MostNumber;
 
     /// <summary>Whether this site accepts writes to the table. This is the guard of the Write action in the TLA+ model.</summary>
@@ -105,7 +103,8 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
     /// </summary>
     public bool MustBegin(TableProgress table)
     {
-        // Never start an epoch in a table that this site has erased. Such a table must be fetched again.
+        // Never start an epoch in a table whose local copy was erased because this site was not allowed to store it. The table must be
+        // fetched again first.
         if (HasBegun(table) || table.IsErased)
             return false;
         if (Own.Number == 0)
@@ -119,10 +118,11 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
 
     /// <summary>Returns the new epoch for a forced promotion of this site.</summary>
     /// <remarks>
-    /// The epoch number is at least the number of seconds since 2026, so that it outranks any promotion that this site has missed. A site
-    /// that promotes itself after a recovery only increments the number, because no operator has decided that its data should win.
+    /// The epoch number is at least the number of seconds since 2026, so that it exceeds that of any promotion that this site has missed.
+    /// The exception is a site that promotes itself automatically after a recovery. It only increments the number, because no operator has
+    /// decided that it should override other promotions.
     /// </remarks>
-    /// <param name="inTables">The highest epoch number of any table. It may be ahead of the catalogue.</param>
+    /// <param name="inTables">The highest epoch number of any table. It can be higher than the catalogue's.</param>
     public SiteEpoch EpochToPromote(long inTables, DateTimeOffset now)
     {
         long second = Role == SiteRole.Recovered ? 0 : Math.Min(RevisionClock.At(now) / RevisionClock.PerSecond, LastSecond);
@@ -182,7 +182,7 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
 
     private (SiteState, SiteEffects) Follow(SiteEvent.Follow follow)
     {
-        // A relay that has become the leader site stays a relay until calls can go to it directly.
+        // If our relay has been promoted to leader site, keep treating it as a relay until we know the leader site's addresses.
         bool keepsRelay = follow.MayUseRelays && !(Upstream.Relay?.Id == follow.Epoch.Site && follow.KnowsLeaderSite);
         return Pull(Upstream with { Epoch = follow.Epoch, Relay = keepsRelay ? Upstream.Relay : null }, SiteEffects.None);
     }
@@ -190,8 +190,8 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
     private (SiteState, SiteEffects) Pull(Upstream upstream, SiteEffects effects) => (this with { Upstream = upstream }, effects);
 }
 
-/// <summary>What <see cref="SiteState"/> needs to know of a table on this node.</summary>
-/// <param name="Epoch">The latest epoch (the period of one leader site) that the table has entered.</param>
+/// <summary>The facts about a local table that <see cref="SiteState"/> bases its decisions on.</summary>
+/// <param name="Epoch">The latest epoch that the table has entered.</param>
 /// <param name="HasArrived">Whether this node has finished its initial fetch of the table.</param>
 /// <param name="CreatedIn">The number of the epoch in which the table was created.</param>
 internal readonly record struct TableProgress(SiteEpoch Epoch, bool HasArrived, long CreatedIn, bool IsErased = false);

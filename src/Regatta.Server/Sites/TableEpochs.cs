@@ -36,8 +36,8 @@ internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalo
             missing, parallel, async (table, token) =>
             {
                 long latest = table.Group.Reader.Break.Revision;
-                // This check must come after the read of the latest history break. That way, the command below has no effect if another
-                // node starts the epoch in the meantime.
+                // Keep this check after the read of `latest`. If another node starts the epoch after the check, `latest` is outdated, so
+                // the BreakCommand below is skipped instead of causing a second history break.
                 if (leadership.HasBegun(table))
                     return;
                 ProposalOutcome outcome = BreakOf(table, epoch) is > 0 and var revision
@@ -48,7 +48,8 @@ internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalo
                 if (outcome.Result is ReplicatedResult { IsApplied: true } && epoch.Number > 0)
                     LogBegun(epoch.Number, epoch.Site, table.Name, outcome.Result.Revision);
             });
-        // Keep polling at a site that writes epoch markers, because a snapshot can return a table to an earlier epoch without any signal.
+        // If this site is responsible for starting the epoch in its tables, keep polling. Installing a snapshot can roll a table back to an
+        // earlier epoch, and that does not wake this loop.
         bool mayBegin = epoch.By == leadership.Site || epoch.Site == leadership.Site;
         return missing.Length > 0 ? RetryDelay : mayBegin ? NextChange.Unsignalled : Timeout.InfiniteTimeSpan;
     }
@@ -61,8 +62,8 @@ internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalo
             : table.HasArrived ? 0 : table.First;
 
     /// <summary>
-    /// Whether a seemingly new table might have lost writes, because the site was restored from a copy made just after the table was
-    /// created. The revisions of those writes must not be reused.
+    /// Whether the table was created in the current epoch, but before the latest recovery. It can look unused even though it received
+    /// writes that the recovery lost. The revisions of those writes must not be reused.
     /// </summary>
     private bool MayHaveBegunBefore(ServedTable table) =>
         leadership.IsNew(table) && CatalogueKeys.RevisionOf(table.Incarnation.Number) < catalogue.RecoveryRevision;

@@ -5,7 +5,7 @@ namespace Regatta.Server.Sites;
 /// <summary>Which site this node pulls from: the leader site, or a relay. A part of <see cref="SiteState"/>.</summary>
 internal sealed record Upstream
 {
-    /// <summary>The epoch that this node follows.</summary>
+    /// <summary>The epoch whose leader site this node replicates from, either directly or through a relay.</summary>
     public SiteEpoch Epoch { get; init; }
 
     /// <summary>Whether an upstream has been chosen. Until then, a node that can use relays pulls no changes.</summary>
@@ -14,7 +14,9 @@ internal sealed record Upstream
     /// <summary>The relay that this node pulls from. Null if it pulls directly from the leader site, or if its own site leads.</summary>
     public NamedSite? Relay { get; init; }
 
-    /// <summary>The leader site cannot be reached directly, so calls for it go through <see cref="Relay"/>.</summary>
+    /// <summary>
+    /// Whether calls to the leader site go through <see cref="Relay"/>, because the leader site cannot be reached directly.
+    /// </summary>
     public bool Detours { get; init; }
 
     /// <summary>

@@ -12,6 +12,7 @@ internal static class WitnessSets
 
     public static IEnumerable<string> Names(this IEnumerable<Witness> sites) => sites.Select(static site => site.Name);
 
+    /// <summary>Whether this witness set is older than the other. Compares the epochs first, then the versions.</summary>
     /// <exception cref="InvalidDataException">An epoch is malformed.</exception>
     public static bool IsOlderThan(this WitnessSet set, WitnessSet other) =>
         (CommandMessages.Read(set.Epoch), set.Version).CompareTo((CommandMessages.Read(other.Epoch), other.Version)) < 0;
@@ -23,7 +24,7 @@ internal static class WitnessSets
         (set.Sites.Count == 0 || IsMost(set.Sites, agrees)) && (set.Former.Count == 0 || IsMost(set.Former, agrees));
 
     /// <summary>
-    /// Whether a majority of a site's nodes agrees. Requiring this ensures that any two majorities of sites have a node in common.
+    /// Whether a majority of a witness site's nodes agrees. A site's vote counts only then, so any two quorums share at least one node.
     /// </summary>
     public static bool HasMajority(this Witness site, Func<ByteString, bool> agrees) => IsMost(site.Voters.Values, agrees);
 

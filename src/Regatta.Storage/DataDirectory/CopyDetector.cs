@@ -5,10 +5,12 @@ using Regatta.Storage.Files;
 namespace Regatta.Storage.DataDirectory;
 
 /// <summary>
-/// Detects that a data directory is a copy, such as a restored backup, which may lack writes that the node acknowledged after it was made.
-/// The file <c>place</c> stores its own inode number and creation time, and these differ in a copy. Block-level clones are not detected,
-/// nor are copies outside Linux or on file systems that do not report creation times.
+/// Detects whether a data directory is a copy, such as a restored backup. A copy might lack writes that the node has acknowledged.
 /// </summary>
+/// <remarks>
+/// A marker file named <c>place</c> stores its own inode number and creation time, which no longer match once it is copied. This works only
+/// on Linux file systems that report creation times, and does not detect block-level clones.
+/// </remarks>
 internal static class CopyDetector
 {
     private const string FileName = "place";
@@ -21,7 +23,7 @@ internal static class CopyDetector
             && written.Length > 0 && written != place;
     }
 
-    /// <summary>Marks the directory as an original. Durable when it returns.</summary>
+    /// <summary>Durably writes the marker file, so that this directory counts as the original and later copies can be detected.</summary>
     public static void Mark(string root)
     {
         string file = Path.Combine(root, FileName);

@@ -51,14 +51,15 @@ public sealed class NodeDirectory : IDisposable
     /// <summary>The node's identity, as stored in <c>node.json</c>.</summary>
     public NodeIdentity Identity => Volatile.Read(ref _identity);
 
-    /// <summary>True if this start has created the directory.</summary>
+    /// <summary>Whether the directory was newly initialized when this instance opened it.</summary>
     public bool IsNew { get; }
 
     /// <summary>Whether the directory is a copy, and so might lack writes that the node acknowledged after the copy was made.</summary>
     public bool IsCopy { get; }
 
     /// <summary>
-    /// False while the directory is a copy that has been neither accepted (<c>TakeCopy</c>) nor wiped (<c>StartOver</c>).
+    /// Whether the directory counts as the node's original one. For a copy, such as a restored backup, this is false until <c>TakeCopy</c>
+    /// accepts its data or <c>StartOver</c> wipes it.
     /// </summary>
     public bool IsInPlace { get; private set; }
 
@@ -67,12 +68,12 @@ public sealed class NodeDirectory : IDisposable
     public string TablesPath => Path.Combine(Root, "tables");
 
     /// <summary>
-    /// The file that stores, for each table fetched from another site, the revision at which the initial fetch is complete. The file might
-    /// not exist.
+    /// The file that stores the revision that each table must reach to complete its initial sync from another site. The file might not
+    /// exist.
     /// </summary>
     public string ArrivalsPath => Path.Combine(Root, "arrivals.json");
 
-    /// <summary>The file with the latest change of the leader site that another site has announced. It might not exist.</summary>
+    /// <summary>The file that stores the latest epoch announced by another site. It might not exist.</summary>
     public string AnnouncementPath => Path.Combine(Root, "epoch.json");
 
     /// <summary>The file with the public keys of the OpenID Connect issuer. It might not exist.</summary>
@@ -81,9 +82,7 @@ public sealed class NodeDirectory : IDisposable
     /// <summary>The file that lists nodes of other sites that reject this site as the leader site. It might not exist.</summary>
     public string RefusalsPath => Path.Combine(Root, "refusals");
 
-    /// <summary>
-    /// The file with the promises that this node has made as a witness (a voter on which site leads). It might not exist.
-    /// </summary>
+    /// <summary>The file that stores this node's voting state as a witness. It might not exist.</summary>
     public string VoterPath => Path.Combine(Root, "voter.json");
 
     /// <summary>The directory with the key and certificate of a node that joined with a token. It might not exist.</summary>
@@ -101,9 +100,7 @@ public sealed class NodeDirectory : IDisposable
     /// <summary>The directory into which a Raft group's snapshot is downloaded. Related files use the same path plus a suffix.</summary>
     public string SnapshotPath(long groupId) => Path.Combine(SnapshotsPath, groupId.ToString(CultureInfo.InvariantCulture));
 
-    /// <summary>
-    /// The directory to which a Raft group's data is moved if the catalogue (the list of tables) does not list the group.
-    /// </summary>
+    /// <summary>The directory to which a Raft group's data is moved if the catalogue does not list the group.</summary>
     public string QuarantinePath(long groupId) => Path.Combine(QuarantineRoot, groupId.ToString(CultureInfo.InvariantCulture));
 
     /// <summary>The directory for quarantined table data and Raft logs. It might not exist.</summary>
@@ -111,10 +108,13 @@ public sealed class NodeDirectory : IDisposable
 
     /// <summary>Opens a node's directory, or creates it if it does not exist or is empty.</summary>
     /// <param name="history">
-    /// The leader site's history id. If null, the stored id is used, or a new one is generated at the first start.
+    /// The expected history id, which a leader site and all its follower sites share. If null, the stored id is used, or a new one is
+    /// generated at the first start.
     /// </param>
-    /// <exception cref="StorageRefusedException">The directory is in use, or belongs to another node, role or history.</exception>
-    /// <exception cref="StorageCorruptionException"><c>node.json</c> is damaged, or missing beside stored data.</exception>
+    /// <exception cref="StorageRefusedException">The directory is in use, or its node id, role or history id does not match.</exception>
+    /// <exception cref="StorageCorruptionException">
+    /// <c>node.json</c> is damaged, or is missing although the directory holds data.
+    /// </exception>
     public static NodeDirectory Open(string path, NodeRole role, long nodeId, Guid? history) => Open(
         path,
         role,
@@ -146,17 +146,19 @@ public sealed class NodeDirectory : IDisposable
 
     /// <summary>
     /// Opens the directory of a node that learns from its peers which site it belongs to. A new directory belongs to no site until
-    /// <see cref="Join"/> or <see cref="Found"/> is called. The directory's random store id is persisted before any peer sees it, so a
-    /// restart cannot change it.
+    /// <see cref="Join"/> or <see cref="Found"/> is called. Its random id is written to disk right away, so peers see the same id after a
+    /// restart.
     /// </summary>
     /// <exception cref="StorageRefusedException">The directory is in use, or belongs to another node or role.</exception>
-    /// <exception cref="StorageCorruptionException"><c>node.json</c> is damaged, or missing beside stored data.</exception>
+    /// <exception cref="StorageCorruptionException">
+    /// <c>node.json</c> is damaged, or is missing although the directory holds data.
+    /// </exception>
     public static NodeDirectory OpenInSite(string path, NodeRole role, long nodeId) =>
         Open(path, role, nodeId, null, static (role, nodeId) =>
             new NodeIdentity(role, nodeId, Guid.Empty, Guid.NewGuid(), NodeState.New, []));
 
-    /// <summary>Checks the identity in a directory, if it has one. Changes nothing.</summary>
-    /// <exception cref="StorageRefusedException">The directory has another format version.</exception>
+    /// <summary>Throws if the directory contains a <c>node.json</c> that cannot be decoded. Does not modify the directory.</summary>
+    /// <exception cref="StorageRefusedException">The directory uses a different format version.</exception>
     /// <exception cref="StorageCorruptionException"><c>node.json</c> is damaged.</exception>
     public static void ThrowIfUnreadable(string path) => _ = ReadIdentity(path);
 
@@ -202,10 +204,10 @@ public sealed class NodeDirectory : IDisposable
     public void BeginDetach() => Change(static identity => identity with { State = NodeState.Detaching });
 
     /// <summary>
-    /// Durably turns this directory into a new single-node site. The directory gets a new store id, which becomes the site's id. As a
-    /// result, the site also has a new key that the node's former peers do not know.
+    /// Completes <c>regatta site recover</c> by durably turning this directory into a new single-node site. The directory gets a new id,
+    /// which becomes the site's id. This also gives the site a new secret key that the node's former peers do not know.
     /// </summary>
-    /// <param name="succeeds">The epoch in which the former site was the leader site, or null if it was not.</param>
+    /// <param name="succeeds">The epoch in which the node's former site was the leader site, or null if it was a follower site.</param>
     public void CompleteDetach(SiteEpoch? succeeds, DateTimeOffset now)
     {
         TakeCopy();
@@ -222,10 +224,10 @@ public sealed class NodeDirectory : IDisposable
         Change(identity => ThrowUnlessNew(identity) with { History = history, State = NodeState.Member });
     }
 
-    /// <summary>Assigns the directory to a site. Durable when it returns. Call once, from one thread.</summary>
+    /// <summary>Durably records which site this directory belongs to. Call once, from one thread.</summary>
     /// <param name="founders">
-    /// The store ids of the site's founding nodes. If this directory's id is not among them, the node starts out as recovering, as after a
-    /// lost disk.
+    /// The ids of the data directories that the site was founded with. If this directory is not among them, the node must first recover, as
+    /// if it had lost its disk.
     /// </param>
     public void Join(Guid history, ImmutableArray<Guid> founders)
     {
@@ -237,7 +239,7 @@ public sealed class NodeDirectory : IDisposable
         });
     }
 
-    /// <summary>Ends the recovery: the node has fetched every table. Durable when it returns.</summary>
+    /// <summary>Durably marks a recovering node as a full member of its site. Call this once the node has fetched every table.</summary>
     public void Admit() =>
         Change(static identity => identity.State == NodeState.Recovering ? identity with { State = NodeState.Member } : identity);
 
@@ -245,13 +247,13 @@ public sealed class NodeDirectory : IDisposable
     public void SetFirstNodes(ImmutableArray<long> ids) =>
         Change(identity => identity.FirstNodes.IsEmpty ? identity with { FirstNodes = ids } : identity);
 
-    /// <summary>Stores the site's present nodes. Durable when it returns.</summary>
-    /// <param name="nodes">HOST:PORT by id.</param>
+    /// <summary>Durably stores the site's current member list.</summary>
+    /// <param name="nodes">Each node's address (HOST:PORT), keyed by node id.</param>
     public void SetNodes(ImmutableSortedDictionary<long, string> nodes) => Change(identity => identity with { Nodes = nodes });
 
     /// <summary>
-    /// Whether the node was started from a restored copy of its directory, which might lack acknowledged writes. A leader site clears this
-    /// once all its tables have jumped past the revisions of such writes.
+    /// Whether the node was started from a restored copy of its directory, which might lack acknowledged writes. At the leader site, the
+    /// flag is cleared only after a history break in every table, so that the revisions of lost writes are not reused.
     /// </summary>
     public bool MayLackWrites => File.Exists(LacksWritesPath);
 
@@ -265,8 +267,8 @@ public sealed class NodeDirectory : IDisposable
     }
 
     /// <summary>
-    /// Durably accepts a copied directory as the original. Deletes the witness's voting state, because the node might have made newer
-    /// promises after the copy was taken.
+    /// Durably accepts a copied directory as the original. Deletes the votes that the node stored as a witness, because it might have voted
+    /// again after the copy was made.
     /// </summary>
     public void TakeCopy()
     {
@@ -282,7 +284,7 @@ public sealed class NodeDirectory : IDisposable
     /// </summary>
     public void StartOver()
     {
-        // Take a new store id, because the votes and log entries recorded under the old id are about to be deleted.
+        // Give the directory a new id, because the votes and log entries recorded under the old id are about to be deleted.
         Change(static identity => identity with { State = NodeState.Recovering, Founders = identity.AllFounders, Store = Guid.NewGuid() });
         foreach (string path in (string[])[LogPath, TablesPath, SnapshotsPath])
         {
@@ -346,7 +348,7 @@ public sealed class NodeDirectory : IDisposable
 
     private static NodeIdentity FirstStart(string root, NodeIdentity identity)
     {
-        // A crash during the first start may leave the lock and node.json.tmp.
+        // The directory must be empty, except for lost+found and the files that a crashed first start can leave.
         string? other = Directory.EnumerateFileSystemEntries(root).Select(Path.GetFileName)
             .FirstOrDefault(name => name is not ("lock" or "node.json.tmp" or "lost+found"));
         if (other is "log" or "tables")

@@ -47,29 +47,35 @@ public enum NodeState
 /// <param name="Founders">Store ids of the nodes that founded the site; empty for a site of one node.</param>
 public sealed record NodeIdentity(NodeRole Role, long NodeId, Guid History, Guid Store, NodeState State, ImmutableArray<Guid> Founders)
 {
-    /// <summary>The site's id, which is the store id of its first founding node. It is the same on all nodes of the site.</summary>
+    /// <summary>
+    /// The site's id, which is the same on all its nodes. It is taken from the data directory id (<c>Store</c>) of the first founding node.
+    /// </summary>
     public Guid Site => Founders.IsEmpty ? Store : Founders[0];
 
-    /// <summary>Like <see cref="Founders"/>, but holds this node's own store id if the node founded the site alone.</summary>
+    /// <summary>
+    /// The ids of the data directories that the site was founded with. Unlike <see cref="Founders"/>, this is also filled in for a site
+    /// that this node founded alone.
+    /// </summary>
     public ImmutableArray<Guid> AllFounders => Founders.IsEmpty && State == NodeState.Member ? [Store] : Founders;
 
     /// <summary>The ids of the site's founding nodes, as given to this node at its first start. Empty if this node joined later.</summary>
     public ImmutableArray<long> FirstNodes { get; init; } = [];
 
     /// <summary>
-    /// HOST:PORT of the site's nodes, by id. Empty until the membership first changes; the configured nodes apply until then.
+    /// The address (HOST:PORT) of each node in the site, keyed by node id. Until the first membership change, this is empty and the
+    /// addresses come from the configuration.
     /// </summary>
     public ImmutableSortedDictionary<long, string> Nodes { get; init; } = ImmutableSortedDictionary<long, string>.Empty;
 
     /// <summary>
-    /// The HOST:PORT that this node was configured with when it last checked its address against the site's member list. Empty before the
-    /// first check.
+    /// This node's address (HOST:PORT) as last seen in its configuration. It is stored so that the node can detect a change of address and
+    /// announce it. Empty until first recorded.
     /// </summary>
     public string ConfiguredAddress { get; init; } = "";
 
     /// <summary>
-    /// The epoch in which this node's site was the leader site before <c>regatta site recover</c>. Null if the directory was not recovered
-    /// from a leader site. Until a later epoch exists, the recovered site still has to promote itself by force.
+    /// If <c>regatta site recover</c> created this site from a node of the leader site, the epoch in which that site led. Otherwise null.
+    /// As long as this is the latest epoch, the recovered site has yet to complete its forced promotion.
     /// </summary>
     public SiteEpoch? Succeeds { get; init; }
 

@@ -19,7 +19,7 @@ namespace Regatta.Storage.DataDirectory;
 /// <param name="root">The path of <c>tables/GROUP</c>; the directory need not exist.</param>
 public sealed class TableStates(string root)
 {
-    /// <summary>The directory name of the copy that a new table starts with.</summary>
+    /// <summary>The name of the directory in which a newly created table stores its data.</summary>
     public static readonly UInt128 First = 0;
 
     /// <summary>The directory names of all copies of the table on this node.</summary>

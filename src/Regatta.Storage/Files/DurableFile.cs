@@ -12,7 +12,7 @@ namespace Regatta.Storage.Files;
 public static class DurableFile
 {
     /// <summary>Syncs an open file's data and metadata.</summary>
-    /// <param name="path">For the error message.</param>
+    /// <param name="path">The file's path, used only in error messages.</param>
     public static void Sync(SafeFileHandle file, string path)
     {
         try
@@ -68,7 +68,10 @@ public static class DurableFile
         if (from != to) SyncDirectory(from);
     }
 
-    /// <summary>Creates a directory with hard links to all files of another one, which must not have subdirectories. Not synced.</summary>
+    /// <summary>
+    /// Creates the directory <c>target</c> and hard-links every file of <c>source</c> into it. The source must not have subdirectories.
+    /// Nothing is synced to disk.
+    /// </summary>
     public static void LinkFiles(string source, string target)
     {
         Directory.CreateDirectory(target);

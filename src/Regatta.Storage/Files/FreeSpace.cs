@@ -4,8 +4,8 @@ namespace Regatta.Storage.Files;
 public static class FreeSpace
 {
     /// <summary>
-    /// Bytes that this process may still write to the file system of <paramref name="path"/> (without what is reserved for root).
-    /// The path must exist. Thread-safe; one system call.
+    /// Returns the free bytes on the file system that contains <paramref name="path"/>, excluding space reserved for root. Thread-safe, and
+    /// costs one system call.
     /// </summary>
     /// <exception cref="IOException">The path does not exist or its file system cannot be queried.</exception>
     public static long BytesAvailable(string path)
@@ -15,7 +15,7 @@ public static class FreeSpace
         return new DriveInfo(full).AvailableFreeSpace;
     }
 
-    /// <summary><see cref="BytesAvailable"/> and the size of the file system; null if it cannot be queried.</summary>
+    /// <summary>Returns the available and total bytes of the file system that contains the path, or null if the query fails.</summary>
     public static (long Available, long Total)? Measure(string path)
     {
         try

@@ -4,10 +4,12 @@ using System.Text;
 namespace Regatta.Storage.Files;
 
 /// <summary>
-/// Reads and writes the file <c>PURGED</c>, which records that history has been physically removed from a database's files. For a table it
-/// holds the last purged revision; for the Raft log, the ids of the purged groups, one per line. It is written after the purge and is not
-/// part of checkpoints. If it is lost, the purge runs again.
+/// Reads and writes the file <c>PURGED</c>, which records completed purges. A purge physically erases old data from a database's files.
 /// </summary>
+/// <remarks>
+/// For a table, the file holds the last purged revision. For the Raft log, it holds the ids of the purged Raft groups, one per line.
+/// Checkpoints do not include the file. If it is lost, the purge runs again.
+/// </remarks>
 public static class PurgedFile
 {
     private const string Name = "PURGED";

@@ -5,9 +5,8 @@ using Regatta.Core;
 namespace Regatta.Storage.Formats;
 
 /// <summary>
-/// Binary format of a table's <c>AppliedState</c>: its last applied Raft entry and revision, its incarnation (which distinguishes it from a
-/// re-created table of the same name) and its chain hash (a running hash of all its changes). Stored in the meta column family with every
-/// write, and in the table's <c>FLUSHED</c> file.
+/// Encodes and decodes <c>AppliedState</c>, which records how far a table has applied its Raft log. The record is stored in the meta column
+/// family with every write, and also in the table's <c>FLUSHED</c> file.
 /// </summary>
 /// <remarks>
 /// <code>
@@ -15,19 +14,22 @@ namespace Regatta.Storage.Formats;
 /// 1   i64   Raft index       (integers are little-endian)
 /// 9   i64   Raft term
 /// 17  i64   table revision
-/// 25  16 B  incarnation: history id (big-endian, as it is printed)
-/// 41  i64   incarnation: number
-/// 49  u128  chain hash
-/// 65  i64   site epoch: number
-/// 73  16 B  site epoch: site (big-endian)
-/// 89  16 B  site epoch: by (big-endian)
+/// 25  16 B  Incarnation.History (big-endian); the incarnation changes if the table is recreated
+/// 41  i64   Incarnation.Number
+/// 49  u128  running hash of all the table's changes
+/// 65  i64   epoch number
+/// 73  16 B  id of the epoch's leader site (big-endian)
+/// 89  16 B  id of the site that started the epoch (big-endian)
 /// 105 i64   compacted revision
-/// 113 i64   history break: revision, then previous (121) and earlier (129)
+/// 113 i64   revision of the latest history break
+/// 121 i64   last revision before that break
+/// 129 i64   revision of the previous history break
 /// 137 u8    1 if the table keeps earlier versions of its keys
-/// 138 u8    staging: slot
-/// 139 i64   staging: since, then fork (147)
-/// 155 u8    1 if the table is retiring
-/// 156 u64   checksum of the bytes before it
+/// 138 u8    Staging.Slot: 1 to 31 for a ring, otherwise 0
+/// 139 i64   revision at which staged releases were turned on
+/// 147 i64   revision at which a ring was copied from its staged table
+/// 155 u8    1 if the table is about to be deleted or replaced
+/// 156 u64   checksum of the preceding bytes
 /// </code>
 /// </remarks>
 internal static class AppliedRecord
@@ -37,8 +39,8 @@ internal static class AppliedRecord
     private const int CheckOffset = 156;
 
     /// <param name="target">The destination, at least <see cref="Bytes"/> long.</param>
+    /// <param name="hasHistory">Whether the table keeps earlier versions of its keys (see <see cref="HistoryRecord"/>).</param>
     /// <returns>The slice of <paramref name="target"/> that holds the encoded record.</returns>
-    /// <param name="hasHistory">Whether the table keeps a <see cref="HistoryRecord"/> for each change.</param>
     internal static ReadOnlySpan<byte> Encode(Span<byte> target, in AppliedState state, bool hasHistory = false)
     {
         target[0] = FormatVersion.Current;

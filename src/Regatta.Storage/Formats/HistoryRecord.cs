@@ -5,19 +5,26 @@ using Regatta.Core;
 namespace Regatta.Storage.Formats;
 
 /// <summary>
-/// Binary format of the records in the meta column family that serve reads at earlier revisions: each holds the metadata of an overwritten
-/// or deleted version of a key (its value is in the changelog). Also the format of etcd leases and their attached keys.
+/// Encodes and decodes the history and lease records in the meta column family. History records allow reads at earlier revisions. Each
+/// holds the metadata of a key version that was overwritten or deleted. That version's value is in the changelog.
 /// </summary>
 /// <remarks>
 /// <code>
-/// key 04 start: 0 u8 format 1, 1 i64 the history is complete after this revision, 9 i64 0, 17 u32 check over key and the bytes before it
-/// key 05, user key, 00 01, u64 revision BE
-///                               0 u8 format 1, 1 i64 create revision, 9 i64 mod revision, 17 i64 version, 25 i64 lease,
-///                               33 u32 check likewise
-/// key 06, i64 lease             0 u8 format 1, 1 i64 TTL in seconds, 9 i64 index of the entry that has granted it, 17 u32 check likewise
-/// key 07, i64 lease, user key   empty value: the key is attached to the lease
+/// Start of the history
+///   key    04
+///   value  u8 format (1), i64 revision after which the history is complete, i64 zero, u32 checksum
+/// Earlier version of a key
+///   key    05, user key, 00 01, u64 revision (big-endian)
+///   value  u8 format (1), i64 create revision, i64 mod revision, i64 version, i64 lease id, u32 checksum
+/// Lease
+///   key    06, i64 lease id
+///   value  u8 format (1), i64 TTL in seconds, i64 index of the entry that granted the lease, u32 checksum
+/// Key attached to a lease
+///   key    07, i64 lease id, user key
+///   value  empty
 /// </code>
-/// A zero byte within the user key is written as 00 FF, so that keys have the same order as without the history.
+/// Each checksum covers the key and the rest of the value. After the prefix 05, a zero byte in the user key is escaped as 00 FF, so that
+/// the records sort in the order of their user keys.
 /// </remarks>
 internal static class HistoryRecord
 {
@@ -38,8 +45,10 @@ internal static class HistoryRecord
 
     internal static int MaxKeyBytes(int userKeyBytes) => 1 + (2 * userKeyBytes) + 2 + sizeof(long);
 
-    /// <summary>Encodes a user key as a RocksDB key that marks a position among the history records, for seeks and range bounds.</summary>
-    /// <returns>The bytes written.</returns>
+    /// <summary>
+    /// Encodes a RocksDB key that sorts just before all history records of the user key. Used for seeks and range bounds.
+    /// </summary>
+    /// <returns>The number of bytes written.</returns>
     internal static int EncodeBound(Span<byte> target, ReadOnlySpan<byte> userKey)
     {
         int length = 0;
@@ -122,7 +131,10 @@ internal static class HistoryRecord
     internal static (long Lease, byte[] UserKey) DecodeLeaseKey(ReadOnlySpan<byte> key) =>
         (BinaryPrimitives.ReadInt64BigEndian(key[1..]), key[LeaseKeyBytes..].ToArray());
 
-    /// <summary>Encodes a record of two numbers: a lease's TTL and grant index, or the history's start revision and 0.</summary>
+    /// <summary>
+    /// Encodes a record that holds two numbers. A lease record holds the TTL and the index of the entry that granted the lease. The record
+    /// under <c>StartKey</c> holds the revision at which the history starts, followed by 0.
+    /// </summary>
     internal static void EncodeNumbers(Span<byte> target, ReadOnlySpan<byte> key, long first, long second)
     {
         target[0] = Format;

@@ -4,26 +4,31 @@ using System.IO.Hashing;
 namespace Regatta.Storage.Formats;
 
 /// <summary>
-/// An entry of the sparse index over a table's changelog (its recent changes): a revision with its write time and the cumulative size, so
-/// that the changelog can be compacted by age or by bytes. Local to a node, not replicated.
+/// An entry in the sparse index that is used to compact a table's changelog by age or size. Marks are local to a node and are not
+/// replicated.
 /// </summary>
-/// <param name="Revision">The marked revision. Compacting at this mark deletes it and all earlier ones.</param>
+/// <param name="Revision">The marked revision. Compacting at this mark deletes this revision and all earlier ones.</param>
 /// <param name="Time">
-/// Upper bound of the time when that revision was written: ms since 1970 UTC, never less than in the previous mark.
+/// An upper bound on when the revision was written, in Unix milliseconds. Never less than the previous mark's time.
 /// </param>
-/// <param name="Bytes">Total bytes ever written to the changelog, up to and including that revision.</param>
+/// <param name="Bytes">Total bytes ever written to the changelog, up to and including the revision.</param>
 internal readonly record struct ChangelogMark(long Revision, long Time, long Bytes);
 
-/// <summary>
-/// Binary format of a table's bookkeeping records in the meta column family: the last applied Raft entry and revision, the oldest revision
-/// that the changelog retains (its floor), and the index entries (marks) used to compact the changelog by age or size.
-/// </summary>
+/// <summary>Defines the binary format of a table's bookkeeping records in the meta column family.</summary>
 /// <remarks>
 /// <code>
-/// key 01                  AppliedRecord
-/// key 02                  changelog floor: 0 u8 format 1, 1 i64 first revision kept, 9 u32 check over key and the bytes before it
-/// key 03, u64 revision BE changelog mark:  0 u8 format 1, 1 i64 time, 9 i64 bytes, 17 u32 check likewise
-/// key 10, u64 id BE       hidden record:   0 u64 check over id and value, 8 value
+/// Last applied Raft entry and revision
+///   key    01
+///   value  see AppliedRecord
+/// Floor: the oldest revision that the changelog retains
+///   key    02
+///   value  u8 format (1), i64 revision, u32 checksum of the key and the preceding bytes
+/// Mark: an index entry used to compact the changelog by age or size
+///   key    03, u64 revision (big-endian)
+///   value  u8 format (1), i64 time, i64 total bytes, u32 checksum of the key and the preceding bytes
+/// Hidden record: replicated metadata outside the table's key space
+///   key    10 (hex), u64 id (big-endian)
+///   value  u64 checksum of the id and the content, followed by the content
 /// </code>
 /// </remarks>
 internal static class MetaRecord

@@ -25,7 +25,7 @@ internal static class ValueRecord
     private const int CheckOffset = 25;
     private const int LeasedCheckOffset = CheckOffset + sizeof(long);
 
-    /// <summary>Bytes before the value.</summary>
+    /// <summary>Returns the size of the encoded header, including the checksum.</summary>
     internal static int HeaderBytes(in RecordHeader header) => CheckOf(header.Lease != 0) + sizeof(uint);
 
     /// <summary>

@@ -4,15 +4,21 @@ using static Regatta.Storage.Rocks.LibRocksDb;
 namespace Regatta.Storage.Rocks;
 
 /// <summary>
-/// Finds the damaged SST files of a RocksDB directory, for error messages: if a file's properties are damaged, RocksDB blames the MANIFEST
-/// instead. Runs RocksDB's repair on hard links to the files and reports those that it moves to <c>lost/</c>.
+/// Finds damaged SST files so that an error message can name them. RocksDB's own message can mislead: it blames the MANIFEST when an SST
+/// file's properties are damaged.
 /// </summary>
+/// <remarks>
+/// Hard-links the files into a temporary directory and runs RocksDB's repair there, which moves the damaged ones to <c>lost/</c>.
+/// </remarks>
 internal static class DamagedTableFiles
 {
-    // Suffix of the temporary directory of hard links. It ends in ".creating", so the next start deletes it after a crash.
+    // The suffix of the temporary directory for the hard links. Startup deletes directories that end in ".creating", so this one is cleaned
+    // up even after a crash.
     private const string Links = ".links.creating";
 
-    /// <summary>Names of the files that cannot be read. Reads them all; changes nothing in <paramref name="directory"/>.</summary>
+    /// <summary>
+    /// Reads every SST file in <paramref name="directory"/> and returns the names of the damaged ones. Does not modify the directory.
+    /// </summary>
     public static string[] Find(string directory)
     {
         string links = directory + Links;

@@ -11,8 +11,8 @@ internal static unsafe class DeletedKeys
     private const int Levels = 7;
 
     /// <summary>
-    /// Compacts the files of a column family that overlap [first, last]. The caller must flush the deletions first. The compaction normally
-    /// runs in the background. If all files are at level 0, there are only a few, and it runs synchronously.
+    /// Compacts the files of a column family that overlap [first, last]. The caller must flush the deletions first. The compaction runs in
+    /// the background unless all files are at level 0. In that case the call blocks, but has only a few files to compact.
     /// </summary>
     /// <param name="database">The database handle. It and <paramref name="family"/> must stay open until this returns.</param>
     /// <exception cref="StorageException">RocksDB rejected the compaction request.</exception>

@@ -19,6 +19,7 @@ internal sealed class DeletedSpan
         }
     }
 
+    /// <summary>Gets the range of deleted keys and resets it.</summary>
     /// <returns>False if no key was deleted since the previous call.</returns>
     internal bool TryTake(out byte[] first, out byte[] last)
     {

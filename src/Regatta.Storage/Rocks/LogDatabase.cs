@@ -9,7 +9,7 @@ namespace Regatta.Storage.Rocks;
 /// </summary>
 public sealed unsafe class LogDatabase : IDisposable
 {
-    /// <summary>The batch's buffer is reused unless it is larger than this.</summary>
+    /// <summary>The size in bytes of the largest write batch whose buffer is reused. A larger one is freed after the write.</summary>
     private const int BatchBytesKept = 4 << 20;
 
     private readonly nint _database;
@@ -89,7 +89,7 @@ public sealed unsafe class LogDatabase : IDisposable
             rocksdb_writebatch_delete_range_cf(_batch, _family, first, (nuint)start.Length, limit, (nuint)end.Length);
     }
 
-    /// <summary>Writes what was added since the last call, atomically, and syncs it.</summary>
+    /// <summary>Atomically writes all pending puts and deletions, and syncs them to disk.</summary>
     public void Write()
     {
         rocksdb_write(_database, _writeOptions, _batch, out nint error);
@@ -101,7 +101,7 @@ public sealed unsafe class LogDatabase : IDisposable
         _batch = rocksdb_writebatch_create();
     }
 
-    /// <summary>Flushes, and frees the disk space of the deleted keys in [first, last].</summary>
+    /// <summary>Flushes the memtable, then triggers a compaction to free the disk space of the deleted keys in [first, last].</summary>
     public void ReleaseSpace(ReadOnlySpan<byte> first, ReadOnlySpan<byte> last)
     {
         Flush();
@@ -117,7 +117,7 @@ public sealed unsafe class LogDatabase : IDisposable
         FileRewrite.Run(_database, _family, first, last, cancellationToken);
     }
 
-    /// <summary>The names of the files in the database's directory that it no longer uses, or does not use yet.</summary>
+    /// <summary>Lists the files in the database's directory that are obsolete or still being written.</summary>
     public HashSet<string> UnusedFiles(string directory) => FileRewrite.UnusedFiles(_database, directory);
 
     private void Flush()

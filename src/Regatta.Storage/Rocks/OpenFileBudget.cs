@@ -6,10 +6,10 @@ namespace Regatta.Storage.Rocks;
 /// </summary>
 internal sealed class OpenFileBudget(OpenFileLimit limit)
 {
-    /// <summary>RocksDB's <c>max_open_files</c> for no limit.</summary>
+    /// <summary>The value of RocksDB's <c>max_open_files</c> that means "unlimited".</summary>
     private const int KeepAll = -1;
 
-    /// <summary>RocksDB reserves this many of <c>max_open_files</c> for files other than SST files.</summary>
+    /// <summary>The number of descriptors that RocksDB subtracts from <c>max_open_files</c> for its non-SST files.</summary>
     private const int OtherFiles = 10;
 
     /// <summary>Extra descriptors for the SST files that flushes might create before the table's next call to <c>Reserve</c>.</summary>
@@ -31,7 +31,8 @@ internal sealed class OpenFileBudget(OpenFileLimit limit)
         {
             _loans.TryAdd(table, 0);
             int held = _loans[table];
-            // Never take back descriptors that the table still uses: RocksDB does not close files that it opened while it had no limit.
+            // Even if the budget has shrunk, let the table keep the descriptors that it holds and still needs. Lowering max_open_files
+            // would not free them, because RocksDB keeps files open that it opened while the setting was unlimited.
             int granted = (int)Math.Min(wanted, held + Math.Max(limit.SpareFiles(_loans.Count) - _lent, 0));
             _loans[table] = granted;
             _lent += granted - held;

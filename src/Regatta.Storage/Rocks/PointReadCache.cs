@@ -10,7 +10,7 @@ namespace Regatta.Storage.Rocks;
 /// <param name="bytes">The cache's memory limit, in bytes.</param>
 internal sealed class PointReadCache(long bytes)
 {
-    /// <summary>A record is cached only if its key and value together fit in this many bytes.</summary>
+    /// <summary>The maximum combined size of a cached key and its value. Larger records are not cached.</summary>
     private const int MaxRecordBytes = 512;
 
     /// <summary>The memory that one cache entry can use: the largest record plus object overhead.</summary>
@@ -27,10 +27,11 @@ internal sealed class PointReadCache(long bytes)
 
     private Entry?[] Slots => _slots ??= new Entry?[Math.Min(bytes / MaxEntryBytes, 1 << 16)];
 
+    /// <summary>Returns the cached result for a key, or null on a miss.</summary>
     /// <param name="state">The table's current state.</param>
     /// <param name="pending">
-    /// The revision of the latest write that has started. Older entries are not returned, because other readers might already have seen
-    /// that write.
+    /// The revision of the table's latest write, which might still be in progress. Results cached at an earlier revision count as misses,
+    /// because other readers might already have seen that write.
     /// </param>
     public PointRead? Find(PublishedState state, long pending, ReadOnlySpan<byte> key) =>
         _slots is not null && Volatile.Read(ref SlotOf(state, key)) is { } entry
@@ -38,6 +39,7 @@ internal sealed class PointReadCache(long bytes)
             ? entry.Read
             : null;
 
+    /// <summary>Offers the result of a read to the cache. The cache stores only a sample of the results, and skips large ones.</summary>
     /// <param name="state">The table's state before the read began.</param>
     /// <param name="read">The result to cache. It must include the value, which must not be modified afterwards.</param>
     public void Offer(PublishedState state, ReadOnlySpan<byte> key, in PointRead read)

@@ -9,6 +9,8 @@ internal sealed class PublishedState(in AppliedState state)
 {
     internal AppliedState State { get; } = state;
 
-    /// <summary>Reads of this state that <see cref="PointReadCache"/> could not answer. Approximate: updates may race.</summary>
+    /// <summary>
+    /// The number of <see cref="PointReadCache"/> misses while the table was in this state. Approximate, because updates are not atomic.
+    /// </summary>
     internal int Misses { get; set; }
 }

@@ -11,7 +11,7 @@ internal static class RocksError
         "The files of this table are damaged; nothing was changed. Check the disk. If other nodes of the site have the table, "
         + "start this node with an empty data directory; otherwise restore the table from a backup.";
 
-    /// <summary>Copies the text from native memory and frees it.</summary>
+    /// <summary>Converts a native string returned by RocksDB to a managed string, and frees the native one.</summary>
     internal static string Text(nint error)
     {
         string text = Marshal.PtrToStringUTF8(error) ?? "unknown error";
@@ -26,8 +26,8 @@ internal static class RocksError
             : new StorageException($"{directory}: {text}. Check the disk and its free space, then restart the node.");
 
     /// <summary>
-    /// Creates the exception for a failure to open an existing database. Missing files and invalid references are also reported as
-    /// corruption.
+    /// Creates the exception for a failure to open an existing database. Here, errors such as "No such file" and "Invalid argument" also
+    /// count as corruption.
     /// </summary>
     internal static StorageException OfOpen(string text, string directory)
     {

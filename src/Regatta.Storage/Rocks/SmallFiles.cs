@@ -7,8 +7,8 @@ namespace Regatta.Storage.Rocks;
 internal readonly record struct LiveFile(Family Family, int Level, string Name, long Bytes);
 
 /// <summary>
-/// Picks small SST files to merge, because RocksDB merges only files whose keys overlap. If keys are written in ascending order, as in the
-/// changelog, it moves each flushed file to the last level unchanged. Every flush would then add another file. See decision 0033.
+/// Picks small SST files to merge, so that they do not pile up. RocksDB itself merges only files whose keys overlap. If keys are written in
+/// ascending order, as in the changelog, files never overlap, and every flush adds one more to the last level. See decision 0033.
 /// </summary>
 internal static class SmallFiles
 {
@@ -20,7 +20,7 @@ internal static class SmallFiles
     /// </summary>
     private const int GrowthDivisor = 4;
 
-    /// <summary>Limits the duration of one merge.</summary>
+    /// <summary>The maximum number of files in one merge, which limits how long it takes.</summary>
     private const int MaxFiles = 512;
 
     /// <summary>
@@ -55,8 +55,8 @@ internal static class SmallFiles
         .Where(static run => run.Length > 0);
 
     /// <summary>
-    /// Files of at least this size are not merged. The changelog's threshold is below the size of a full memtable, so that a busy table's
-    /// changelog files are not rewritten.
+    /// Returns the size at which a file is too large to merge. For the changelog, this is less than a full memtable, so the files that a
+    /// busy table flushes are not rewritten.
     /// </summary>
     private static long FullBytes(Family family) => family == Family.Changelog ? 4 << 20 : 16 << 20;
 

@@ -104,7 +104,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
         return new TableDatabase(directory, shared, environment.Options, create);
     });
 
-    /// <summary>Keeps the database open until disposed.</summary>
+    /// <summary>Returns a reference that keeps the database open. Dispose the reference to release it.</summary>
     /// <exception cref="TableClosedException">The database is closed.</exception>
     internal DatabaseLease Lease()
     {
@@ -115,6 +115,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     /// <summary>Tells running reads to stop. The cancellation callbacks run on other threads.</summary>
     internal void EndViews() => _ = _ending.CancelAsync();
 
+    /// <summary>Aborts a running read if the database is about to close.</summary>
     /// <exception cref="TableClosedException"><see cref="EndViews"/> was called.</exception>
     internal void ThrowIfEnding()
     {
@@ -152,7 +153,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
         }
     }
 
-    /// <summary>Reads the flushed data, without unflushed writes. The caller must keep the database open.</summary>
+    /// <summary>Looks up a key, ignoring writes that have not been flushed. The caller must keep the database open.</summary>
     internal PinnedValue GetPersisted(Family family, ReadOnlySpan<byte> key) => Get(family, _persistedOptions, key);
 
     /// <summary>
@@ -233,7 +234,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
 
     /// <summary>Starts a new MANIFEST, which lists only the current files. The caller must keep the database open.</summary>
     /// <param name="flush">
-    /// A callback that must flush at least one SST file, because RocksDB only checks the MANIFEST's size when it writes one.
+    /// A callback that must flush at least one SST file. Only then does RocksDB check whether to start a new MANIFEST.
     /// </param>
     internal void RollManifest(Action flush)
     {
@@ -292,7 +293,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
         if (error != 0) RocksError.Throw(error, Directory);
     }
 
-    /// <summary>Reads every block of every file. The caller must keep the database open.</summary>
+    /// <summary>Verifies the checksum of every block in every SST file. The caller must keep the database open.</summary>
     internal void VerifyChecksums()
     {
         rocksdb_verify_checksum(handle, out nint error);
@@ -308,8 +309,8 @@ internal sealed unsafe class TableDatabase : SafeHandle
     }
 
     /// <summary>
-    /// Throws the exception for a failed read. If the table was dropped, reports it as closed rather than damaged, because RocksDB cannot
-    /// reopen its deleted files.
+    /// Throws the exception for a failed read. A read of a dropped table can fail simply because its files are gone, so in that case the
+    /// table is reported as closed rather than damaged.
     /// </summary>
     [DoesNotReturn]
     internal void ThrowRead(nint error)

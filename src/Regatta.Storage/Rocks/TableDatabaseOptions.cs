@@ -9,11 +9,12 @@ namespace Regatta.Storage.Rocks;
 internal sealed class TableDatabaseOptions : IDisposable
 {
     /// <summary>
-    /// The column families. User data goes in "default", which always exists, because an unused family would cost memory in every table.
+    /// The names of the column families. RocksDB always creates "default", so user data goes there. Leaving it unused would waste memory in
+    /// every table.
     /// </summary>
     internal static readonly string[] FamilyNames = ["default", "changelog", "meta"];
 
-    // RocksDB starts a new MANIFEST when the current one exceeds both this size and this growth percentage.
+    // RocksDB starts a new MANIFEST once the current one is larger than ManifestBytes and has grown by more than ManifestGrowthPercent.
     internal const int ManifestBytes = 4 << 20;
     internal const int ManifestGrowthPercent = 500;
 
@@ -62,7 +63,7 @@ internal sealed class TableDatabaseOptions : IDisposable
             "table_cache_numshardbits=0",
             // Sync incrementally, because syncing a large file all at once would delay the Raft log's syncs on the same disk.
             "bytes_per_sync=1M",
-            // One writer per table.
+            // Each table has only one writer, so concurrent memtable writes are not needed.
             "allow_concurrent_memtable_write=false",
             $"max_background_jobs={_wanted.CompactionThreads + _wanted.FlushThreads}",
             // Keep idle tables cheap: use little memory and disk space, and run no periodic tasks.

@@ -56,13 +56,13 @@ internal sealed class Changelog
         return mark;
     }
 
-    /// <summary>Records that the batch was written.</summary>
+    /// <summary>Updates the changelog's byte count and in-memory index. Call this after the batch has been written.</summary>
     internal void Written(TableBatch batch, long revision, ChangelogMark? mark) => _marks.Written(batch.ChangelogBytes, revision, mark);
 
     /// <inheritdoc cref="ChangelogMarks.Times"/>
     internal IReadOnlyList<RevisionTime> Times => _marks.Times;
 
-    /// <summary>Approximate bytes of changelog written after a revision. Thread-safe.</summary>
+    /// <summary>Estimates how many bytes were written to the changelog after the given revision. Thread-safe.</summary>
     internal long BytesAfter(long revision) => _marks.BytesAfter(revision);
 
     /// <summary>
@@ -79,8 +79,8 @@ internal sealed class Changelog
     }
 
     /// <summary>
-    /// Creates an index entry that timestamps the newest revision, so that it can later be compacted by age. Returns null if no revision
-    /// lacks a timestamp, or if the last entry is less than a minute old.
+    /// Creates an entry for the changelog's index that timestamps the newest revision, for compaction by age. Returns null if the changelog
+    /// is empty, if that revision already has an entry, or if the last entry is less than a minute old.
     /// </summary>
     internal ChangelogMark? AgeMark(long applied)
     {
@@ -134,8 +134,8 @@ internal sealed class Changelog
     internal void Marked(ChangelogMark? mark) => _marks.Written(0, _marks.Revision, mark);
 
     /// <summary>
-    /// Deletes the SST files that contain only compacted revisions. Uses the last flushed compaction point rather than the one in memory:
-    /// deleting a file is durable immediately, so a crash could otherwise leave a gap in the changelog.
+    /// Deletes the SST files that contain only compacted revisions. Compactions that have not been flushed are ignored: a crash would undo
+    /// such a compaction but not the deletion of the files, leaving a gap in the changelog.
     /// </summary>
     internal void DeleteFiles()
     {
@@ -155,11 +155,11 @@ internal sealed class Changelog
     private long Now() => _clock.GetUtcNow().ToUnixTimeMilliseconds();
 
     /// <summary>
-    /// Returns the oldest revision to keep so that the given number of revisions remain. Gaps in the numbering do not count.
+    /// Returns the oldest revision to keep so that <c>count</c> revisions remain. Skipped revision numbers are not counted.
     /// </summary>
     /// <remarks>
-    /// Only the gap of the latest history break has a known size. If the range reaches back past an earlier break, the result is 0, which
-    /// keeps everything.
+    /// The table records how many numbers its latest history break skipped, but not how many earlier breaks did. If the revisions to keep
+    /// span an earlier break, this returns 0, which keeps everything.
     /// </remarks>
     private static long FloorForCount(long count, in AppliedState applied)
     {
@@ -189,7 +189,9 @@ internal sealed class Changelog
         return stored.Found ? MetaRecord.DecodeFloor(stored.Bytes, database.Directory) : 1;
     }
 
-    /// <summary>Checks that the last record has the applied revision: both are written in one batch.</summary>
+    /// <summary>
+    /// Checks that the changelog ends at the table's applied revision. The two are written in one batch, so a mismatch means corruption.
+    /// </summary>
     private static void VerifyEnd(TableDatabase database, long first, long applied)
     {
         byte[]? key = FamilyIterator.LastKey(database, Family.Changelog);

@@ -1,23 +1,27 @@
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// Retention limits of a table's changelog (its recent changes). Revisions that exceed any limit are compacted; null means no limit. Each
-/// node compacts independently: follower sites and watchers that need older revisions read another node or start from a snapshot.
+/// The retention limits of a table's changelog. The oldest revisions are compacted when any limit is exceeded. Null means no limit.
 /// </summary>
-/// <param name="Revisions">Exact number of the newest revisions to keep; 1 or more.</param>
+/// <remarks>
+/// Each node compacts independently. A follower site or watcher that needs a compacted revision reads it from another node or starts from a
+/// snapshot.
+/// </remarks>
+/// <param name="Revisions">The exact number of recent revisions to keep; 1 or more.</param>
 /// <param name="Bytes">
-/// Bytes of changelog to keep; 0 or more. May be exceeded by up to <c>StorageOptions.ChangelogMarkBytes</c>, the granularity of compaction.
+/// The number of bytes to keep; 0 or more. Compaction works in steps of <c>StorageOptions.ChangelogMarkBytes</c>, so the limit can be
+/// exceeded by that much.
 /// </param>
 /// <param name="Age">
-/// How long to keep a revision after this node has written it, by the wall clock. May be exceeded by the interval between two compactions,
-/// at least one minute.
+/// How long to keep a revision after this node has written it, by the wall clock. The limit can be exceeded by the interval between
+/// compactions or by one minute, whichever is longer.
 /// </param>
 public sealed record ChangelogLimits(long? Revisions, long? Bytes, TimeSpan? Age)
 {
     public static ChangelogLimits Unlimited { get; } = new(null, null, null);
 
     /// <summary>
-    /// This revision and later ones are exempt from the count and age limits, but not from <see cref="Bytes"/>. Null if none is exempt.
+    /// The oldest revision to keep regardless of the count and age limits, or null for none. The <see cref="Bytes"/> limit still applies.
     /// </summary>
     public long? Pinned { get; init; }
 

@@ -22,7 +22,7 @@ internal sealed class ChangelogMarks
 
     private ChangelogMarks(long interval) => _interval = interval;
 
-    /// <summary>Bytes of changelog ever written.</summary>
+    /// <summary>The total number of bytes ever written to the changelog.</summary>
     internal long TotalBytes { get; private set; }
 
     /// <summary>The newest revision counted in <c>TotalBytes</c>.</summary>
@@ -67,7 +67,10 @@ internal sealed class ChangelogMarks
         }
     }
 
-    /// <summary>Approximate bytes written after a revision: exact at marks and at the end, interpolated between. Thread-safe.</summary>
+    /// <summary>
+    /// Estimates how many bytes were written to the changelog after the given revision, by interpolating between index entries. The result
+    /// is exact for indexed revisions and for the newest one. Thread-safe.
+    /// </summary>
     internal long BytesAfter(long revision)
     {
         lock (_gate)
@@ -82,7 +85,7 @@ internal sealed class ChangelogMarks
         }
     }
 
-    /// <summary>The marks' revisions and times. Thread-safe.</summary>
+    /// <summary>The revision and timestamp of each entry in the changelog's index. Thread-safe.</summary>
     internal IReadOnlyList<RevisionTime> Times
     {
         get
@@ -115,8 +118,8 @@ internal sealed class ChangelogMarks
     }
 
     /// <summary>
-    /// The revisions of the marks (index entries) to delete when compacting to <paramref name="floor"/>: all marks below it except the
-    /// newest.
+    /// Returns the revisions whose index entries can be deleted when compacting to <paramref name="floor"/>. The last entry below the floor
+    /// is kept, because it is needed to compute the size of the remaining changelog.
     /// </summary>
     internal IEnumerable<long> UselessBelow(long floor) => _marks.Take(Math.Max(LastBefore(floor), 0)).Select(mark => mark.Revision);
 

@@ -7,14 +7,15 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// Reads a table's changelog (its recent changes) in revision order, in batches of limited size. Holds no resources between reads. Not
-/// thread-safe; any number of readers may run beside the writer and compaction.
+/// Reads a table's changelog in revision order, in batches of limited size. Holds no resources between reads. An instance is not
+/// thread-safe, but any number of instances can read concurrently with writes and compaction.
 /// </summary>
-/// <param name="from">The first revision to read, 1 or more; may be after the newest one.</param>
+/// <param name="from">The first revision to read, 1 or more. It can be a future revision.</param>
 public sealed class ChangelogReader(TableStore store, long from, ChangeParts parts) : IChangeReader
 {
     /// <summary>
-    /// How many bytes of filtered-out records a read skips before it returns early, provided that it has a record to return.
+    /// The limit on the bytes of unwanted records that one read skips. Past this limit, the read ends as soon as it has at least one record
+    /// to return.
     /// </summary>
     private const long MostSkipped = 4 << 20;
 
@@ -27,7 +28,7 @@ public sealed class ChangelogReader(TableStore store, long from, ChangeParts par
     public long BytesLeft => store.ChangelogBytesAfter(_revision - 1);
 
     /// <inheritdoc/>
-    /// <exception cref="StorageCorruptionException">A record is damaged, or missing in the middle.</exception>
+    /// <exception cref="StorageCorruptionException">A record is damaged, or is missing although it was not compacted.</exception>
     public ChangelogRead Read(int maxBytes)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(maxBytes, 1);
@@ -48,7 +49,9 @@ public sealed class ChangelogReader(TableStore store, long from, ChangeParts par
                 + $"although its oldest is {store.ChangelogFloor} and its newest {newest}");
     }
 
-    /// <summary>Reads until the byte limit or the end is reached, or a record is missing.</summary>
+    /// <summary>
+    /// Reads changelog records into <c>items</c>. Stops at the byte limit, after revision <c>newest</c>, or at a missing record.
+    /// </summary>
     private void Collect(long newest, int maxBytes, ImmutableArray<StoredChange>.Builder items)
     {
         using FamilyIterator records = Scan(newest);

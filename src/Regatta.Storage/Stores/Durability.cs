@@ -126,7 +126,10 @@ internal sealed class Durability
             : "see the file LOG in that directory.";
     }
 
-    /// <summary>RocksDB reports the cause of a background failure only to the next write, so this writes an empty batch.</summary>
+    /// <summary>
+    /// Returns the error message of a background failure. RocksDB reveals it only by failing the next write, so this method writes an empty
+    /// batch.
+    /// </summary>
     private string AskRocksDb()
     {
         var nothing = new TableBatch(_database, static _ => { });

@@ -8,15 +8,15 @@ namespace Regatta.Storage.Stores;
 /// index entries.
 /// </summary>
 /// <remarks>
-/// The index holds only metadata. The old values are in the changelog, which can supply them for reads within the newer half of its
-/// revisions. Writers must hold the store's write lock, but any thread can read <c>Start</c>.
+/// The index holds only metadata; the old values are in the changelog. Once the changelog has been compacted, reads can go back only about
+/// half its length. Writers must hold the store's write lock, but any thread can read <c>Start</c>.
 /// </remarks>
 internal sealed class KeyHistoryIndex(TableDatabase database)
 {
     /// <summary>The maximum number of index entries that one call to <see cref="Sweep"/> examines.</summary>
     private const int SweepRecords = 50_000;
 
-    /// <summary>A cleanup pass over the index starts only after this many more revisions have become unreadable.</summary>
+    /// <summary>The minimum number of revisions that must become unreadable before the index is cleaned up again.</summary>
     private const long LeastUseless = 10_000;
 
     private long _start = long.MaxValue;
@@ -32,7 +32,8 @@ internal sealed class KeyHistoryIndex(TableDatabase database)
     internal bool IsKept => Start != long.MaxValue;
 
     /// <summary>
-    /// Starts, resumes or stops keeping old key versions when the table is opened. The caller must keep the database open.
+    /// Turns the index of old key versions on or off when the table is opened. An existing index is reused if it is complete. The caller
+    /// must keep the database open.
     /// </summary>
     /// <returns>True if the batch was changed and the caller must write it.</returns>
     internal bool Open(bool isKept, long revision, TableBatch batch)
@@ -45,7 +46,8 @@ internal sealed class KeyHistoryIndex(TableDatabase database)
             return stored.Found;
         }
 
-        // The stored history cannot be trusted if the table was written with history off, or was copied from another table.
+        // The index of old key versions may be incomplete if the table was written while the index was off, or was copied from another
+        // table. In that case, restart the index at the current revision.
         bool hasGap = stored.Found && !StoredState.HasHistory(database);
         long start = stored.Found && !hasGap
             ? HistoryRecord.DecodeNumbers(stored.Bytes, HistoryRecord.StartKey, database.Directory).First
@@ -59,8 +61,8 @@ internal sealed class KeyHistoryIndex(TableDatabase database)
     internal bool IsSweeping => _next is not null;
 
     /// <summary>
-    /// Continues the cleanup: adds to the batch the deletion of some index entries that no readable revision needs. The caller must keep
-    /// the database open.
+    /// Runs one step of the index cleanup. Finds entries that no readable revision needs, and adds deletes for them to the batch. The
+    /// caller must keep the database open.
     /// </summary>
     /// <param name="oldest">The oldest readable revision.</param>
     /// <returns>True if the caller must write the batch.</returns>

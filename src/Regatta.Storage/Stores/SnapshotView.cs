@@ -42,10 +42,10 @@ internal sealed class SnapshotView : TableView, ITableView
 
     internal void ShowRevision(long revision) => _revision = revision;
 
-    /// <summary>The revision that is stored in the snapshot.</summary>
+    /// <summary>Reads the table's revision from the RocksDB snapshot.</summary>
     internal long StoredRevision() => StoredState.Read(Database, _readOptions).Revision;
 
-    // The view already holds a reference on the database.
+    // Enter and Leave need no reference counting, because this view keeps the database open for its whole lifetime.
     protected override void Enter() => ThrowIfReleased();
 
     protected override void Leave() { }

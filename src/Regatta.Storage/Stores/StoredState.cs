@@ -35,7 +35,7 @@ internal static class StoredState
         return Decode(stored, database.Directory);
     }
 
-    /// <summary>The flushed state. The caller must keep the database open.</summary>
+    /// <summary>Reads the applied state as of the last flush. The caller must keep the database open.</summary>
     internal static AppliedState ReadPersisted(TableDatabase database)
     {
         using PinnedValue stored = database.GetPersisted(Family.Meta, MetaRecord.AppliedKey);

@@ -157,7 +157,7 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
             rocksdb_writebatch_delete_range_cf(Handle, database.Handle(family), first, (nuint)start.Length, limit, (nuint)end.Length);
     }
 
-    /// <summary>Prepares a reused batch.</summary>
+    /// <summary>Clears the batch and marks it as in use.</summary>
     internal void Begin()
     {
         rocksdb_writebatch_clear(Handle);

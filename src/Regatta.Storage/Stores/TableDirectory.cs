@@ -5,8 +5,8 @@ using Regatta.Storage.Rocks;
 namespace Regatta.Storage.Stores;
 
 /// <summary>
-/// Creates and deletes a table's directory atomically. It is built as <c>NAME.creating</c> and then renamed to <c>NAME</c>; to delete it,
-/// it is first renamed to <c>NAME.dropped</c>.
+/// Creates and deletes a table's directory atomically. A new directory is built as <c>NAME.creating</c> and then renamed to <c>NAME</c>. An
+/// old one is renamed to <c>NAME.dropped</c> and then deleted.
 /// </summary>
 internal static class TableDirectory
 {

@@ -11,8 +11,8 @@ namespace Regatta.Storage.Stores;
 public sealed class TableLoader : IDisposable
 {
     /// <summary>
-    /// A placeholder for the Raft index at which a loaded lease was granted. Real grants always have a higher index, because they follow
-    /// the entry that installs this table.
+    /// Each lease stores the Raft index at which it was granted. Loaded leases have no such index, so they get this placeholder. Real
+    /// grants always have a higher index, because they follow the entry that installs this table.
     /// </summary>
     private const long Granted = 1;
 
@@ -43,11 +43,14 @@ public sealed class TableLoader : IDisposable
         }
     });
 
-    /// <summary>Writes the state to a new directory, in the form of a <see cref="TableStore.Checkpoint"/>.</summary>
+    /// <summary>
+    /// Finishes loading, and writes the table to a new directory in the same format as <see cref="TableStore.Checkpoint"/>.
+    /// </summary>
     /// <param name="revision">The table's revision. Must be at least the mod revision of every record.</param>
     public void Complete(long revision, SiteEpoch epoch, string directory)
     {
-        // The earlier changes are unknown, so start the history hash from a random value that no other table shares.
+        // The chain hash normally covers all earlier changes. They are unknown for a loaded table, so use a random hash that no other table
+        // shares.
         ChainHash chain = ChainHash.Next(ChainHash.Seed(_incarnation), revision, Guid.NewGuid().ToByteArray());
         AppliedState state = new(0, 0, revision, _incarnation, chain) { Epoch = epoch };
         Write(batch => StoredState.Put(batch, state, hasHistory: false));

@@ -21,8 +21,11 @@ public sealed partial class TableStore
     /// </summary>
     public long? PurgedThrough => Volatile.Read(ref _purged) is not NotPurged and var revision ? revision : null;
 
-    /// <summary>Makes the changes up to a revision unreadable. Their bytes stay until <see cref="TryRewriteFiles"/>. Idempotent.</summary>
-    /// <param name="through">From 0 to <see cref="Revision"/>.</param>
+    /// <summary>
+    /// Deletes the table's history up to the given revision. The data becomes unreadable, but stays on disk until
+    /// <see cref="TryRewriteFiles"/> removes it. Idempotent.
+    /// </summary>
+    /// <param name="through">The last revision to delete, from 0 to <see cref="Revision"/>.</param>
     public void DeleteHistory(long through, CancellationToken cancellationToken)
     {
         ArgumentOutOfRangeException.ThrowIfGreaterThan(through, Revision);
@@ -36,8 +39,8 @@ public sealed partial class TableStore
             long floor = Math.Max(_changelog.Floor, through + 1);
             Volatile.Write(ref _savesBefore, Math.Max(_savesBefore, floor));
             _history.StartSweep(through, batch);
-            // Delete from revision 0, because records compacted earlier can still be on disk. DeleteFiles might have removed the file with
-            // their range tombstone, but not the files with the records.
+            // Start at revision 0, because changelog records that were deleted earlier may need a new range tombstone. DeleteFiles can drop
+            // the SST file with the old tombstone while the records remain in other files.
             _changelog.PrepareCompaction(batch, from: 0, floor);
             _changelog.Raise(floor);
             _durability.Write(batch);
@@ -76,10 +79,11 @@ public sealed partial class TableStore
         return purge.FormerFiles.Count == 0;
     }
 
-    /// <summary>Durably records that this node no longer has any copy of the table's history up to a revision.</summary>
+    /// <summary>Durably records that this node no longer has any copy of the table's history up to the given revision.</summary>
     /// <param name="logIndex">The index up to which entries have been physically removed from the Raft log.</param>
     /// <returns>
-    /// False if the Raft log still holds a replicated batch that was skipped instead of applied. Such a batch might contain purged values.
+    /// False if the Raft log might still contain purged values, because it holds a batch from another site that was skipped instead of
+    /// applied.
     /// </returns>
     public bool TryMarkPurged(long through, long logIndex)
     {
@@ -93,18 +97,18 @@ public sealed partial class TableStore
         }
     }
 
-    /// <summary>Records that a batch from another site is in the Raft log but was not applied. Thread-safe.</summary>
+    /// <summary>Records that a batch of changes from another site is in the Raft log but was not applied. Thread-safe.</summary>
     /// <remarks>
-    /// If the batch repeats purged revisions, it has brought their values back to this disk. The table is then durably marked as not
-    /// purged.
+    /// If the batch contains revisions that were already purged, their values are now on disk again, in the Raft log. In that case, this
+    /// method durably marks the table as not purged.
     /// </remarks>
     public void NoteSkipped(long index, ReplicatedBatch batch)
     {
         lock (_marking)
         {
             _skippedIndex = index;
-            // The purge still holds if the batch contains only newer revisions. The exception is a completely erased table (_purged == 0),
-            // where any batch brings data back.
+            // Keep the table marked as purged if the batch contains only revisions after the purged ones. That does not apply to a
+            // completely erased table (_purged == 0), where any batch puts data back on disk.
             if (_purged != 0 && _purged <= batch.Before) return;
             PurgedFile.Write(Directory, []);
             Volatile.Write(ref _purged, NotPurged);
@@ -123,10 +127,13 @@ public sealed partial class TableStore
         Flush();
     }
 
-    /// <summary>The progress of a purge. After a crash it starts again.</summary>
+    /// <summary>The progress of a running purge. It is kept only in memory, so the purge starts over after a crash.</summary>
     private sealed record Purge(long Through)
     {
-        /// <summary>RocksDB's sequence number after all deletions; 0 until they are flushed.</summary>
+        /// <summary>
+        /// RocksDB's sequence number after the purge's deletes were flushed, or 0 until then. Older RocksDB snapshots may still see the
+        /// deleted records.
+        /// </summary>
         public long Sequence { get; set; }
 
         /// <summary>The old files that RocksDB has yet to delete after the rewrite. Null before the rewrite.</summary>

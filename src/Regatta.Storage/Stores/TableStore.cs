@@ -187,8 +187,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
         Rewrite(directory, environment, state => state with { Index = 0, Term = 0, Incarnation = incarnation, Epoch = default });
 
     /// <summary>
-    /// Creates an empty store to replace this site's copy of a table, which the given Raft entry erases. The new store reports all
-    /// revisions up to that of <paramref name="former"/> as compacted.
+    /// Creates the empty store that replaces this site's copy of a table when the copy is erased. The index and term identify the Raft
+    /// entry that erases it. The new store reports all revisions up to <c>former.Revision</c> as compacted.
     /// </summary>
     public static void CreateErased(string directory, AppliedState former, long index, long term, StorageEnvironment environment)
     {
@@ -204,8 +204,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
         using DatabaseLease lease = database.Lease();
         AppliedState rebased = change(StoredState.Read(database, database.PointOptions)) with { IsRetiring = false };
         var batch = new TableBatch(database, static _ => { });
-        // Keep old key versions readable only for staged tables. Clients move from a staged table to its copy for their ring, and their
-        // reads at past revisions must keep working.
+        // Only a staged table keeps its old key versions when it is copied. Each ring gets a copy of that table, and clients that switch to
+        // the copy must still be able to read past revisions.
         StoredState.Put(batch, rebased, hasHistory: rebased.Staging.IsStaged && StoredState.HasHistory(database));
         try
         {
@@ -288,8 +288,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
         long published = Volatile.Read(ref _published);
         using (PinnedValue found = _database.Get(Family.Data, _database.PointOptions, key))
         {
-            // A concurrent write can make the key newer than `published`. In that case, report the key's mod revision as the read's
-            // revision.
+            // A concurrent write may have changed the key after we read `published`. The result therefore reports the higher of `published`
+            // and the key's mod revision.
             if (found.Found)
             {
                 RecordHeader header = ValueRecord.Decode(found.Bytes, key, Directory, out ReadOnlySpan<byte> value);
@@ -418,7 +418,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
                 _durability.Write(batch);
             }
 
-            // If the table already has leases, report them as a lease change, so that their expiry is tracked.
+            // If the table already has leases, start the LeaseChanges counter above zero, so that the code that expires leases notices
+            // them.
             Volatile.Write(ref _leaseChanges, ReadLeases(withKeys: false).Count > 0 ? Applied.Index + 1 : 0);
         }
     }
@@ -488,8 +489,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
     }
 
     /// <summary>
-    /// The oldest revision at which the table can be read. After the first changelog compaction, reads can go back only about half the
-    /// changelog's length, to <c>SavesBefore</c>. Older reads could need values that are gone.
+    /// The oldest revision at which the table can be read. Once the changelog has been compacted, reads can go back only to about its
+    /// midpoint (<c>SavesBefore</c>), because older reads could need values that the compaction removed.
     /// </summary>
     private long OldestReadable => Math.Max(_history.Start, _changelog.Floor <= 1 ? 0 : Math.Min(SavesBefore, Revision));
 
@@ -505,8 +506,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
     }
 
     /// <summary>
-    /// Compacts the changelog to <paramref name="limits"/>. Call it periodically even if there are no limits, because it also timestamps
-    /// recent revisions.
+    /// Removes the oldest revisions from the changelog until it fits <paramref name="limits"/>. Call this periodically even if there are no
+    /// limits, because it also records the timestamps from which the age of revisions is computed.
     /// </summary>
     /// <returns>The value of <see cref="OldestRevision"/> after the compaction.</returns>
     public long CompactChangelog(ChangelogLimits limits)
@@ -575,25 +576,27 @@ public sealed partial class TableStore : ITableStore, IDisposable
     }
 
     /// <summary>
-    /// Tells open views to end (see <see cref="ITableView.Ending"/>). Call this before <see cref="Dispose"/> if you will wait for
-    /// <see cref="Closed"/>.
+    /// Asks all readers to dispose their views of the table, by cancelling <see cref="ITableView.Ending"/>. Call this before
+    /// <see cref="Dispose"/> if you will wait for <see cref="Closed"/>.
     /// </summary>
     public void EndViews() => _database.EndViews();
 
-    /// <summary>Closes the store without a flush, like a crash.</summary>
+    /// <summary>Closes the store without flushing it. Unflushed writes are lost, as they would be in a crash.</summary>
     public void Dispose()
     {
         _database.Dispose();
         Interlocked.Exchange(ref _shelf, null)?.Destroy();
     }
 
-    /// <summary>First revision that the changelog has, or that it will have next if it is empty.</summary>
+    /// <summary>The oldest revision in the changelog. If the changelog is empty, this is the next revision to be written.</summary>
     internal long ChangelogFloor => _changelog.Floor;
 
     /// <summary>The total number of bytes ever written to the changelog. Only the table's writer may read this.</summary>
     internal long ChangelogBytesWritten => _changelog.TotalBytes;
 
-    /// <summary>Approximate bytes of changelog written after a revision; 0 for the newest one. Thread-safe.</summary>
+    /// <summary>
+    /// Estimates how many bytes were written to the changelog after the given revision. Returns 0 for the newest revision. Thread-safe.
+    /// </summary>
     internal long ChangelogBytesAfter(long revision) => _changelog.BytesAfter(revision);
 
     internal TableDatabase Database => _database;

@@ -92,7 +92,7 @@ internal abstract class TableView(TableDatabase database) : ITableView
         return copy;
     }
 
-    /// <summary>Closes the view, at once or after its last cursor.</summary>
+    /// <summary>Releases the view now if it has no open cursors, and otherwise when the last one is disposed.</summary>
     protected void ReleaseWhenUnused()
     {
         if (_released) return;

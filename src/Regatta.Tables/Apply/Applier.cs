@@ -122,7 +122,10 @@ internal sealed class Applier : IThreadPoolWorkItem
         while (Interlocked.Add(ref _requests, -seen) > 0);
     }
 
-    /// <summary>Whether the applier must wait for the throttle before it applies these entries. Never true twice in a row.</summary>
+    /// <summary>
+    /// Returns true if the applier must wait for memtables to be flushed before it applies these entries. The call after a pause always
+    /// returns false, so that the applier makes progress.
+    /// </summary>
     private bool MustPause(List<StoredEntry> entries)
     {
         foreach (StoredEntry entry in entries)
@@ -136,7 +139,8 @@ internal sealed class Applier : IThreadPoolWorkItem
 
     private TableMachine NewMachine() => new(_store, _site) { Traced = TracedWrites.Add, Skipped = _state.NoteSkipped };
 
-    /// <returns>True if there was something to apply; then there may be more.</returns>
+    /// <summary>Applies the next batch of committed entries.</summary>
+    /// <returns>True if a batch was applied, in which case the caller should try again.</returns>
     private bool TryStep()
     {
         lock (_step)
@@ -169,9 +173,10 @@ internal sealed class Applier : IThreadPoolWorkItem
     }
 
     /// <summary>
-    /// Returns the first entry's command if it installs a snapshot, and otherwise null. If a later entry installs one instead, truncates
-    /// the list so that the next batch starts with that entry.
+    /// Looks for an entry that installs a snapshot, because such an entry must be applied on its own. If it is not the first entry, the
+    /// list is truncated just before it.
     /// </summary>
+    /// <returns>The install command if it is in the first entry; otherwise null.</returns>
     private static InstallCommand? FirstInstall(List<StoredEntry> entries)
     {
         for (int i = 0; i < entries.Count; i++)
@@ -203,7 +208,7 @@ internal sealed class Applier : IThreadPoolWorkItem
                 return false;
             }
 
-            // Recreate the state machine, because the old one has cached record headers from the replaced data.
+            // Recreate the state machine, because its cache still describes the data that the snapshot has replaced.
             _machine = NewMachine();
         }
         else

@@ -52,9 +52,11 @@ internal sealed class ViewRequests(ITableStore store)
         return await waiter.Task.ConfigureAwait(false);
     }
 
-    /// <summary>Truncates a batch after the first entry that reaches the lowest revision for which a view is requested.</summary>
+    /// <summary>
+    /// Truncates a batch so that the applier stops as soon as the table reaches the next revision for which a view is requested.
+    /// </summary>
     /// <param name="entries">The entries after the applied index, in order.</param>
-    /// <exception cref="InvalidDataException">An entry is garbled.</exception>
+    /// <exception cref="InvalidDataException">An entry is malformed.</exception>
     public void Shorten(List<StoredEntry> entries)
     {
         long due;
@@ -122,7 +124,7 @@ internal sealed class ViewRequests(ITableStore store)
         try
         {
             ExactView view = new(store.OpenView(), store.Applied.Chain);
-            // The request was cancelled meanwhile, so the view has no owner.
+            // If the request was cancelled meanwhile, nobody else will dispose the view.
             if (!waiter.TrySetResult(view))
                 view.Dispose();
         }

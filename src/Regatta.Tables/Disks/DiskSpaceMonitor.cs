@@ -38,7 +38,8 @@ internal sealed class DiskSpaceMonitor(long lowWater, Func<long> available)
     }
 
     /// <summary>
-    /// Compares free space with a threshold. To avoid flapping, the disk leaves a level only once free space is 10 % above its threshold.
+    /// Returns whether free space is below the threshold for a level (low or full). To avoid flapping, a disk that has reached that level
+    /// stays there until free space is 10 % above the threshold.
     /// </summary>
     private bool IsBelow(long free, long mark, DiskLevel level) => free < mark || (_level >= level && free < mark + (mark / 10));
 }

@@ -20,16 +20,16 @@ internal sealed class SiteDisks(SiteMembers members, DiskSpaceMonitor own, TimeP
     private readonly ConcurrentDictionary<long, Report> _reports = new();
     private volatile bool _othersAreLow;
 
-    /// <summary>The disks of all nodes with a valid report, including this one, ascending by id.</summary>
+    /// <summary>The disk status of this node and of every node that has reported recently, sorted by node id.</summary>
     public NodeDisk[] Nodes => [.. members.Ids.Select(Find).OfType<NodeDisk>()];
 
     /// <summary>The candidates for a leadership transfer: the other connected nodes, with those short of disk space last.</summary>
     public long[] Successors => [.. members.Ids.Where(IsConnected).OrderBy(id => Find(id)?.Level ?? DiskLevel.Normal)];
 
-    /// <summary>Other nodes that are connected and above the low-water mark.</summary>
+    /// <summary>The ids of the other connected nodes that have enough free disk space.</summary>
     public long[] WithSpace => [.. members.Ids.Where(id => IsConnected(id) && Find(id) is { Level: DiskLevel.Normal })];
 
-    /// <summary>True if this node's disk is low and a connected node's is not: that node should lead.</summary>
+    /// <summary>Whether this node should let another node lead, because it is low on disk space and a connected node is not.</summary>
     public bool ShouldYield => own.Level != DiskLevel.Normal && WithSpace.Length > 0;
 
     /// <summary>
@@ -50,9 +50,9 @@ internal sealed class SiteDisks(SiteMembers members, DiskSpaceMonitor own, TimeP
     }
 
     /// <summary>
-    /// Describes the nodes whose lack of disk space blocks writes, for use in an error message. Null if writes are accepted.
+    /// Describes the nodes whose lack of disk space blocks writes, for use in an error message. Returns null if writes are accepted.
     /// </summary>
-    /// <param name="usesReserve">True for commands that are accepted below the low-water mark.</param>
+    /// <param name="usesReserve">True to check for a command that is still accepted when space is low, such as a delete.</param>
     public string? Shortage(bool usesReserve)
     {
         (DiskLevel worst, long mark, string name) = usesReserve

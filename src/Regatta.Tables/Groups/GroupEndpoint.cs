@@ -24,7 +24,7 @@ internal sealed class GroupEndpoint(
     Func<CancellationToken, ValueTask<BarrierOutcome>> barrier)
 {
     /// <exception cref="InvalidDataException">The request is malformed.</exception>
-    /// <exception cref="NotSupportedException">A group does not serve that method.</exception>
+    /// <exception cref="NotSupportedException">The RPC method is not one that Raft groups handle.</exception>
     public async ValueTask<ReadOnlyMemory<byte>> HandleAsync(
         long from, PeerMethod method, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
@@ -46,7 +46,9 @@ internal sealed class GroupEndpoint(
         }
     }
 
-    /// <summary>Answers with the applied index and the term in which this node was confirmed as leader.</summary>
+    /// <summary>
+    /// Handles a follower's ReadIndex request. Confirms that this node is still the leader, then replies with its applied index and term.
+    /// </summary>
     private async ValueTask<byte[]> ReadIndexAsync(CancellationToken cancellationToken)
     {
         long term = entries.Term;

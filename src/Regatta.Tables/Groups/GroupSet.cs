@@ -4,7 +4,7 @@ using Regatta.Core;
 
 namespace Regatta.Tables.Groups;
 
-/// <summary>Finds the groups of this node by their ids. Thread-safe.</summary>
+/// <summary>The Raft groups of this node, indexed by group id. Thread-safe.</summary>
 internal sealed class GroupSet
 {
     private readonly ConcurrentDictionary<long, GroupSlot> _slots = new();
@@ -22,7 +22,10 @@ internal sealed class GroupSet
     public GroupSlot RunningSlot(long groupId) =>
         _slots.GetValueOrDefault(groupId) is { Group: not null } slot ? slot : throw NotRunning(groupId);
 
-    /// <summary>Gets or creates a group's slot, and locks it. The caller must release the lock.</summary>
+    /// <summary>
+    /// Acquires the lock that serializes starting and stopping a group. Returns the group's <c>GroupSlot</c>, which is created if
+    /// necessary. The caller must release <c>GroupSlot.Lock</c>.
+    /// </summary>
     public async Task<GroupSlot> LockAsync(long groupId, CancellationToken cancellationToken)
     {
         while (true)
@@ -35,7 +38,7 @@ internal sealed class GroupSet
         }
     }
 
-    /// <summary>Forgets a dropped group. The caller holds the lock of its slot.</summary>
+    /// <summary>Removes a deleted group from the set. The caller must hold the group's lock (see <c>LockAsync</c>).</summary>
     public void Remove(long groupId) => _slots.TryRemove(groupId, out _);
 
     public static TableClosedException NotRunning(long groupId) => new($"Group {groupId} does not run on this node.");

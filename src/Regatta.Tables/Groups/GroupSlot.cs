@@ -3,8 +3,8 @@ using Regatta.Tables.State;
 namespace Regatta.Tables.Groups;
 
 /// <summary>
-/// What a node holds for one Raft group across restarts of that group: the running instance, its storage and its locks. <c>Lock</c>
-/// serializes starts, drops, restarts and stops.
+/// Holds one Raft group's running instance, storage and locks. The slot stays the same when the group is restarted. <c>Lock</c> serializes
+/// starting, restarting, stopping and deleting the group.
 /// </summary>
 internal sealed class GroupSlot
 {
@@ -19,7 +19,7 @@ internal sealed class GroupSlot
         set => _group = value;
     }
 
-    /// <summary>The specification of the started group.</summary>
+    /// <summary>The settings with which the group was started.</summary>
     public GroupSpec? Spec { get; set; }
 
     /// <summary>The table's storage. It stays open while the group is restarted.</summary>
@@ -36,10 +36,12 @@ internal sealed class GroupSlot
     /// </summary>
     public long? OtherHistorySince { get; set; }
 
-    /// <summary>Cancelled when the group is dropped, to end its fetches.</summary>
+    /// <summary>Cancelled when the group is deleted, to abort any snapshot fetch in progress.</summary>
     public CancellationTokenSource Dropped { get; } = new();
 
-    /// <summary>Cancels the group's fetches, then runs <paramref name="action"/> while no new one can start.</summary>
+    /// <summary>
+    /// Cancels the group's snapshot fetches and waits for them to end. Then runs <paramref name="action"/> while new fetches are blocked.
+    /// </summary>
     public async Task EndFetchesAsync(Action action)
     {
         await Dropped.CancelAsync().ConfigureAwait(false);

@@ -34,7 +34,7 @@ internal sealed class HostedGroup(TableGroup group) : ITableGroup
         {
             TableGroup seen = _current;
             ProposalOutcome outcome = await seen.ProposeAsync(command, cancellationToken).ConfigureAwait(false);
-            // "Stopped" means that the request had no effect.
+            // A proposal that failed with Stopped had no effect, so it is safe to retry if the group has been restarted.
             if (outcome.Failure != GroupFailure.Stopped || !await IsReplacedAsync(seen, cancellationToken).ConfigureAwait(false))
                 return outcome;
         }
@@ -124,7 +124,7 @@ internal sealed class HostedGroup(TableGroup group) : ITableGroup
         }
     }
 
-    /// <summary>Whether the stopped group was replaced. Waits for a replacement in progress.</summary>
+    /// <summary>Waits for any restart in progress, then returns whether a new instance of the group has replaced <c>seen</c>.</summary>
     private async ValueTask<bool> IsReplacedAsync(TableGroup seen, CancellationToken cancellationToken)
     {
         if (_swap is { } swap)

@@ -12,8 +12,8 @@ internal sealed partial class TableGroup
     private static readonly TimeSpan ReleaseTime = TimeSpan.FromSeconds(30);
 
     /// <summary>
-    /// Stops the group, flushes its state so that the next start is fast, and closes it. Returns when all reads have ended or after half a
-    /// minute, so that a hanging read cannot block a stop.
+    /// Stops the group, flushes the table so that the next start is fast, and closes the table's storage. Waits at most 30 seconds for
+    /// running reads, so that a hanging read cannot block the shutdown.
     /// </summary>
     public async ValueTask DisposeAsync()
     {
@@ -24,7 +24,8 @@ internal sealed partial class TableGroup
     }
 
     /// <summary>
-    /// Stops the group without a flush, because its state is about to be deleted. Does not wait for reads: open files survive the deletion.
+    /// Stops the group without flushing, because the table is about to be deleted. There is no need to wait for running reads, because open
+    /// files stay readable after they are deleted.
     /// </summary>
     public async ValueTask DiscardAsync()
     {
@@ -33,7 +34,8 @@ internal sealed partial class TableGroup
     }
 
     /// <summary>
-    /// Stops the group: refuses queued writes and completes proposed ones. The state stays open, and may be given to a new group.
+    /// Stops the group. Rejects writes that are still queued, and waits for those already proposed. The table's storage stays open, so a
+    /// new instance of the group can reuse it.
     /// </summary>
     /// <returns>False if the group was already stopped.</returns>
     public async ValueTask<bool> StopAsync()
@@ -63,10 +65,10 @@ internal sealed partial class TableGroup
         }
     }
 
-    /// <summary>Waits until all pending log writes are synced. A follower can still have such writes when it stops.</summary>
+    /// <summary>Waits until all pending Raft log writes are synced. A follower can still have such writes when it stops.</summary>
     /// <remarks>
-    /// If the log were reopened first, those stale entries could reach the disk after newer ones. The next start would then mistake them
-    /// for valid entries.
+    /// Without this wait, the writes could reach the disk after the group has restarted and appended newer entries. The next start would
+    /// then mistake the stale entries for valid ones.
     /// </remarks>
     private async Task SettleAsync()
     {
@@ -107,7 +109,7 @@ internal sealed partial class TableGroup
         }
     }
 
-    /// <summary>Waits for pending entries, with a time limit because a disk may hang.</summary>
+    /// <summary>Waits until the proposed entries are applied. Gives up after a timeout, because the disk may hang.</summary>
     private async Task DrainAsync()
     {
         try

@@ -130,7 +130,7 @@ internal sealed partial class TableGroup : ITableGroup
     /// <summary>Age of the oldest unflushed write.</summary>
     public TimeSpan UnflushedFor => _flusher.UnflushedFor;
 
-    /// <summary>Serves the calls of other nodes.</summary>
+    /// <summary>Handles the RPCs that other nodes send to this group.</summary>
     internal GroupEndpoint Endpoint { get; }
 
     /// <summary>The group's log.</summary>
@@ -284,8 +284,9 @@ internal sealed partial class TableGroup : ITableGroup
     private async Task StartAsync()
     {
         long last = _entries.Last;
-        // The only member of a group becomes leader at once, which commits its whole log. Wait until the log is applied, so that reads see
-        // all writes acknowledged before the restart. In a larger group, the commit index is not known until there is a leader.
+        // In a single-node group, this node becomes leader at once and commits its whole log. Wait until the log is applied, so that reads
+        // see all writes acknowledged before the restart. A larger group skips the wait, because its commit index is unknown until it has a
+        // leader.
         if (await _consensus.StartAsync(_stopToken).ConfigureAwait(false))
             await AppliedAsync(last).ConfigureAwait(false);
         LogStarted(_spec.Name, GroupId, Term, _progress.Index, last);

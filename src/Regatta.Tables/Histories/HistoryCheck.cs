@@ -82,8 +82,8 @@ internal sealed partial class HistoryCheck(
     public bool Refuses(long leader, long term)
     {
         Comparison? last = _last;
-        // After nodes are restored from backups, one term can have two leaders. A successful check against the first says nothing about the
-        // second, so discard the result.
+        // After nodes are restored from backups, one term can have two leaders. If our copy matched a different leader in this term,
+        // discard that result, because it says nothing about this leader.
         if (last is { IsSame: true } && last.Leader != leader && last.Term == term)
             _last = null;
         return last is { IsSame: false } && last.Leader == leader && last.Term == term && last.Connection == Connection(leader);
@@ -99,8 +99,8 @@ internal sealed partial class HistoryCheck(
     public bool DiffersFrom(long leader) => _last is { IsSame: false } last && last.Leader == leader && last.Term == entries.Term;
 
     /// <summary>
-    /// Returns the last check's result if it was made against the current leader, otherwise null. The connection is compared too: a node
-    /// restored from a backup can reuse a term, but its restart gives it a new connection.
+    /// Returns the result of the last divergence check, or null if the leader, the term or the connection to the leader has changed since.
+    /// A leader that was restored from a backup can reuse a term, so only the new connection reveals the change.
     /// </summary>
     private Comparison? Present() =>
         _last is { } last && last.Term == entries.Term && last.Leader == leaderNodeId() && last.Connection == Connection(last.Leader)
@@ -172,8 +172,8 @@ internal sealed partial class HistoryCheck(
 
     private void OnSame(Comparison same)
     {
-        // A match does not override an earlier mismatch with the same leader: the tables can be equal while the logs differ in entries
-        // without commands. Only a snapshot or a new leader clears a mismatch.
+        // Ignore this match if an earlier check found that we had diverged from the same leader. The tables can be equal although the Raft
+        // logs differ in entries that carry no command. Only a snapshot or a new leader clears the divergence.
         if (same.Connection is not null && Present() is { IsSame: false })
             return;
         _last = same;
@@ -189,7 +189,7 @@ internal sealed partial class HistoryCheck(
         _withheld =
             $"its state on this node differs from that of its leader, node {difference.Leader}; the node is fetching the leader's state";
         differs(difference.Leader, acknowledgedIn(difference.Term));
-        // Schedule another divergence check, which restarts the snapshot fetch if this one fails.
+        // Schedule another divergence check, so that the leader's snapshot is requested again if fetching it fails.
         context.Changed(spec.GroupId);
     }
 

@@ -4,8 +4,8 @@ using Regatta.Transport;
 namespace Regatta.Tables.Histories;
 
 /// <summary>
-/// Finds the first revision at which two nodes' copies of a table diverge. A binary search over the chain hashes (hashes of all changes up
-/// to a revision) that both nodes still have.
+/// Finds the first revision at which two nodes' copies of a table diverge. Each revision has a hash of all changes up to it, so a binary
+/// search over the hashes that both nodes still have is enough.
 /// </summary>
 internal static class HistoryFork
 {

@@ -23,8 +23,8 @@ internal sealed class HistoryVerifier(ITableStore store, Func<long, bool> leads,
         AppliedState here = store.Applied;
         if (here.Index < point.Index)
         {
-            // An entry that a follower has applied is committed, so the leader must have applied it too after a read barrier. If the leader
-            // is still behind then, the histories differ.
+            // The follower has applied more entries than this leader. Applied entries are committed, so the leader must have caught up
+            // after a read barrier. If it has not, the histories have diverged.
             if (!(await barrier.WaitAsync(cancellationToken).ConfigureAwait(false)).Succeeded || !leads(point.Term))
                 return HistoryVerdict.Unknown;
             here = store.Applied;

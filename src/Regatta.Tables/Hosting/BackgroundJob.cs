@@ -27,7 +27,9 @@ internal sealed partial class BackgroundJob : IAsyncDisposable
         _timer = time.CreateTimer(_ => _ = RunAsync(), null, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
     }
 
-    /// <summary>Makes sure that a run begins after this call. Cheap if one is scheduled already.</summary>
+    /// <summary>
+    /// Schedules the job. If it is running now, it will run once more. The call is cheap if the job is already scheduled.
+    /// </summary>
     public void Schedule()
     {
         if (_isScheduled)

@@ -5,8 +5,8 @@ using Regatta.Tables.Site;
 namespace Regatta.Tables.Hosting;
 
 /// <summary>
-/// Handles a start from a copied data directory, such as a restored backup, which may lack writes that the node has acknowledged. If the
-/// other nodes have all data, the node discards the copy and recovers as with an empty disk; otherwise it uses the copy.
+/// Handles startup from a copied data directory, such as a restored backup. The copy may lack writes that this node has acknowledged. If
+/// the other nodes have all the data, this node discards the copy and fetches the data from them. Otherwise it uses the copy.
 /// </summary>
 /// <remarks>See docs/design/decisions/0017.</remarks>
 internal static partial class CopiedDirectory

@@ -21,7 +21,7 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
     private readonly BackgroundJob _move;
     private readonly BackgroundJob _release;
 
-    /// <summary>The value of the Raft log's write counter, <c>GroupCommits</c>, when the log last freed disk space.</summary>
+    /// <summary>The Raft log's write counter when the log last freed disk space. We try again only after the counter has changed.</summary>
     private long _releasedAt;
 
     /// <param name="interval">The time between two measurements of free space while tables are being written.</param>

@@ -111,11 +111,11 @@ public sealed class GroupHost : IGroupHost
     internal GroupMaintenance Maintenance { get; }
 
     /// <summary>
-    /// Opens the log and, in a site of several nodes, the connections to the others. Returns when the node belongs to a site. The caller
-    /// starts the groups afterwards. The caller keeps the ownership of the directory.
+    /// Opens the Raft log and connects to the site's other nodes, if there are any. Completes once this node has joined its site. The
+    /// caller then starts the groups, and still owns the directory.
     /// </summary>
-    /// <exception cref="InvalidDataException">The log is damaged; the message names it and says what to do.</exception>
-    /// <exception cref="IOException">The log cannot be opened, or the node cannot listen on its address for other nodes.</exception>
+    /// <exception cref="InvalidDataException">The log is damaged. The message identifies the log and says what to do.</exception>
+    /// <exception cref="IOException">The log cannot be opened, or the node cannot listen on its peer address.</exception>
     /// <exception cref="OperationCanceledException">The call was cancelled before the node had joined a site.</exception>
     public static async Task<GroupHost> OpenAsync(
         NodeDirectory dir, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time,

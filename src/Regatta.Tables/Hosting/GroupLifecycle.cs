@@ -92,7 +92,7 @@ internal sealed partial class GroupLifecycle(
         }
         catch (Exception e) when (e is StorageException or InvalidDataException)
         {
-            // The damage is reported later, when the group is started.
+            // The table or its log is damaged. Starting the group will report the error.
             return false;
         }
     }
@@ -235,7 +235,7 @@ internal sealed partial class GroupLifecycle(
         }
     }
 
-    /// <summary>Stops all groups, for good.</summary>
+    /// <summary>Stops all groups permanently.</summary>
     public Task StopAllAsync() => Parallel.ForEachAsync(
         groups.Slots, new ParallelOptions { MaxDegreeOfParallelism = StopParallelism }, static (slot, _) => new ValueTask(StopAsync(slot)));
 

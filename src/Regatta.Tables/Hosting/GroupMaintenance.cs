@@ -7,14 +7,14 @@ using Regatta.Tables.Groups;
 namespace Regatta.Tables.Hosting;
 
 /// <summary>
-/// Runs the periodic flushes, compactions and health checks of a node's Raft groups. A group is visited often for a while after a commit or
-/// a leader change (it is "dirty"); idle groups about once a minute. Thread-safe.
+/// Runs the periodic flushes, compactions and health checks of a node's Raft groups. A group with a recent commit or leader change is
+/// called dirty, and is maintained frequently. Idle groups are maintained about once a minute. Thread-safe.
 /// </summary>
 internal sealed class GroupMaintenance : IAsyncDisposable
 {
     /// <summary>
-    /// How long a group gets frequent maintenance after a write. This allows time for RocksDB to compact, and for the changelog to
-    /// timestamp the write, which it does at most once a minute.
+    /// How long a group keeps getting frequent maintenance after a write. It must be long enough for RocksDB to compact, and for the
+    /// changelog to timestamp the new revision, which can take up to a minute.
     /// </summary>
     private static readonly TimeSpan DirtyTime = TimeSpan.FromSeconds(62);
 
@@ -37,7 +37,7 @@ internal sealed class GroupMaintenance : IAsyncDisposable
         GroupContext context, GroupHostOptions options, StorageEnvironment environment, GroupSet groups, GroupLifecycle lifecycle)
     {
         (_context, _groups, _lifecycle) = (context, groups, lifecycle);
-        // Visit idle groups often enough that a changelog exceeds its age limit by at most a tenth.
+        // Maintain idle groups often enough that changelog records outlive their maximum age by at most 10 %.
         _idleInterval = new[] { MaxIdleInterval, options.Changelog.Age / 10 ?? MaxIdleInterval }.Min();
         _idlePassAt = context.Time.GetTimestamp();
         _memtables = new MemtableFlusher(environment, groups);
@@ -75,7 +75,7 @@ internal sealed class GroupMaintenance : IAsyncDisposable
         _pass.Schedule();
     }
 
-    /// <summary>Maintains a group now, and restarts it if it is broken.</summary>
+    /// <summary>Runs a group's maintenance now, and restarts the group if its Raft instance has failed.</summary>
     public async Task MaintainAsync(long groupId)
     {
         if (!_groups.TryGetSlot(groupId, out GroupSlot? slot) || slot.Group is not { } group)
@@ -85,7 +85,7 @@ internal sealed class GroupMaintenance : IAsyncDisposable
             await _lifecycle.RestartBrokenAsync(slot).ConfigureAwait(false);
     }
 
-    /// <summary>Enforces the limit on unflushed writes now.</summary>
+    /// <summary>Flushes memtables now if unflushed writes use too much memory.</summary>
     public Task FlushMemtablesAsync() => _memtables.RunAsync();
 
     /// <inheritdoc cref="MemtableFlusher.ThrottleAsync"/>
@@ -109,8 +109,8 @@ internal sealed class GroupMaintenance : IAsyncDisposable
             await MaintainAsync(dirty.Key).ConfigureAwait(false);
             long now = _context.Time.GetTimestamp();
             TableGroup? group = _groups.Find(dirty.Key);
-            // Stop visiting the group once it is idle. If a write has just renewed its timestamp, TryRemove finds no match and the group
-            // stays.
+            // Remove the group from _dirty once it is idle and has no divergence check pending. TryRemove also compares the timestamp, so
+            // the group stays if a concurrent write has marked it dirty again.
             if (group?.CheckHistory(now) == true)
                 _histories.Schedule();
             else if (group is null || (now >= dirty.Value && !group.AwaitsSnapshot))
@@ -120,7 +120,8 @@ internal sealed class GroupMaintenance : IAsyncDisposable
         return !_dirty.IsEmpty;
     }
 
-    /// <returns>True if some group's copy has yet to be checked against its leader's.</returns>
+    /// <summary>Starts the divergence checks that are due, which compare this node's copy of a table with the Raft leader's.</summary>
+    /// <returns>True if any group still needs a check.</returns>
     private bool CheckHistories()
     {
         long now = _context.Time.GetTimestamp();

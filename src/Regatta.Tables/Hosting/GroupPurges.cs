@@ -106,7 +106,8 @@ internal sealed class GroupPurges(
             return false;
         try
         {
-            // Holding the lock is not enough: a snapshot catch-up releases it before installing the fetched files.
+            // The files may be in use even though we hold the fetch lock. A group that is catching up releases that lock before it installs
+            // the fetched snapshot.
             if (catchUp.IsRunning(groupId))
                 return false;
             paths.Remove();

@@ -19,10 +19,10 @@ public interface IGroupHost : IAsyncDisposable
     /// </summary>
     event Action<long>? LeaderChanged;
 
-    /// <summary>The nodes of the site.</summary>
+    /// <summary>Sends requests to the other nodes of the site.</summary>
     ISiteLink Site { get; }
 
-    /// <summary>Changes the nodes of the site.</summary>
+    /// <summary>Lists, adds and removes the nodes of the site.</summary>
     ISiteMembership Membership { get; }
 
     /// <summary>
@@ -33,7 +33,7 @@ public interface IGroupHost : IAsyncDisposable
     /// <summary>Removes deleted data from this node's files.</summary>
     IGroupPurges Purges { get; }
 
-    /// <summary>Groups that have state or log on this node's disk, started or not.</summary>
+    /// <summary>The ids of all groups that have a database or a Raft log on this node's disk, whether or not they are running.</summary>
     IReadOnlyCollection<long> OnDisk { get; }
 
     /// <summary>
@@ -42,11 +42,11 @@ public interface IGroupHost : IAsyncDisposable
     /// </summary>
     Task<string> Failure { get; }
 
-    /// <summary>Free disk space of the site's nodes, as far as this node knows it; ascending by id.</summary>
+    /// <summary>The last known free disk space of the site's nodes, sorted by node id.</summary>
     IReadOnlyList<NodeDisk> Disks { get; }
 
     /// <summary>
-    /// Describes the lack of disk space that blocks writes which add data, for use in an error message. Null if such writes are accepted.
+    /// An error message fragment that names the nodes that are low on disk space. Null as long as writes that add data are accepted.
     /// </summary>
     string? DiskShortage { get; }
 
@@ -70,10 +70,13 @@ public interface IGroupHost : IAsyncDisposable
     ValueTask<ITableGroup> StartAsync(GroupSpec spec, CancellationToken cancellationToken);
 
     /// <summary>
-    /// Whether this node can serve its copy of a table without first checking it against a leader's. False if the copy is empty, comes from
-    /// a copied data directory, or is known to have diverged. Even a usable copy can be older than what the node served before a crash.
+    /// Whether this node can serve its copy of a table without first comparing it with the Raft leader's. False if the copy is empty, comes
+    /// from a copied data directory, or is known to have diverged. Even a usable copy can be older than what the node served before a
+    /// crash.
     /// </summary>
-    /// <param name="withWholeLog">If true, the flushed data must also include every command in this node's Raft log.</param>
+    /// <param name="withWholeLog">
+    /// If true, the copy is usable only if every command in this node's Raft log has been applied and flushed.
+    /// </param>
     bool HasUsableState(long groupId, bool withWholeLog);
 
     /// <summary>
@@ -84,7 +87,8 @@ public interface IGroupHost : IAsyncDisposable
     bool TryGet(long groupId, [NotNullWhen(true)] out ITableGroup? group);
 
     /// <summary>
-    /// Stops the group and deletes its state and log, also when it was never started. Idempotent and safe to repeat after a crash.
+    /// Stops the group and deletes its database and Raft log. Works even if the group was never started. Idempotent and safe to repeat
+    /// after a crash.
     /// </summary>
     ValueTask DropAsync(long groupId, CancellationToken cancellationToken);
 

@@ -1,12 +1,14 @@
 namespace Regatta.Tables.Hosting;
 
 /// <summary>
-/// Removes the bytes of old revisions and of deleted groups from this node's disk. One purge may run at a time; the other members are
-/// thread-safe. Every step can be repeated after a crash.
+/// Physically removes old revisions and the data of deleted Raft groups from this node's disk. Purges must not overlap; the other members
+/// are thread-safe. It is safe to repeat any step after a crash.
 /// </summary>
 public interface IGroupPurges
 {
-    /// <summary>The directories in quarantine, which no purge touches.</summary>
+    /// <summary>
+    /// The paths of the quarantine directories, which hold table data that the node no longer uses. Purges leave them unchanged.
+    /// </summary>
     IEnumerable<string> Quarantined { get; }
 
     /// <summary>
@@ -19,19 +21,22 @@ public interface IGroupPurges
     bool IsGone(long groupId);
 
     /// <summary>
-    /// Lists the directories with a running group's former databases and incoming snapshots, relative to the data directory.
+    /// Lists the directories that hold extra copies of a running group's table: databases that it no longer uses, and downloaded snapshots.
+    /// The paths are relative to the data directory.
     /// </summary>
     IEnumerable<string> OtherStates(long groupId);
 
-    /// <summary>Removes the changes up to a revision from a group's state, changelog, Raft log and snapshots.</summary>
+    /// <summary>Removes a table's history, up to the given revision, from its database, changelog, Raft log and snapshots.</summary>
     /// <returns>Null if the purge is done. Otherwise a description of what blocks it; call again later.</returns>
-    /// <exception cref="Core.TableClosedException">The group does not run, or its state was replaced.</exception>
+    /// <exception cref="Core.TableClosedException">The group is not running, or its database was replaced.</exception>
     Task<string?> PurgeAsync(long groupId, long through, CancellationToken cancellationToken);
 
     /// <summary>
-    /// Purges the data of deleted groups that remains in Raft log files and snapshots after <see cref="IGroupHost.DropAsync"/>.
+    /// Removes the data of deleted groups from Raft log files and snapshots, where <see cref="IGroupHost.DropAsync"/> leaves it.
     /// </summary>
-    /// <param name="deleted">All groups that were ever deleted and are no longer <see cref="IGroupHost.OnDisk"/>.</param>
+    /// <param name="deleted">
+    /// The ids of all groups that were ever deleted, except those still listed in <see cref="IGroupHost.OnDisk"/>.
+    /// </param>
     /// <returns>Null if the purge is done. Otherwise a description of what blocks it; call again later.</returns>
     Task<string?> PurgeDeletedAsync(IReadOnlySet<long> deleted, CancellationToken cancellationToken);
 }

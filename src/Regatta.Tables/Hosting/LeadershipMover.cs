@@ -17,7 +17,8 @@ internal sealed class LeadershipMover(SiteDisks disks, GroupSet groups, TimeProv
 
     private readonly Dictionary<long, long> _moved = [];
 
-    /// <returns>False if this node has no need to give up its leaderships.</returns>
+    /// <summary>If this node is low on disk space, tries to hand the groups that it leads to nodes with more space.</summary>
+    /// <returns>False if this node does not need to step down as leader.</returns>
     public async Task<bool> RunAsync(CancellationToken cancellationToken)
     {
         if (!disks.ShouldYield)

@@ -19,7 +19,8 @@ internal sealed class MemtableFlusher(StorageEnvironment environment, GroupSet g
     private const long LeastBytes = 128 << 10;
 
     /// <summary>
-    /// Limits the applier's pause, to avoid a deadlock: a flush may wait for a stopping group, which waits for its applier.
+    /// The longest time that <c>ThrottleAsync</c> delays the applying of log entries. An unlimited wait could deadlock: the flush may be
+    /// waiting for a group to stop, while that group is waiting for its entries to be applied.
     /// </summary>
     private static readonly TimeSpan LongestPause = TimeSpan.FromSeconds(1);
 

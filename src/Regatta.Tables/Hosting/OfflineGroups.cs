@@ -11,13 +11,15 @@ using Regatta.Tables.State;
 
 namespace Regatta.Tables.Hosting;
 
-/// <summary>Works on the Raft groups in a stopped node's data directory, without other nodes. Not thread-safe.</summary>
+/// <summary>
+/// Reads and modifies the Raft groups in a stopped node's data directory, without contacting other nodes. Not thread-safe.
+/// </summary>
 /// <remarks>See docs/design/decisions/0038.</remarks>
 public sealed class OfflineGroups : IDisposable
 {
     /// <summary>
-    /// The changelog limits to assume, because the node's real limits are unknown offline. The shortest retention is the safe choice: it
-    /// makes writes save the values that they replace, which reads at past revisions need.
+    /// The changelog limits to use offline, where the configured limits are unknown. Assuming the shortest changelog is safe: writes then
+    /// save the values that they overwrite, so reads at past revisions do not depend on the changelog.
     /// </summary>
     private static readonly ChangelogLimits Shortest = new(Revisions: 1, null, null);
 
@@ -67,7 +69,7 @@ public sealed class OfflineGroups : IDisposable
         return flushed;
     }
 
-    /// <summary>Whether the node has found that its state of a group differs from its Raft leader's.</summary>
+    /// <summary>Returns whether this node's copy of the table is marked as having diverged from the Raft leader's copy.</summary>
     public bool HasDiverged(long groupId) =>
         _log.ReadHardState(groupId) is { } hard && DivergedMark.IsIn(_directory.States(groupId).PathOf(hard.State));
 
@@ -82,14 +84,15 @@ public sealed class OfflineGroups : IDisposable
         return read(store);
     }
 
-    /// <summary>Makes a checkpoint of the group's table in the scratch directory, and reads all its files for their hashes.</summary>
+    /// <summary>Creates a checkpoint of the group's table in the scratch directory, and hashes all its files to build a manifest.</summary>
     /// <exception cref="StorageException">The table is damaged.</exception>
     public (string Directory, SnapshotManifest Manifest) Checkpoint(GroupSpec spec, CancellationToken cancellationToken) =>
         Read(spec, store =>
         {
             Guid id = Guid.NewGuid();
             string path = Path.Combine(_directory.ScratchPath, id.ToString("N"));
-            // Verify first: the manifest's hashes would be computed from already damaged files, and make them look intact.
+            // Check the table for damage first. Otherwise the manifest could record the hashes of damaged files, which would then look
+            // intact.
             store.Verify();
             store.Checkpoint(path);
             return (path, SnapshotManifest.Of(id, path, () => store.Applied.Term, cancellationToken));
@@ -121,7 +124,8 @@ public sealed class OfflineGroups : IDisposable
         _failStop.Dispose();
     }
 
-    /// <returns>False if applying stopped at an entry that installs a snapshot which this node does not have.</returns>
+    /// <summary>Applies all remaining entries of the group's log to its table.</summary>
+    /// <returns>False if an entry could not be applied because it installs a snapshot that is missing from this node.</returns>
     private async Task<bool> ApplyAllAsync(GroupSpec spec, StoredGroupState state)
     {
         AppliedState applied = state.Store.Applied;

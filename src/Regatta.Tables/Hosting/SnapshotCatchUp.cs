@@ -23,7 +23,7 @@ internal sealed partial class SnapshotCatchUp(
     private readonly ILogger _logger = context.Loggers.CreateLogger<SnapshotCatchUp>();
     private readonly ConcurrentDictionary<long, Task> _catchingUp = new();
 
-    /// <summary>Completes when the running fetches have ended. None begins once the host is stopping.</summary>
+    /// <summary>Waits for the snapshot fetches in progress to end. No new fetch starts once the node is shutting down.</summary>
     public Task DrainAsync() => Task.WhenAll(_catchingUp.Values);
 
     /// <summary>Whether the group is fetching or installing a snapshot.</summary>
@@ -35,7 +35,8 @@ internal sealed partial class SnapshotCatchUp(
         // Every AppendEntries from the leader triggers this call again, but only one fetch per group is started.
         if (stopping.IsCancellationRequested || !groups.TryGetSlot(need.GroupId, out GroupSlot? slot))
             return;
-        // The snapshot that the group is waiting for is already being fetched. If that fetch fails, the group asks again.
+        // A leader id of 0 means that a log entry installs a snapshot that is missing here. Do nothing if SnapshotStaging is already
+        // fetching it. If that fetch fails, the group asks again.
         if (need.LeaderNodeId == 0 && staging.IsFetching(need.GroupId))
             return;
         if (need.LeaderNodeId == 0 && context.Members.IsAlone)
@@ -73,8 +74,8 @@ internal sealed partial class SnapshotCatchUp(
                     _ =>
                     {
                         SnapshotInstall.Run(slot.State!, context.Log, fetched, replaced: null);
-                        // Report whether the new data is known to match the leader's history. That is so only if the snapshot came from the
-                        // leader.
+                        // Tell RestartAsync whether the installed data is known to match the leader's. It is if the snapshot came from the
+                        // leader; an id of 0 means that any node could have supplied it.
                         return need.LeaderNodeId != 0;
                     }).ConfigureAwait(false);
                 LogCaughtUp(need.GroupId, fetched.Applied.Index, need.LeaderNodeId);
@@ -82,7 +83,7 @@ internal sealed partial class SnapshotCatchUp(
         }
         catch (OperationCanceledException) when (ending.IsCancellationRequested)
         {
-            // The host is closing, or the table is deleted.
+            // The node is shutting down, or the table was deleted.
         }
         catch (Exception e)
         {

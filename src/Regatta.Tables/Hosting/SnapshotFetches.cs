@@ -12,7 +12,7 @@ internal sealed class SnapshotFetches(GroupContext context, int limit) : IDispos
 
     public SnapshotFetchOptions Options => new() { LeastFreeBytes = context.Disk.LeastBytes };
 
-    /// <summary>Runs a fetch when fewer than the limit are running.</summary>
+    /// <summary>Runs the given fetch. Waits first if the maximum number of fetches are already running.</summary>
     public async Task<T> RunAsync<T>(Func<Task<T>> fetch, CancellationToken cancellationToken)
     {
         await _free.WaitAsync(cancellationToken).ConfigureAwait(false);

@@ -52,8 +52,10 @@ internal sealed class SnapshotServer : IAsyncDisposable
         return await Source.HandleAsync(reader, groupId, method, request, cancellationToken).ConfigureAwait(false);
     }
 
+    /// <summary>Finds the data from which to create a snapshot. Returns null if it is not available on this node.</summary>
     /// <param name="staged">
-    /// The id of the staged snapshot to serve, or 0 for the table's current state. See <see cref="SnapshotOpenRequest.Staged"/>.
+    /// 0 to serve the live table, or the hash of a downloaded snapshot that awaits installation. See
+    /// <see cref="SnapshotOpenRequest.Staged"/>.
     /// </param>
     private SnapshotOrigin? Origin(long groupId, UInt128 staged)
     {

@@ -16,12 +16,11 @@ using Regatta.Transport;
 namespace Regatta.Tables.Hosting;
 
 /// <summary>
-/// Prepares a snapshot from another site for installation, which is called staging. Fetches the snapshot to this node, then copies it to a
-/// majority of the site's nodes. Thread-safe.
+/// Stages a snapshot from another site: fetches it to this node, then copies it to a majority of this site's nodes. Thread-safe.
 /// </summary>
 /// <remarks>
-/// The installation must not be proposed before that. Once a node confirms that it has the snapshot, it keeps it until its table reaches
-/// the snapshot's revision.
+/// The Raft entry that installs the snapshot must not be proposed until a majority has the files. A node that has confirmed receiving the
+/// snapshot keeps it until the node's table reaches the snapshot's revision.
 /// </remarks>
 internal sealed partial class SnapshotStaging(
     NodeDirectory directory, StorageEnvironment environment, GroupContext context, GroupSet groups, SnapshotFetches fetches,
@@ -33,10 +32,10 @@ internal sealed partial class SnapshotStaging(
     private readonly ILogger _logger = context.Loggers.CreateLogger<SnapshotStaging>();
     private readonly ConcurrentDictionary<long, Task> _staging = new();
 
-    /// <summary>Whether the group is fetching a staged snapshot from another node of this site.</summary>
+    /// <summary>Returns whether the group is downloading a snapshot from another node of this site, to install it later.</summary>
     public bool IsFetching(long groupId) => _staging.ContainsKey(groupId);
 
-    /// <summary>Completes when the background fetches have ended. None begins once the host is stopping.</summary>
+    /// <summary>Waits for the background snapshot fetches to end. No new fetch starts once the node is shutting down.</summary>
     public Task DrainAsync() => Task.WhenAll(_staging.Values);
 
     /// <inheritdoc cref="IGroupHost.StageAsync"/>
@@ -63,8 +62,8 @@ internal sealed partial class SnapshotStaging(
         }
     }
 
-    /// <summary>Fetches a staged snapshot from another node in the background.</summary>
-    /// <returns>True if this node already has the snapshot.</returns>
+    /// <summary>Starts a background download of a snapshot that another node holds ready for installation.</summary>
+    /// <returns>True if this node already has the snapshot, so that no download is needed.</returns>
     public bool StageFrom(long fromNode, long groupId, UInt128 files)
     {
         if (!groups.TryGetSlot(groupId, out GroupSlot? slot) || slot.Group is null || context.Members.Peer(fromNode) is not { } peer)
@@ -120,11 +119,11 @@ internal sealed partial class SnapshotStaging(
         }
         catch (OperationCanceledException) when (ending.IsCancellationRequested)
         {
-            // The host is closing, or the table is deleted.
+            // The node is shutting down, or the table was deleted.
         }
         catch (Exception e)
         {
-            // The other node repeats its request, and the fetch continues where it stopped.
+            // Do not retry here. The node that offers the snapshot will ask us again, and the fetch then resumes where it stopped.
             fetches.StopIfUnsynced(e);
             LogNotStaged(e, groupId, peer.NodeId);
         }
@@ -135,8 +134,9 @@ internal sealed partial class SnapshotStaging(
         }
     }
 
+    /// <summary>Downloads and validates a snapshot, and returns the command that installs it.</summary>
     /// <param name="copied">
-    /// The source table's incarnation if the files are a copy of another table, as in <see cref="StageAsync"/>; otherwise null.
+    /// If the snapshot was taken from a different table, that table's unique id; otherwise null. See <see cref="StageAsync"/>.
     /// </param>
     /// <param name="check">Validates the fetched snapshot; throws to reject it.</param>
     private async Task<InstallCommand> FetchStateAsync(
@@ -145,14 +145,15 @@ internal sealed partial class SnapshotStaging(
     {
         GroupSpec spec = slot.Spec!;
         SnapshotPaths paths = SnapshotPaths.OfStaged(directory, spec.GroupId);
-        // Allow more time for a copied table: the client that supplies its files may first have to download them from elsewhere.
+        // Allow more time if the snapshot was taken from a different table. A client supplies those files, and may have to download them
+        // first.
         SnapshotFetchOptions options = copied is null ? fetches.Options : fetches.Options with { CallTimeout = LongestFetchOfFile };
         SnapshotFetch fetch = new(
             paths, spec.GroupId, copied ?? spec.Incarnation, options, context.Time, context.Loggers.CreateLogger<SnapshotFetch>());
         FetchedSnapshot fetched = await fetch.RunAsync(peer, wanted, cancellationToken).ConfigureAwait(false);
         try
         {
-            // The table may have caught up during the fetch.
+            // Reject the snapshot if it is not newer than the table, which may have caught up during the fetch.
             SiteEpoch epoch = TableStore.ReadFlushed(paths.State).Epoch;
             if (slot.State is { } state && (epoch, fetched.Applied.Revision).CompareTo((state.Store.Epoch, state.Store.Revision)) <= 0
                 && copied is null)
@@ -204,7 +205,8 @@ internal sealed partial class SnapshotStaging(
     }
 
     /// <summary>
-    /// Rewrites a copy of another table so that it has this table's incarnation (unique identity). All nodes get the rewritten files.
+    /// Rewrites a snapshot that was taken from a different table, so that it carries this table's unique id (incarnation). The other nodes
+    /// then receive the rewritten files.
     /// </summary>
     private FetchedSnapshot Rename(FetchedSnapshot fetched, Incarnation incarnation, CancellationToken cancellationToken)
     {
@@ -234,8 +236,8 @@ internal sealed partial class SnapshotStaging(
     }
 
     /// <summary>
-    /// Completes when a majority of the site, including this node, has the staged snapshot, or when the table has reached its revision and
-    /// no longer needs it.
+    /// Asks the other nodes to fetch the snapshot, and waits until a majority of the site, counting this node, has it. Returns early if the
+    /// table reaches the snapshot's revision, which makes the snapshot unnecessary.
     /// </summary>
     private async Task SpreadAsync(GroupSlot slot, InstallCommand install, CancellationToken cancellationToken)
     {

@@ -37,11 +37,11 @@ internal sealed class Batcher : IThreadPoolWorkItem
     private ProposalOutcome? _closed;
 
     /// <param name="revision">Returns the table's applied revision.</param>
-    /// <param name="propose">Hands an entry to the log and completes when it is applied, or with a failure.</param>
+    /// <param name="propose">Proposes an entry to Raft. The task completes when the entry has been applied or has failed.</param>
     /// <param name="refuse">
     /// Returns a failure if a command must be refused now (for example because the disk is full), otherwise null.
     /// </param>
-    /// <param name="idle">Called when an entry was committed and the next one is not proposed at once.</param>
+    /// <param name="idle">Called after an entry is committed, if no other entry follows immediately.</param>
     /// <param name="schedule">Schedules the batcher to build and propose its next entry.</param>
     public Batcher(
         GroupOptions options,
@@ -71,7 +71,7 @@ internal sealed class Batcher : IThreadPoolWorkItem
         }
     }
 
-    /// <summary>Queued proposals, including cancelled ones.</summary>
+    /// <summary>The number of proposals in the queue, including cancelled ones that have not been removed yet.</summary>
     internal int QueueLength
     {
         get
@@ -387,8 +387,8 @@ internal sealed class Batcher : IThreadPoolWorkItem
     }
 
     /// <summary>
-    /// Marks the proposals as encoded, and completes those that were cancelled during encoding, now that their buffers are no longer in
-    /// use.
+    /// Marks the proposals as copied into a log entry. Also completes those that were cancelled during the copy; they had to wait because
+    /// their callers' buffers were still being read.
     /// </summary>
     private void ReleaseBuffers(Proposal[] callers)
     {

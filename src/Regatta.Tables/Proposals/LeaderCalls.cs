@@ -21,7 +21,7 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
     /// </summary>
     private static readonly TimeSpan TimeToAnswer = TimeSpan.FromSeconds(1);
 
-    /// <summary>Why the last attempt failed.</summary>
+    /// <summary>Why the last attempt to reach the leader failed. Included in the "no leader" error message.</summary>
     private volatile string _lastFailure = "No leader is known.";
 
     /// <summary>Forwards a write to the leader.</summary>
@@ -111,7 +111,7 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
         void Hurry() =>
             limit.CancelAfter(TimeToAnswer > leader.TimeSinceLastMessage ? TimeToAnswer - leader.TimeSinceLastMessage : TimeSpan.Zero);
         using CancellationTokenRegistration deposed = leadership.TokenOf(leader.NodeId).UnsafeRegister(_ => Hurry(), null);
-        // The leader may have changed before the registration above.
+        // The callback above misses a leader change that happened before it was registered, so check for one now.
         if (leaderNodeId() is var now && now != 0 && now != leader.NodeId)
             Hurry();
         try

@@ -3,8 +3,8 @@ using System.Diagnostics.CodeAnalysis;
 namespace Regatta.Tables.Proposals;
 
 /// <summary>
-/// Cancels calls to a leader when another node becomes the leader. An unresponsive leader may keep its connection open and never answer.
-/// Thread-safe.
+/// Cancels pending calls to the old Raft leader when a new one is elected. The calls could otherwise hang, because an unresponsive leader
+/// may keep its connection open. Thread-safe.
 /// </summary>
 [SuppressMessage("Design", "CA1001",
     Justification = "The source has no timer, so it holds no resources, and other threads may still link to its token.")]
@@ -14,7 +14,8 @@ internal sealed class LeadershipToken
     private long _leader;
     private CancellationTokenSource _over = new();
 
-    /// <param name="leader">The new leader; 0 (no leader known) cancels nothing.</param>
+    /// <summary>Records the current leader. If it has changed, cancels the calls to the previous one.</summary>
+    /// <param name="leader">The leader's node id. The value 0 (no leader known) is ignored.</param>
     public void Begin(long leader)
     {
         CancellationTokenSource over;
@@ -30,7 +31,10 @@ internal sealed class LeadershipToken
         _ = over.CancelAsync();
     }
 
-    /// <summary>Cancelled when a node other than <paramref name="leader"/> becomes the leader.</summary>
+    /// <summary>
+    /// Returns a token that is cancelled when another node replaces <paramref name="leader"/>. If the given node is not the last known
+    /// leader, the token is never cancelled.
+    /// </summary>
     public CancellationToken TokenOf(long leader)
     {
         lock (_gate)

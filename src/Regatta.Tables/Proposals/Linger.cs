@@ -19,12 +19,12 @@ internal sealed class Linger(TimeProvider time, Action over)
     /// </summary>
     private const int MostCallers = 8;
 
-    /// <summary>The number of entries that are proposed without a delay after delays have timed out too often.</summary>
+    /// <summary>If waiting for more writes times out too often, lingering is turned off for this number of log entries.</summary>
     private const int Pause = 64;
 
     /// <summary>
-    /// The cap on the score that decides whether delaying entries pays off. The score rises by 1 when all expected writes arrive in time,
-    /// and falls by 2 on a timeout. Delaying therefore continues while fewer than a third of the delays time out.
+    /// The maximum of <c>_credit</c>, a score that tracks whether waiting for more writes pays off. A successful wait adds 1, and a timeout
+    /// subtracts 2. Lingering pauses when the score turns negative, so it stays on while fewer than a third of the waits time out.
     /// </summary>
     private const int MostCredit = 4;
     private const int CostInVain = 2;
@@ -64,7 +64,8 @@ internal sealed class Linger(TimeProvider time, Action over)
         return true;
     }
 
-    /// <returns>True if an entry was being delayed and all expected writes have now arrived, so that it can be proposed.</returns>
+    /// <summary>Ends the delay of the next entry if all the expected writes are now queued.</summary>
+    /// <returns>True if this call ended a delay, so that the entry can be proposed.</returns>
     public bool IsComplete(int waiting)
     {
         if (!IsOn || waiting < _expected)
@@ -74,7 +75,8 @@ internal sealed class Linger(TimeProvider time, Action over)
         return true;
     }
 
-    /// <returns>True if an entry was still being delayed; this call ends the delay.</returns>
+    /// <summary>Stops waiting for more writes. Called when the linger timer fires.</summary>
+    /// <returns>True if an entry was still being delayed.</returns>
     public bool GiveUp()
     {
         if (!IsOn)

@@ -9,7 +9,7 @@ internal enum ProposalStage : byte
     /// <summary>Queued: it can still be withdrawn.</summary>
     Waiting,
 
-    /// <summary>Being written into an entry: the caller's buffers are in use.</summary>
+    /// <summary>The command is being copied into a log entry, so the caller's buffers are still being read.</summary>
     Encoding,
 
     /// <summary>In a log entry: it can no longer be withdrawn.</summary>

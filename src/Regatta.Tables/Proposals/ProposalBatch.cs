@@ -30,8 +30,8 @@ internal sealed class ProposalBatch(Batcher owner, Proposal[] callers) : IPropos
     public void Fail(GroupFailure failure, string reason) => Settle(failure, reason);
 
     /// <summary>
-    /// Completes the proposals. Repeated calls leave them alone, because completed proposals return to a pool and might already be in use
-    /// again.
+    /// Completes the proposals, on the first call only. Later calls must not touch them, because completed proposals are pooled and may
+    /// already belong to other writes.
     /// </summary>
     private void Settle(GroupFailure failure, string? reason)
     {

@@ -3,10 +3,12 @@ using Regatta.RaftLog;
 namespace Regatta.Tables.Proposals;
 
 /// <summary>
-/// Shares leadership checks among linearizable reads (ReadIndex). A check is valid only for reads that arrived before it began: reads that
-/// arrive during a check share the next one. Thread-safe.
+/// Lets concurrent linearizable reads share one leadership check (ReadIndex). A check is valid only for reads that arrived before it began,
+/// so reads that arrive during a check wait for the next one. Thread-safe.
 /// </summary>
-/// <param name="confirm">Confirms leadership and waits until everything committed before its start is applied here.</param>
+/// <param name="confirm">
+/// Runs one check: confirms the leadership, then waits until this node has applied everything that was committed before the check began.
+/// </param>
 internal sealed class ReadBarrier(Func<Task<BarrierOutcome>> confirm)
 {
     private readonly Lock _gate = new();
@@ -36,7 +38,10 @@ internal sealed class ReadBarrier(Func<Task<BarrierOutcome>> confirm)
         }
     }
 
-    /// <summary>Runs checks as long as reads are waiting. Never throws: a failed check is an outcome.</summary>
+    /// <summary>
+    /// Runs one leadership check after another until no reads are waiting. Never throws: errors are passed to the waiting reads as failed
+    /// outcomes.
+    /// </summary>
     private async Task RunAsync()
     {
         while (true)

@@ -26,7 +26,7 @@ internal sealed class RevisionPace(TimeProvider time, Func<long> revision, Actio
 
     private TimeSpan Debt => _debt > TimeSpan.Zero && _debt - time.GetElapsedTime(_countedAt) is { Ticks: > 0 } left ? left : TimeSpan.Zero;
 
-    /// <summary>Charges the revisions that an entry can consume against the table's rate limit.</summary>
+    /// <summary>Counts the revisions that the given log entry can create towards the table's rate limit.</summary>
     public void Count(ReadOnlySpan<Proposal> entry)
     {
         long present = revision();
@@ -39,7 +39,10 @@ internal sealed class RevisionPace(TimeProvider time, Func<long> revision, Actio
         (_debt, _countedAt) = (Debt + RevisionClock.Duration(2 * taken), time.GetTimestamp());
     }
 
-    /// <returns>True if the rate limit delays the next entry. The constructor's callback is invoked when the delay ends.</returns>
+    /// <summary>
+    /// Checks whether the rate limit requires the next entry to wait. If so, starts a timer that calls <c>over</c> when the wait ends.
+    /// </summary>
+    /// <returns>True if the entry must wait.</returns>
     public bool Delay()
     {
         TimeSpan debt = Debt;

@@ -32,14 +32,16 @@ internal sealed partial class GroupRecovery(
     /// <summary>Whether this node joined the site with its current data directory, and so cannot have lost any votes or entries.</summary>
     private volatile bool _hasJoined;
 
-    /// <summary>Completes when the group's state and log are on this node's disk; waits for the others as long as it takes.</summary>
+    /// <summary>
+    /// Restores the group's table and Raft state on this node from the leader. Retries indefinitely while the other nodes are unavailable.
+    /// </summary>
     /// <param name="begins">
-    /// Returns whether this node is an initial member of a new group, in which case recovery ends without a fetch. See
+    /// Returns whether this node is an initial member of a new group, in which case there is nothing to restore. See
     /// <see cref="SiteMembership.Begins"/>.
     /// </param>
     public async Task RunAsync(GroupSpec spec, Func<bool> begins, CancellationToken cancellationToken)
     {
-        // An interrupted attempt may have left a table database that the Raft log does not refer to.
+        // Delete any table database that an interrupted recovery has left. The Raft log does not refer to it.
         directory.States(spec.GroupId).Drop();
         string? said = null;
         progress.Say($"fetching table '{spec.Name}' to replace a lost disk");

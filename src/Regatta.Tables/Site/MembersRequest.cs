@@ -37,8 +37,8 @@ internal static class MembersRequest
     }
 
     /// <summary>
-    /// Asks a peer for the members of a group that this node is joining. A null result stands for the site's founding nodes. If this node
-    /// does not know the founding nodes, the method throws instead of returning null.
+    /// Asks a peer for the members of a group that this node is joining. Returns null if the members are still the nodes that founded the
+    /// site. Throws instead if this node does not know which nodes those are.
     /// </summary>
     public static async Task<GroupMembers?> AskAsync(
         IPeer peer, long group, long least, SiteMembers site, CancellationToken cancellationToken) =>
@@ -47,8 +47,9 @@ internal static class MembersRequest
             ? throw new IOException($"Node {peer.NodeId} has not heard yet that the site's nodes have changed")
             : null);
 
+    /// <summary>Encodes the reply to a peer's request for a group's members.</summary>
     /// <param name="members">The group's members, or null if they are still the site's original nodes.</param>
-    /// <param name="commit">This node's commit index, up to which it knows the membership.</param>
+    /// <param name="commit">This node's commit index. The members are current as of that index.</param>
     /// <exception cref="IOException">This node's commit index is below the requested index.</exception>
     public static ReadOnlyMemory<byte> Answer(ReadOnlyMemory<byte> request, GroupMembers? members, long commit) =>
         PeerMessages.DecodeNumber(request) > commit

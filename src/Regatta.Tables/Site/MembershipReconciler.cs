@@ -10,8 +10,8 @@ using Regatta.Transport;
 namespace Regatta.Tables.Site;
 
 /// <summary>
-/// Reconciles this node's connections, and the members of the Raft groups that it leads, with the site's list of nodes. Each pass makes one
-/// change per group; the next leader repeats a change that was lost.
+/// Carries out changes to the site's list of nodes: updates this node's connections, and the membership of each Raft group that it leads.
+/// Each pass makes at most one change per group. If a proposed change is lost, the next leader proposes it again.
 /// </summary>
 internal sealed partial class MembershipReconciler(GroupContext context, SiteMembership site, SiteNetwork network, GroupSet groups)
 {
@@ -48,7 +48,10 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
         return due.Length > 0 || !isSettled || list.Nodes.Any(static node => node.Store is null);
     }
 
-    /// <summary>Updates this node's address in the site's node list, if such a list exists.</summary>
+    /// <summary>
+    /// Updates this node's address in the site's node list. Does nothing if there is no list yet, because the site's nodes have never been
+    /// changed.
+    /// </summary>
     /// <returns>False if the update must be retried.</returns>
     private async Task<bool> MoveAsync(TableGroup catalogue, string address, CancellationToken cancellationToken)
     {
@@ -79,7 +82,7 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
             return;
         foreach (long left in now.Keys.Where(id => !next.ContainsKey(id)))
         {
-            // Dismiss only nodes whose removal is committed.
+            // Tell a node to stop only if its removal is committed.
             if (site.Committed?.Former.Contains((int)left) ?? false)
                 await DismissAsync(left, cancellationToken).ConfigureAwait(false);
         }
@@ -105,7 +108,8 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
     }
 
     /// <summary>
-    /// Records the data directory id of each added node that has connected, which allows the node to become a member of groups.
+    /// Asks each newly added node for the id of its data directory, and stores the id in the node list. A node can join Raft groups only
+    /// after its id is stored.
     /// </summary>
     private async Task AdmitAsync(NodeList list, CancellationToken cancellationToken)
     {
@@ -158,6 +162,7 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
             LogMembers(group.Spec.Name, group.GroupId, next);
     }
 
+    /// <summary>Proposes a new membership for the group.</summary>
     /// <returns>Null on success, otherwise the reason for the failure. See <see cref="IConsensus.ChangeMembersAsync"/>.</returns>
     private async Task<string?> ProposeAsync(TableGroup group, Membership next, long lastGroup, CancellationToken cancellationToken)
     {

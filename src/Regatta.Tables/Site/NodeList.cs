@@ -13,8 +13,8 @@ namespace Regatta.Tables.Site;
 /// </summary>
 /// <param name="Former">Ids of removed nodes. They are never reused, because a removed node may come back with its old disk.</param>
 /// <param name="LastGroup">
-/// Separates existing groups from new ones. Groups up to this id record their members in their own logs, and a node without the log learns
-/// them from the leader. Groups with higher ids start with the catalogue's members.
+/// The highest group id at the time when the catalogue's voters last changed. Newer groups start with the catalogue's members. Groups up to
+/// this id record their members in their own logs; a node that lacks the log learns the members from the leader.
 /// </param>
 internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former, long LastGroup)
 {
@@ -79,8 +79,8 @@ internal sealed record NodeList(ImmutableArray<ListedNode> Nodes, NodeSet Former
     }
 
     /// <summary>
-    /// Layout: <c>[format u8][former u64][last group i64][count u8]</c>, then for each node <c>[id u8][store is known u8][store, 16
-    /// bytes][address, with its length]</c>.
+    /// Encodes the list as <c>[format u8][removed node ids, u64 bit set][last group i64][count u8]</c>, followed for each node by <c>[id
+    /// u8][has data directory id u8][data directory id, 16 bytes][length-prefixed address]</c>.
     /// </summary>
     public byte[] Encode()
     {

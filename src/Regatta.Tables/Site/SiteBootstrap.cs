@@ -29,7 +29,9 @@ internal sealed partial class SiteBootstrap(
 
     private readonly Lock _joining = new();
 
-    /// <summary>Completes when the node belongs to a site.</summary>
+    /// <summary>
+    /// Joins or creates a site, and waits for the other nodes if necessary. Does nothing if this node already belongs to a site.
+    /// </summary>
     public async Task RunAsync(CancellationToken cancellationToken)
     {
         long began = time.GetTimestamp();
@@ -43,8 +45,8 @@ internal sealed partial class SiteBootstrap(
                 Join(site);
             else if (newHistory is not null && directory.Identity.NodeId == members.Ids[0] && known.Length >= Majority(others))
             {
-                // Get the history id in one iteration and create the site in the next. Getting the id can be slow, so the peers' answers
-                // could be stale by then.
+                // Getting the new site's history id can be slow, and the peers' answers may go stale meanwhile. So after getting it, loop
+                // and ask the peers again before creating the site.
                 if (history is { } made)
                     await FoundAsync(made, known, cancellationToken).ConfigureAwait(false);
                 else
@@ -96,7 +98,7 @@ internal sealed partial class SiteBootstrap(
         }
     }
 
-    /// <summary>Encodes this node's reply to a peer that asks which site it belongs to and whether it has all its data.</summary>
+    /// <summary>Encodes a reply that tells a peer which site this node belongs to, and whether this node still has all its data.</summary>
     public ReadOnlyMemory<byte> Answer()
     {
         NodeIdentity identity = directory.Identity;
@@ -132,11 +134,11 @@ internal sealed partial class SiteBootstrap(
     {
         ImmutableArray<Guid> founders = [directory.Identity.Store, .. known.Select(other => other.Store)];
         SiteInfo site = new(history, directory.Identity.Store, founders, HasAllData: true);
-        // Store the site on this disk before announcing it, so that it survives a crash of this node.
+        // Save the new site's identity to disk before announcing it, so that this node remembers the site after a crash.
         Join(site);
         LogFounded(site.History, founders.Length);
         ReadOnlyMemory<byte> message = site.Encode();
-        // Best effort: a node that misses this message asks later.
+        // Announce the new site to the other nodes. Failures are harmless, because a node without a site keeps asking its peers.
         await Task.WhenAll(members.Others.Select(peer => TryCallAsync(peer, PeerMethod.Found, message, cancellationToken)))
             .ConfigureAwait(false);
     }

@@ -8,12 +8,12 @@ using Regatta.Transport;
 
 namespace Regatta.Tables.Site;
 
-/// <summary>
-/// Adds and removes the nodes of a running site. An operator changes the list of nodes in the Raft log of the catalogue (the system table
-/// that lists all tables). Each group's leader then changes its members to match, one voter at a time: a new node is a learner until it has
-/// caught up. The catalogue's group comes last, because new tables start with its members. Thread-safe.
-/// </summary>
-/// <remarks>See docs/design/decisions/0028.</remarks>
+/// <summary>Adds and removes the nodes of a running site. Thread-safe.</summary>
+/// <remarks>
+/// An operator's change first updates the list of nodes, which is stored in the catalogue's Raft log. Each group's leader then changes the
+/// group's members to match, one voter at a time. A new node is a learner until it has caught up. The catalogue's own group changes last,
+/// because new tables start with its members. See docs/design/decisions/0028.
+/// </remarks>
 public sealed class SiteMembership : ISiteMembership
 {
     /// <summary>The Raft group of the catalogue.</summary>
@@ -66,7 +66,7 @@ public sealed class SiteMembership : ISiteMembership
         }
     }
 
-    /// <summary>Held while the list of nodes is changed.</summary>
+    /// <summary>The lock that serializes changes to the site's list of nodes.</summary>
     internal SemaphoreSlim Turn { get; } = new(1);
 
     internal TableGroup? Catalogue => _groups.Find(CatalogueGroup);
@@ -166,7 +166,7 @@ public sealed class SiteMembership : ISiteMembership
             : Unfinished(list, except: id) ?? Minority(next));
     }
 
-    /// <summary>Stops this node, after a peer has reported that it was removed from all groups.</summary>
+    /// <summary>Stops this node. Called when a peer reports that this node has been removed from all groups.</summary>
     internal void Leave(long toldBy)
     {
         _dismissed.TrySetResult();
@@ -192,7 +192,7 @@ public sealed class SiteMembership : ISiteMembership
             && first.Membership.Voters.Contains((int)_context.NodeId);
 
     /// <summary>
-    /// Returns a group's members, to be sent to a node that has fetched its snapshot. Null if the site still has its original nodes.
+    /// Returns the membership to send to a node that has fetched the group's snapshot. Returns null if the site's nodes have never changed.
     /// </summary>
     internal GroupMembers? MembersFor(TableGroup group) =>
         group.Entries.Members ?? (Committed is null ? null : new GroupMembers(_context.Members.Founding, default));
@@ -249,7 +249,7 @@ public sealed class SiteMembership : ISiteMembership
         long term = catalogue.Term;
         if (await catalogue.Consensus.ChangeMembersAsync(next, cancellationToken).ConfigureAwait(false) is { } whyNot)
             return new Refusal(whyNot, MayPass: true);
-        // Update the connections now: committing the entry may need the address that it adds.
+        // Update the connections without waiting for the commit. The quorum may depend on a node whose new address is in this entry.
         _context.Changed(CatalogueGroup);
         while (!catalogue.Entries.Members?.Note.Span.SequenceEqual(next.Note.Span) ?? true)
         {

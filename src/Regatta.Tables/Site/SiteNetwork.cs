@@ -71,8 +71,8 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
     public SiteMembers Members { get; }
 
     /// <summary>
-    /// Returns the addresses to dial at startup, from both the data directory and the configuration. If all other nodes were replaced while
-    /// this one was down, an operator can reconnect it by configuring their addresses.
+    /// Returns the node addresses to use at startup: those stored in the data directory, plus the configured ones. Including the configured
+    /// ones lets an operator reconnect a node whose peers were all replaced while it was down.
     /// </summary>
     public static ImmutableSortedDictionary<long, string> NodesOf(NodeIdentity identity, SiteOptions options) =>
         options.Members.ToImmutableSortedDictionary().SetItems(identity.Nodes);
@@ -87,7 +87,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
     /// <summary>Restores groups after this node has lost its disk. Available once <see cref="StartAsync"/> has been called.</summary>
     public GroupRecovery Recovery => _recovery ?? throw new InvalidOperationException("The network has not started.");
 
-    /// <summary>Listens, dials, and returns when the node belongs to a site.</summary>
+    /// <summary>Connects to the other nodes, and waits until this node has joined or created a site.</summary>
     /// <param name="source">Serves this node's snapshots. The caller keeps ownership of it.</param>
     public async Task StartAsync(
         ISiteGroups groups, SnapshotSource source, RaftLogStore log, GroupOptions groupOptions, CancellationToken cancellationToken)
@@ -103,7 +103,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
         await _bootstrap.RunAsync(cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>Opens the port for other nodes. Does nothing if it is open.</summary>
+    /// <summary>Starts listening for connections from other nodes. Does nothing if already listening.</summary>
     /// <exception cref="IOException">The node cannot listen on its address.</exception>
     public Task ListenAsync(CancellationToken cancellationToken) => _peers.StartAsync(cancellationToken);
 
@@ -161,8 +161,9 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
             : null;
 
     /// <summary>
-    /// Connects to the other nodes and runs <see cref="SiteBootstrap.HaveOthersAllDataAsync"/>. Call this instead of
-    /// <see cref="StartAsync"/>, on an instance that is used for nothing else.
+    /// Connects to the other nodes, and returns whether enough of them have intact disks to supply all committed entries. See
+    /// <see cref="SiteBootstrap.HaveOthersAllDataAsync"/>. Use a separate instance for this check, and do not call <see cref="StartAsync"/>
+    /// on it.
     /// </summary>
     public async Task<bool> HaveOthersAllDataAsync(CancellationToken cancellationToken)
     {
@@ -245,7 +246,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
             GroupFailure.NoLeader, "The table's group does not run on the expected leader; nothing was written.", [])
         : throw new IOException($"group {group} does not run on this node");
 
-    /// <summary>The placeholder for a node's groups while it is starting: it has none and rejects requests.</summary>
+    /// <summary>A placeholder used while the node is starting. It contains no groups and rejects requests.</summary>
     private sealed class NoGroups : ISiteGroups
     {
         public static readonly NoGroups Instance = new();
@@ -292,7 +293,7 @@ internal interface ISiteGroups
     /// <summary>This node's Raft engine. Null while the node is starting.</summary>
     INodeConsensus? Consensus { get; }
 
-    /// <summary>Fetches another node's staged snapshot in the background.</summary>
-    /// <returns>True if this node already has the snapshot.</returns>
+    /// <summary>Starts a background download of a snapshot that another node holds ready for installation.</summary>
+    /// <returns>True if this node already has the snapshot, so that no download is needed.</returns>
     bool Stage(long fromNode, long groupId, UInt128 files);
 }

@@ -3,9 +3,7 @@ using Regatta.Transport;
 
 namespace Regatta.Tables.Site;
 
-/// <summary>
-/// Options for a node's place in its site: the site's name, the addresses of all nodes, and TLS for the connections between them.
-/// </summary>
+/// <summary>Options for connecting a node to the rest of its site: the site's name, the addresses of all nodes, and TLS.</summary>
 public sealed record SiteOptions
 {
     /// <summary>The site's name. Connections from nodes with a different site name are refused.</summary>
@@ -24,8 +22,8 @@ public sealed record SiteOptions
     public CertificateStore? Certificates { get; init; }
 
     /// <summary>
-    /// Returns the history id for a site that is being created: a new random id for a leader site, or the leader site's id for a follower
-    /// site. If null, a node with an empty disk never creates a site, and joins an existing one instead.
+    /// Supplies a new site's history id, the random id shared by all sites that replicate the same data. A leader site generates the id,
+    /// and a follower site takes the leader site's. If this property is null, a node with an empty disk can only join an existing site.
     /// </summary>
     public Func<CancellationToken, Task<Guid>>? NewHistory { get; init; } = static _ => Task.FromResult(Guid.NewGuid());
 

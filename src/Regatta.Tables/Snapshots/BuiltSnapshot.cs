@@ -6,8 +6,8 @@ using Regatta.Storage.Stores;
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>
-/// Table files that this node has built from records. They can be served as a snapshot through <see cref="OfferedFiles"/>. Disposing this
-/// object deletes the files. Thread-safe.
+/// A snapshot whose files were built from a stream of key-value records, rather than copied from a live table. <see cref="OfferedFiles"/>
+/// can serve it. Disposing this object deletes the files. Thread-safe.
 /// </summary>
 internal sealed class BuiltSnapshot : ITableFiles
 {
@@ -30,7 +30,8 @@ internal sealed class BuiltSnapshot : ITableFiles
         return ValueTask.CompletedTask;
     }
 
-    /// <param name="scratch">A directory that is emptied at every start.</param>
+    /// <summary>Builds a snapshot from the given pages of key-value records.</summary>
+    /// <param name="scratch">The directory in which to build the files. The node empties it at startup.</param>
     internal static async Task<ITableFiles> OfAsync(
         string scratch, Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,
         StorageEnvironment environment, CancellationToken cancellationToken)

@@ -27,8 +27,8 @@ public sealed class ChangelogPins(TimeProvider time)
     private TimeSpan Now => time.GetElapsedTime(_started);
 
     /// <summary>
-    /// Records a reply to another site's snapshot request. Opening a snapshot pins its revision in the changelog; later requests renew the
-    /// pin.
+    /// Updates the pins when this node answers another site's snapshot request. Opening a snapshot pins its revision in the changelog, and
+    /// each later request renews that pin.
     /// </summary>
     public void Note(Guid fetch, long groupId, byte call, ReadOnlySpan<byte> reply)
     {

@@ -89,7 +89,8 @@ internal sealed class ServedSnapshot(Guid id, long group, UInt128 staged, string
         }
     }
 
-    /// <exception cref="InvalidDataException">The request is for something that the snapshot does not have.</exception>
+    /// <summary>Validates a read request against the snapshot's manifest.</summary>
+    /// <exception cref="InvalidDataException">The file index or the byte range is out of bounds.</exception>
     public void Check(SnapshotReadRequest request)
     {
         IReadOnlyList<SnapshotFile> files = Manifest!.Files;
@@ -103,8 +104,8 @@ internal sealed class ServedSnapshot(Guid id, long group, UInt128 staged, string
     }
 
     /// <summary>
-    /// Deletes the snapshot, and any temporary directories that a failed checkpoint has left. Needs no sync, because the scratch directory
-    /// is emptied at every start.
+    /// Deletes the snapshot, and any temporary directories left by a failed checkpoint. No fsync is needed: they are all in the scratch
+    /// directory, which the node empties at startup.
     /// </summary>
     public void Delete()
     {

@@ -83,6 +83,6 @@ internal sealed class SnapshotCalls(IPeer peer, long group, SnapshotFetchOptions
     }
 }
 
-/// <summary>A piece of a file of a snapshot.</summary>
-/// <param name="File">Index in the manifest, from 0.</param>
+/// <summary>A range of bytes in one of a snapshot's files.</summary>
+/// <param name="File">The file's zero-based index in the manifest.</param>
 internal readonly record struct SnapshotChunk(int File, long Offset, int Count);

@@ -9,11 +9,11 @@ namespace Regatta.Tables.Snapshots;
 
 /// <summary>
 /// Downloads a table's snapshot from another node. An interrupted download resumes where it stopped, even from a different node that has
-/// the same files. Runs must not overlap. Each needs its own task, because it blocks on disk I/O.
+/// the same files. Calls to <c>RunAsync</c> must not overlap. They block on disk I/O, so run each in its own task.
 /// </summary>
 /// <param name="paths">The directories that receive the files.</param>
 /// <param name="incarnation">
-/// Distinguishes the table from a deleted or recreated one of the same name. A snapshot with a different value is refused before the
+/// The table's unique id, which changes if the table is deleted and recreated. A snapshot with a different id is refused before the
 /// download.
 /// </param>
 internal sealed partial class SnapshotFetch(
@@ -22,13 +22,14 @@ internal sealed partial class SnapshotFetch(
 {
     private readonly SnapshotFiles _files = new(paths);
 
+    /// <summary>Downloads a snapshot from the given node, or resumes an interrupted download.</summary>
     /// <param name="least">The minimum index and revision of the snapshot.</param>
     /// <exception cref="PeerUnavailableException">The other node is unreachable; call again.</exception>
     /// <exception cref="PeerCallException">The other node answered with an error; call again.</exception>
-    /// <exception cref="SnapshotUnavailableException">The node has no snapshot now; call again later.</exception>
+    /// <exception cref="SnapshotUnavailableException">The other node cannot supply a snapshot now; call again later.</exception>
     /// <exception cref="TimeoutException">A call was not answered in time; call again.</exception>
     /// <exception cref="InvalidDataException">
-    /// The received data is repeatedly damaged or malformed, or belongs to another incarnation.
+    /// The received data is repeatedly damaged or malformed, or belongs to a different incarnation of the table.
     /// </exception>
     /// <exception cref="IOException">This node's disk cannot be written, or has too little space.</exception>
     public async Task<FetchedSnapshot> RunAsync(IPeer peer, SnapshotOpenRequest least, CancellationToken cancellationToken)
@@ -74,11 +75,12 @@ internal sealed partial class SnapshotFetch(
         return manifest;
     }
 
+    /// <summary>Downloads the parts of the snapshot that are still missing.</summary>
     /// <returns>False if the serving node has deleted the snapshot.</returns>
     private async Task<bool> PullAsync(SnapshotCalls calls, long node, SnapshotManifest manifest, CancellationToken cancellationToken)
     {
         Dictionary<string, int> damaged = [];
-        // Check the size first: a huge snapshot would also make a huge list of chunks.
+        // Check that the snapshot fits on disk before listing its chunks. For an oversized snapshot, the list itself would be huge.
         ThrowIfTooLarge(
             manifest.Files.Where(file => !_files.IsComplete(file)).Sum(file => file.Bytes - Math.Min(file.Bytes, _files.PartBytes(file))));
         while (true)

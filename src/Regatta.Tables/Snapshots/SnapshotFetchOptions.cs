@@ -13,8 +13,8 @@ internal sealed record SnapshotFetchOptions
     public int ReadsInFlight { get; init; } = 4;
 
     /// <summary>
-    /// The timeout of one RPC. The serving node can be slow because it limits its rate or is still creating the snapshot; a retry then
-    /// waits for that same snapshot.
+    /// The timeout of one RPC. A reply can be slow if the serving node is rate-limited or is still creating the snapshot. A timeout does
+    /// not abort the creation, so a retry waits for the same snapshot.
     /// </summary>
     public TimeSpan CallTimeout { get; init; } = TimeSpan.FromSeconds(60);
 

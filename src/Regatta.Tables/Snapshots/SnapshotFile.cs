@@ -22,7 +22,7 @@ public readonly record struct SnapshotFile(string Name, long Bytes, UInt128 Hash
     internal static bool IsPlain(string name) =>
         name.Length is > 0 and <= MaxNameLength && name[0] != '.' && !name.AsSpan().ContainsAnyExcept(Plain);
 
-    /// <summary>Describes a file as it is on disk. Reads all of it.</summary>
+    /// <summary>Reads a whole file from disk, and returns its name, length and hash.</summary>
     internal static SnapshotFile Of(string path, CancellationToken cancellationToken)
     {
         XxHash128 hash = new();

@@ -42,7 +42,8 @@ internal sealed class SnapshotFiles(SnapshotPaths paths)
             DurableFile.CreateDirectory(directory);
             foreach (string path in Directory.EnumerateFiles(directory).Where(path => !kept.Contains(Path.GetFileName(path))))
                 File.Delete(path);
-            // Sync the deletions first, or a power loss could bring back a file of the previous snapshot under the new manifest.
+            // Sync the deletions before writing the new manifest. Otherwise, a deleted file could reappear after a power loss and be
+            // mistaken for part of the new snapshot.
             DurableFile.SyncDirectory(directory);
         }
 
@@ -72,7 +73,7 @@ internal sealed class SnapshotFiles(SnapshotPaths paths)
         return handle;
     }
 
-    /// <summary>Checks and syncs a file after its last byte. A file that does not match is deleted.</summary>
+    /// <summary>Verifies a fully downloaded file, syncs it and moves it to <c>state/</c>. Deletes the file if verification fails.</summary>
     /// <returns>True if the file's length and hash match the manifest.</returns>
     public bool Complete(SnapshotFile file, CancellationToken cancellationToken)
     {
@@ -89,7 +90,7 @@ internal sealed class SnapshotFiles(SnapshotPaths paths)
         return true;
     }
 
-    /// <summary>Makes the complete files durable.</summary>
+    /// <summary>Syncs the download directories, so that the downloaded files survive a power loss.</summary>
     public void Finish()
     {
         DurableFile.SyncDirectory(paths.State);

@@ -5,25 +5,31 @@ using Regatta.Tables.State;
 
 namespace Regatta.Tables.Snapshots;
 
-/// <summary>Replaces a table's database with a fetched snapshot. The table's Raft group must be stopped.</summary>
+/// <summary>Replaces a table's database with a downloaded snapshot. The table's Raft group must be stopped.</summary>
 /// <remarks>
-/// The installation is crash-safe, because each of its two steps is durable before anything else happens. Step 1 moves the files to
-/// <c>tables/GROUP/NAME</c>. Step 2 updates the Raft log and switches to the new database in a single write. After a crash before step 1,
-/// the completed download is reused. After a crash between the steps, the next start keeps the old database and deletes the new one. After
-/// step 2, it deletes the old one.
+/// <para>
+/// Installation takes two durable steps. Step 1 moves the files to <c>tables/GROUP/NAME</c>. Step 2 updates the Raft log and switches to
+/// the new database in a single write.
+/// </para>
+/// <para>
+/// A crash is safe at any point. If it happens before step 1, the restarted node reuses the download. If it happens between the steps, the
+/// node keeps the old database and deletes the new one. If it happens after step 2, the node deletes the old one.
+/// </para>
 /// </remarks>
 internal static class SnapshotInstall
 {
-    /// <summary>Replaces the state of a table that is open. Its readers keep the former state until they end.</summary>
+    /// <summary>
+    /// Replaces the database of an open table with a snapshot. Running reads finish on the old copy, unless it has diverged.
+    /// </summary>
     /// <param name="replaced">
-    /// Set if the old copy has diverged from the leader's history: the copy is quarantined with this record, and its log is deleted. Null
-    /// if the old copy is merely behind.
+    /// Null if the old copy is merely behind. If it has diverged from the leader's history, this describes the lost revisions. The old copy
+    /// is then quarantined with this description, and its log is deleted.
     /// </param>
     /// <returns>False if the table had already reached the snapshot's index, in which case the snapshot is discarded.</returns>
     /// <exception cref="InvalidOperationException">
-    /// The log starts after the snapshot, so a newer one is needed. Nothing was changed.
+    /// The Raft log starts after the snapshot's index, so a newer snapshot is needed. Nothing was changed.
     /// </exception>
-    /// <exception cref="InvalidDataException">The snapshot does not contain what it should. Nothing was changed.</exception>
+    /// <exception cref="InvalidDataException">The snapshot's files do not have the expected applied state. Nothing was changed.</exception>
     /// <exception cref="StorageException">The snapshot is damaged, or the disk cannot be written.</exception>
     public static bool Run(StoredGroupState state, RaftLogStore log, FetchedSnapshot snapshot, ReplacedHistory? replaced)
     {
@@ -51,10 +57,10 @@ internal static class SnapshotInstall
         return true;
     }
 
-    /// <summary>Installs the snapshot of a table that is not on this disk yet, and records this node's vote in the same write.</summary>
+    /// <summary>Installs the snapshot of a table that is not on this disk yet, and records a Raft vote in the same write.</summary>
     /// <param name="vote">
-    /// The id of the leader that served the snapshot. This node may have voted for that leader before losing its disk, and must not vote
-    /// for another node in the same term.
+    /// The node id to record as this node's vote: that of the leader that served the snapshot. This node may have voted for that leader
+    /// before losing its disk, and must not vote for another node in the same term.
     /// </param>
     /// <exception cref="StorageException">The disk cannot be written.</exception>
     public static async Task RunAsync(TableStates states, RaftLogStore log, FetchedSnapshot snapshot, long vote)

@@ -5,7 +5,7 @@ namespace Regatta.Tables.Snapshots;
 
 /// <summary>Describes a snapshot to the node that downloads it: its position in the table's history and its list of files.</summary>
 /// <param name="Id">A random id by which the serving node identifies the snapshot.</param>
-/// <param name="Applied">The Raft index, term and revision up to which the files contain the table.</param>
+/// <param name="Applied">The last Raft index, term and revision that the snapshot includes.</param>
 /// <param name="LeaderTerm">
 /// The serving node's Raft term when the snapshot was requested; at least the term of <paramref name="Applied"/>.
 /// </param>
@@ -13,7 +13,7 @@ public sealed record SnapshotManifest(Guid Id, AppliedState Applied, long Leader
 {
     public long Bytes => Files.Sum(file => file.Bytes);
 
-    /// <summary>Describes the files of a closed table. Reads all of them.</summary>
+    /// <summary>Builds the manifest of the closed database in the given directory. Reads every file in full to compute its hash.</summary>
     internal static SnapshotManifest Of(Guid id, string directory, Func<long> leaderTerm, CancellationToken cancellationToken)
     {
         AppliedState applied = TableStore.ReadFlushed(directory);
@@ -22,10 +22,11 @@ public sealed record SnapshotManifest(Guid Id, AppliedState Applied, long Leader
         return new SnapshotManifest(id, applied, leaderTerm(), files);
     }
 
-    /// <summary>
-    /// Layout, little-endian: <c>[id, 16 bytes][index i64][term i64][revision i64][incarnation: history, 16 bytes; number i64][chain
-    /// u128][leader's term i64][count i32]</c>, then for each file <c>[length of name u8][name][bytes i64][hash u128]</c>.
-    /// </summary>
+    /// <summary>Serializes the manifest.</summary>
+    /// <remarks>
+    /// Layout, little-endian: <c>[id, 16 bytes][index i64][term i64][revision i64][incarnation's history id, 16 bytes][incarnation's number
+    /// i64][chain hash u128][leader's term i64][file count i32]</c>, then for each file <c>[name length u8][name][size i64][hash u128]</c>.
+    /// </remarks>
     internal void WriteTo(BinaryWriter writer)
     {
         WriteGuid(writer, Id);

@@ -13,8 +13,8 @@ internal ref struct SnapshotMessageReader
     private readonly string _name;
     private int _position;
 
-    /// <param name="name">The message's name, with which error texts begin, such as "A request to open a snapshot".</param>
-    /// <param name="format">The only format that this version knows.</param>
+    /// <param name="name">What to call the message in errors, such as "A request to open a snapshot".</param>
+    /// <param name="format">The expected format version. A message with any other version is rejected.</param>
     public SnapshotMessageReader(ReadOnlySpan<byte> message, string name, byte format)
     {
         _message = message;

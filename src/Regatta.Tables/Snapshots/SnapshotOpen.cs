@@ -6,10 +6,13 @@ namespace Regatta.Tables.Snapshots;
 
 /// <summary>The request that asks another node to make a snapshot of a table available for download.</summary>
 /// <remarks>Layout: <c>[format u8 = 1][least index i64][least revision i64][staged u128]</c>.</remarks>
-/// <param name="LeastIndex">Minimum log index of the snapshot.</param>
-/// <param name="LeastRevision">Minimum revision of the snapshot. Used by callers at another site, whose Raft indexes are unrelated.</param>
+/// <param name="LeastIndex">The minimum log index of the snapshot.</param>
+/// <param name="LeastRevision">
+/// The minimum revision of the snapshot. Other sites use this instead of the index, because Raft indexes differ between sites.
+/// </param>
 /// <param name="Staged">
-/// The hash of the wanted staged snapshot (one received from another site but not installed yet); 0: the table's current state.
+/// 0 to request the table's current state. Otherwise, the hash of a snapshot that the node has received from another site but not installed
+/// yet.
 /// </param>
 internal readonly record struct SnapshotOpenRequest(long LeastIndex, long LeastRevision = 0, UInt128 Staged = default)
 {

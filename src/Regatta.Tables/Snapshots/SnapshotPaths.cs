@@ -31,7 +31,7 @@ internal sealed class SnapshotPaths
 
     public static SnapshotPaths OfStaged(NodeDirectory directory, long group) => new(directory.SnapshotPath(group) + ".staged");
 
-    /// <summary>Deletes everything that was fetched for a group.</summary>
+    /// <summary>Deletes all snapshot downloads of a Raft group.</summary>
     public static void RemoveAll(NodeDirectory directory, long group)
     {
         OfLeader(directory, group).Remove();

@@ -63,7 +63,7 @@ internal sealed partial class SnapshotSource
                     throw new TableClosedException("The node is stopping.");
                 int before = place is null ? 0 : _queue.Before(place);
                 snapshot = Shareable(group, request, isFull: Free(reader) <= before);
-                // A node that opens a new snapshot no longer reads its previous one.
+                // Release this table's other snapshots for the requesting node. It is asking for a new one, so it no longer reads them.
                 Leave(node, group, request.Staged, snapshot, unused);
                 if (snapshot is null && Free(reader) > before)
                 {

@@ -19,7 +19,8 @@ internal sealed partial class SnapshotSource(
     ILogger<SnapshotSource> logger) : IAsyncDisposable
 {
     /// <summary>
-    /// The lowest reader id that denotes a backup. Nodes of this site have lower positive ids, and other sites have negative ids.
+    /// The first of the ids that backups use in place of a node id when they read a snapshot. Lower positive ids identify nodes of this
+    /// site, and negative ids identify other sites.
     /// </summary>
     public const long FirstBackupReader = 1L << 32;
 
@@ -99,7 +100,7 @@ internal sealed partial class SnapshotSource(
         }
     }
 
-    /// <summary>Waits for running checkpoints, and deletes all snapshots.</summary>
+    /// <summary>Waits for any snapshots that are still being created, then deletes all snapshots.</summary>
     public async ValueTask DisposeAsync()
     {
         List<ServedSnapshot> all;

@@ -8,7 +8,7 @@ internal sealed record SnapshotSourceOptions
     /// </summary>
     public TimeSpan ShareAge { get; init; } = TimeSpan.FromSeconds(30);
 
-    /// <summary>Unread snapshots are deleted after this time, because their files use disk space.</summary>
+    /// <summary>How long a snapshot can go without being read before it is deleted to free disk space.</summary>
     public TimeSpan IdleTimeout { get; init; } = TimeSpan.FromSeconds(60);
 
     /// <summary>

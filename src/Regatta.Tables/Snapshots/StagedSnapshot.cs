@@ -3,8 +3,8 @@ using System.IO.Hashing;
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>
-/// Computes the content hash that identifies a staged snapshot: one from the leader site that is complete on this node's disk but not
-/// installed yet.
+/// Computes the content hash that identifies a staged snapshot. A snapshot from the leader site is called staged when this node has
+/// downloaded it completely but not installed it yet.
 /// </summary>
 internal static class StagedSnapshot
 {

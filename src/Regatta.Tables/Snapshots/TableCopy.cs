@@ -30,7 +30,7 @@ internal sealed class TableCopy : ITableFiles
             }
             catch (TimeoutException)
             {
-                // Copying a large table can outlast the timeout. Retry: the next request waits for the same copy.
+                // Copying a large table can take longer than the timeout. The copy continues in the background, and the retry waits for it.
             }
         }
     }

@@ -3,8 +3,8 @@ using Regatta.Storage.Files;
 namespace Regatta.Tables.State;
 
 /// <summary>
-/// A marker file in a table's database directory, which records that this copy has diverged from a Raft leader's. It keeps a node that
-/// restarts without a quorum from serving the copy. The marker goes away with the directory when the copy is replaced.
+/// A marker file that records that this node's copy of a table has diverged from the Raft leader's. Without it, a node that restarts and
+/// finds no quorum could serve the diverged data. The file is in the database directory, so it goes away when the copy is replaced.
 /// </summary>
 internal static class DivergedMark
 {

@@ -11,8 +11,8 @@ namespace Regatta.Tables.State;
 internal sealed class GroupFlusher(EntryLog log, IGroupState state, GroupOptions options, TimeProvider time)
 {
     /// <summary>
-    /// Sets the threshold for checking whether RocksDB has flushed by itself: <see cref="GroupOptions.FlushBytes"/> divided by this number.
-    /// With fewer unflushed bytes, a flush is too unlikely to justify one read per table per second.
+    /// We check whether RocksDB has flushed on its own only when the unflushed bytes reach <see cref="GroupOptions.FlushBytes"/> divided by
+    /// this number. Below that, such a flush is unlikely, and checking would cost one read per table per second.
     /// </summary>
     private const int LeastPart = 256;
 
@@ -21,16 +21,17 @@ internal sealed class GroupFlusher(EntryLog log, IGroupState state, GroupOptions
     /// <summary>The timestamp at which RunAsync first saw unflushed entries, or 0 if it has seen none since the last flush.</summary>
     private long _unflushedSince;
 
-    /// <summary>Index up to which the state is known to be on disk.</summary>
+    /// <summary>The last Raft index whose changes are known to be flushed to the table's files.</summary>
     public long Flushed => Volatile.Read(ref _flushed);
 
-    /// <summary>Approximate bytes of unflushed log entries; the state's write buffers use about as much.</summary>
+    /// <summary>The approximate size of the log entries after the flushed index. The table's memtables use about as much memory.</summary>
     public long UnflushedBytes => log.BytesAfter(Flushed);
 
     /// <summary>The approximate age of the oldest unflushed entry, counted from when <see cref="RunAsync"/> first saw it.</summary>
     public TimeSpan UnflushedFor =>
         Volatile.Read(ref _unflushedSince) is var since && since != 0 ? time.GetElapsedTime(since) : TimeSpan.Zero;
 
+    /// <summary>Flushes the table if a flush is due, then compacts its Raft log.</summary>
     /// <param name="now">Whether to flush even if no flush is due.</param>
     /// <param name="compact">Compacts the Raft log. See <see cref="EntryLog.CompactAsync"/>.</param>
     public async Task RunAsync(bool now, Func<long, long, Task> compact)
@@ -40,7 +41,8 @@ internal sealed class GroupFlusher(EntryLog log, IGroupState state, GroupOptions
             Volatile.Write(ref _unflushedSince, 0);
         else
             Flush(applied, now);
-        // Compact even if nothing was flushed now, because a clean stop flushes but leaves log compaction to the next start.
+        // Compact the log even if this call flushed nothing. A clean shutdown flushes without compacting, so work can be left over after a
+        // restart.
         await compact(Flushed, options.RetainedLogBytes).ConfigureAwait(false);
     }
 

@@ -23,9 +23,10 @@ internal static class GroupQuarantine
 
     private static readonly RaftLogOptions SmallLog = new() { WriteBufferBytes = 4 << 20, WriteBuffers = 2, BlockCacheBytes = 1 << 20 };
 
-    /// <returns>The directory that contains the group now.</returns>
-    /// <exception cref="IOException">The group could not be moved completely. The remaining data is unchanged.</exception>
-    /// <exception cref="InvalidDataException">A record of its log is damaged. The group was not moved.</exception>
+    /// <summary>Moves a Raft group's log and databases to quarantine.</summary>
+    /// <returns>The directory to which they were moved.</returns>
+    /// <exception cref="IOException">The move is incomplete. The data that was not moved is unchanged.</exception>
+    /// <exception cref="InvalidDataException">A record in the group's log is damaged. The group was not moved.</exception>
     public static async Task<string> MoveAsync(NodeDirectory directory, RaftLogStore log, long group)
     {
         string target = Unfinished(directory.QuarantinePath(group));
@@ -55,7 +56,7 @@ internal static class GroupQuarantine
         DurableFile.MoveDirectory(state, Path.Combine(states, Path.GetFileName(state)));
     }
 
-    /// <summary>The group whose data a quarantine directory holds.</summary>
+    /// <summary>Parses the Raft group id from the name of a quarantine directory.</summary>
     public static long GroupOf(string directory) => long.Parse(Path.GetFileName(directory).Split('-')[0], CultureInfo.InvariantCulture);
 
     /// <summary>

@@ -12,7 +12,9 @@ internal interface IGroupState : IDisposable
 {
     ITableStore Store { get; }
 
-    /// <summary>The flushed state, read back from disk. The log may be compacted up to its index.</summary>
+    /// <summary>
+    /// The applied index and revision as of the last flush, read from disk. The Raft log may be compacted up to that index.
+    /// </summary>
     AppliedState Flushed { get; }
 
     /// <summary>Estimated bytes on disk and in write buffers.</summary>
@@ -21,13 +23,18 @@ internal interface IGroupState : IDisposable
     /// <summary>The oldest revision in the changelog, or 0 if the changelog is empty.</summary>
     long OldestRevision { get; }
 
-    /// <summary>Whether so many deletions have accumulated that a flush is due. See <see cref="TableStore.HasManyDeletions"/>.</summary>
+    /// <summary>
+    /// Whether a flush is due because so many deleted records are in memory that range reads are slow. See
+    /// <see cref="TableStore.HasManyDeletions"/>.
+    /// </summary>
     bool HasManyDeletions { get; }
 
-    /// <summary>Error of RocksDB's background work; null if there is none. After an error the node must stop.</summary>
+    /// <summary>
+    /// The error that RocksDB's background work has reported, or null if there is none. After an error, the node must stop.
+    /// </summary>
     string? BackgroundError { get; }
 
-    /// <summary>Flushes the state to disk; blocks meanwhile.</summary>
+    /// <summary>Flushes the table's memtables to disk, and blocks until that is done.</summary>
     void Flush();
 
     /// <summary>Compacts the changelog, and merges small files.</summary>
@@ -38,11 +45,12 @@ internal interface IGroupState : IDisposable
     void NoteSkipped(long index, ReplicatedBatch batch);
 
     /// <summary>
-    /// Replaces the table's state by a staged snapshot. Durable when it returns; readers are not blocked. Only the applier calls this.
+    /// Replaces the table's database with a previously downloaded snapshot, without blocking readers. The change is durable on return.
+    /// Called only while applying a Raft entry.
     /// </summary>
     /// <param name="record">Records in the Raft log that the table uses the new database. Completes when that record is synced.</param>
     /// <returns>False if this node does not have the snapshot.</returns>
-    /// <exception cref="InvalidDataException">The staged snapshot is damaged. The node must stop.</exception>
+    /// <exception cref="InvalidDataException">The snapshot is damaged. The node must stop.</exception>
     bool TryInstall(InstallCommand install, long index, long term, Func<UInt128, Task> record);
 
     /// <summary>Completes when the state is disposed and all reads have ended. Then its files can be reopened, moved or deleted.</summary>

@@ -96,7 +96,8 @@ internal sealed class ReplaceableStore(TableStore first, Func<bool> isDiskLow) :
         }
     }
 
-    /// <returns>The old store, disposed. It closes when its last reader has ended.</returns>
+    /// <summary>Switches to the given store and disposes the old one.</summary>
+    /// <returns>The old store, which stays open until its last reader has finished.</returns>
     public TableStore Replace(TableStore next)
     {
         TableStore former = _current;

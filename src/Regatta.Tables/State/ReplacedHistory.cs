@@ -26,11 +26,12 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
     public long Epoch { get; init; }
 
     /// <summary>
-    /// Whether this site is no longer allowed to store the table, so that the old copy is deleted instead of quarantined.
+    /// Whether the table was erased because this site is no longer allowed to store it. If so, the old copy is deleted instead of
+    /// quarantined.
     /// </summary>
     public bool IsErased { get; init; }
 
-    /// <summary>Whether revisions were lost that clients may have seen.</summary>
+    /// <summary>Whether the replacement discarded revisions that clients may already have seen.</summary>
     public bool HasLostRevisions => FirstRevision <= LastRevision;
 
     /// <summary>Lists all replaced table copies in a node's quarantine directory.</summary>
@@ -60,7 +61,8 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
         long last = former.Revision;
         if (next.Epoch <= former.Epoch || last == 0)
             return null;
-        // Binary search. Invariant: same < first differing revision <= different, provided that both changelogs reach back that far.
+        // Binary search for the first revision at which the two copies differ. Invariant: same < that revision <= different, provided that
+        // both changelogs reach back that far.
         long same = 0;
         long different = Math.Min(last, next.Revision) + 1;
         while (different - same > 1)
@@ -100,7 +102,7 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
     internal static void Forget(string state) => File.Delete(Path.Combine(state, FileName));
 
     /// <summary>Writes this record to a file and syncs it.</summary>
-    /// <param name="state">The directory of the state that will be replaced.</param>
+    /// <param name="state">The directory of the database that is about to be replaced. The file is written there.</param>
     internal void Write(string state) =>
         DurableFile.Replace(Path.Combine(state, FileName), JsonSerializer.SerializeToUtf8Bytes(this, ReplacedJson.Default.ReplacedHistory));
 

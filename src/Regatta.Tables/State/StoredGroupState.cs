@@ -25,7 +25,8 @@ internal sealed class StoredGroupState : IGroupState
     private UInt128 _name;
 
     /// <summary>
-    /// Whether the table might have databases on disk besides the current one. This flag saves two directory listings per table per second.
+    /// Whether the table might have old databases or downloaded snapshots on disk besides its current database. If not, <c>Sweep</c>
+    /// returns early, which saves two directory listings per table per second.
     /// </summary>
     private bool _hasOthers = true;
 
@@ -40,13 +41,16 @@ internal sealed class StoredGroupState : IGroupState
         _store = new ReplaceableStore(OpenStore(name), isDiskLow);
     }
 
+    /// <summary>Opens a table's current database, and cleans up its obsolete ones.</summary>
     /// <param name="name">
     /// The id of the table's current database according to the Raft log, or null if the log has no record of the group.
     /// </param>
     /// <param name="isDiskLow">
     /// Returns whether disk space is low, in which case maintenance calls <see cref="TableStore.ReleaseSpace"/>.
     /// </param>
-    /// <exception cref="StorageException">The state is missing, damaged, or of another incarnation. Nothing was changed.</exception>
+    /// <exception cref="StorageException">
+    /// The database is missing or damaged, or belongs to another incarnation of the table. Nothing was changed.
+    /// </exception>
     public static StoredGroupState Open(
         GroupSpec spec, NodeDirectory directory, UInt128? name, StorageEnvironment environment, ChangelogLimits limits,
         Func<bool> isDiskLow)
@@ -82,7 +86,7 @@ internal sealed class StoredGroupState : IGroupState
     /// <summary>The table's current store, which is closed when a snapshot replaces it.</summary>
     public TableStore Current => _store.Current;
 
-    /// <summary>The directory of the table's state.</summary>
+    /// <summary>The directory of the table's current database.</summary>
     public string Directory => _store.Current.Directory;
 
     public AppliedState Flushed => _store.Use(static store => store.Flushed);
@@ -95,7 +99,9 @@ internal sealed class StoredGroupState : IGroupState
 
     public string? BackgroundError => _store.Use(static store => store.BackgroundError);
 
-    /// <summary>The newest staged snapshot that the table can install; null if there is none.</summary>
+    /// <summary>
+    /// The command that installs the newest downloaded snapshot, or null if no downloaded snapshot would advance the table.
+    /// </summary>
     public InstallCommand? NewestStaged
     {
         get
@@ -163,7 +169,7 @@ internal sealed class StoredGroupState : IGroupState
             return Staged().Contains(files) ? _states.PathOf(files) : null;
     }
 
-    /// <summary>Returns the command that installs a staged snapshot. Null if the snapshot is damaged or being deleted.</summary>
+    /// <summary>Returns the command that installs a downloaded snapshot, or null if the snapshot is damaged or being deleted.</summary>
     public InstallCommand? InstallOf(UInt128 name)
     {
         try
@@ -248,7 +254,8 @@ internal sealed class StoredGroupState : IGroupState
                     endsReaders = true;
                 }
 
-                // Flush the old database before it is quarantined, because its last entries are about to be deleted from the log.
+                // A diverged database is about to be quarantined. Flush it first, because its unflushed writes will be deleted from the
+                // Raft log.
                 if (endsReaders)
                     Flush();
                 record().GetAwaiter().GetResult();
@@ -333,7 +340,8 @@ internal sealed class StoredGroupState : IGroupState
 
     /// <summary>Returns a record of the revisions lost by switching to the given database, or null if none are lost.</summary>
     /// <remarks>
-    /// Erasing a table always produces a record. Without one, the old database would look like a newer snapshot that awaits installation.
+    /// If the switch erases the table from this site, a record is always returned, because it also marks the old database as replaced.
+    /// Without that mark, the old database would look like a newer snapshot that awaits installation.
     /// </remarks>
     private ReplacedHistory? GivenUpFor(ITableReader next) => next.IsErased
         ? new ReplacedHistory(_spec.Name, 1, 0, 0, _environment.Clock.GetUtcNow()) { IsErased = true }

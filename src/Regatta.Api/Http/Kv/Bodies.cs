@@ -17,7 +17,7 @@ internal sealed record Written([property: Description("The table's revision afte
 /// <summary>The response to an application that accepts or rejects a revision of a staged release.</summary>
 internal sealed record Acknowledged([property: Description("The id of the release that the answer counts for; 0: none.")] long Release);
 
-/// <summary>A key in a listing or an event.</summary>
+/// <summary>A key with its metadata and optionally its value, as returned in a key listing or a watch event.</summary>
 internal sealed record Item(
     [property: Description("The key, if it is text.")] Utf8Text? Key,
     [property: Description("The key, if it is not text.")] ReadOnlyMemory<byte>? KeyBase64,
@@ -85,7 +85,10 @@ internal sealed record Problem(
 [JsonSerializable(typeof(Problem))]
 internal sealed partial class KvJson : JsonSerializerContext
 {
-    /// <summary>Leaves non-ASCII letters and HTML's special characters unescaped. These bodies are never served as HTML.</summary>
+    /// <summary>
+    /// A serializer that leaves non-ASCII letters and HTML's special characters unescaped. This is safe because the output is never served
+    /// as HTML.
+    /// </summary>
     public static KvJson Readable { get; } = new(new JsonSerializerOptions
     {
         PropertyNamingPolicy = JsonNamingPolicy.SnakeCaseLower,

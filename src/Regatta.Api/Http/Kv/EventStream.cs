@@ -12,11 +12,11 @@ using Regatta.Server.Kv.Watches;
 
 namespace Regatta.Api.Http.Kv;
 
-/// <summary>Sends one watch as server-sent events. Each event's id encodes the position from which to resume after that event.</summary>
+/// <summary>Streams a watch to an HTTP client as server-sent events. A client can use any event's id to resume after that event.</summary>
 /// <remarks>
-/// The HTTP response is delayed until the first event, which proves that the start revision is still in the changelog. If it is not, we can
-/// still send status 410, which stops a browser's EventSource from retrying. To ensure that a first event arrives, the stream requests a
-/// progress notification.
+/// The response headers are held back until the first event arrives. If the start revision turns out to be compacted, we can then still
+/// send status 410, which stops a browser's EventSource from retrying. The stream requests a progress notification at the start, so that a
+/// first event arrives even if no key changes.
 /// </remarks>
 internal sealed class EventStream(HttpContext http, WatchCommand.Create watch) : IWatchClient
 {
@@ -91,7 +91,7 @@ internal sealed class EventStream(HttpContext http, WatchCommand.Create watch) :
             _next = more
                 ? new WatchStart(change.Revision, (_next.Revision == change.Revision ? _next.Skip : 0) + 1, change.In.Before)
                 : new WatchStart(change.Revision + 1, Skip: 0, change.In.Chain);
-            // If the client is not allowed to see the hash of the table's history, leave the hash out of the event id.
+            // The event id normally includes Chain, a hash of the table's history. Omit the hash if the client is not allowed to see it.
             if (changes.Chain is null)
                 _next = _next with { Chain = null };
             Write(change.IsDelete ? "delete" : "put", new KeyEvent(change.Revision, Item.Of(change.Record, !change.IsDelete), more));

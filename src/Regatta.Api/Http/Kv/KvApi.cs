@@ -25,6 +25,7 @@ internal sealed class KvApi(Port port, bool needsName, AllowedHosts hosts, KvHan
         },
     };
 
+    /// <summary>Registers the paths under /v1/, and /openapi.json, with the web application.</summary>
     /// <param name="started">Returns the <see cref="Handler"/>, or null while the node is starting.</param>
     public static void Map(WebApplication application, Func<RequestDelegate?> started)
     {

@@ -57,11 +57,13 @@ internal sealed class KvHandlers(
         Reply reply = request.Preconditions.IsKnown(tag)
             ? Reply.NotModified
             : new Reply(StatusCodes.Status200OK, Page.Of(read, origin, query.KeysOnly), Page.SizeOf(read.Page!));
-        // The ETag is weak because the body includes the table's revision, which also changes when unlisted keys are written.
+        // The ETag is weak because two responses with the same ETag can differ: the body includes the table's revision, which also changes
+        // when keys outside this listing are written.
         return reply with { ETag = "W/" + Preconditions.Quote(tag), Revision = read.Header.Revision };
 
-        // Reuses the client's ETag only if the content is unchanged and a watch can still resume from the cached listing. After a 304, the
-        // client will start its watch from that listing's event id.
+        // Returns the listing's ETag. Returning an ETag that the client sent results in a 304, after which the client starts its watch from
+        // the position of its cached listing. So reuse the client's ETag only if the content is unchanged and a watch can still start from
+        // that position.
         string TagOf(ReadResult result)
         {
             string content = RecordTag.Of(result.Page!);

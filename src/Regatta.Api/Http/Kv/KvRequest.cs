@@ -120,7 +120,8 @@ internal sealed class KvRequest
     }
 
     /// <summary>
-    /// Suggests what to use instead of an unknown query parameter. Covers Consul's parameters, which its users will try first.
+    /// Suggests what to use instead of an unknown query parameter. Consul's parameters get specific hints, because users who come from
+    /// Consul are likely to try them.
     /// </summary>
     private static string Hint(Route route, string unknown, IEnumerable<string> known) => unknown switch
     {

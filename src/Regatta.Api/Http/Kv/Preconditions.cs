@@ -27,13 +27,13 @@ internal sealed class Preconditions(Route route, IHeaderDictionary headers, stri
 
     public bool PassesIfMatch(string tag) => _match is null || Contains(_match, tag);
 
-    /// <summary>Whether the client already has the version with the given ETag, according to If-None-Match.</summary>
+    /// <summary>Whether the client's cached copy is up to date, according to If-None-Match.</summary>
     /// <param name="tag">
-    /// The current ETag, or null if the key does not exist. In that case, the result is true only if the client sent no ETag.
+    /// The current ETag, or null if the key does not exist. For a missing key, the client is up to date only if it sent no ETag.
     /// </param>
     public bool IsKnown(string? tag) => _noneMatch is null ? tag is null : tag is not null && Contains(_noneMatch, tag);
 
-    /// <returns>Null if the write is unconditional.</returns>
+    /// <summary>Returns the condition that the headers impose on a write, or null if the write is unconditional.</summary>
     public KeyCondition? OfWrite() => (_match, _noneMatch) switch
     {
         (null, null) => null,

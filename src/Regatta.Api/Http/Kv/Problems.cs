@@ -24,7 +24,8 @@ internal static class Problems
             { General: ErrorKind.FailedPrecondition } => (StatusCodes.Status409Conflict, "conflict"),
             _ => (HttpBodies.StatusOf(failure.StatusCode), JsonNamingPolicy.SnakeCaseLower.ConvertName($"{failure.StatusCode}")),
         };
-        // Show the URL pattern: Consul's URLs have no table, so its users tend to put the key's first folder where the table belongs.
+        // For "table not found", include the URL pattern in the message. Users who come from Consul tend to omit the table name, so the
+        // first segment of their key is mistaken for it.
         return Problem.Of(status, code, error.Kind, error.Kind == ErrorKind.TableNotFound && target is not null
             ? $"table '{target.Table}' not found; the URL pattern is {target.Template}, and `regatta table list` shows the tables"
             : failure.Status.Detail);

@@ -8,8 +8,10 @@ using Regatta.Server.Calls;
 
 namespace Regatta.Api.Http.Kv;
 
-/// <summary>A response that is not encoded yet, so that its memory can be reserved first. Immutable.</summary>
-/// <param name="Body">A raw value, an object that <see cref="KvJson"/> can serialize, or null for no body.</param>
+/// <summary>
+/// An HTTP response before serialization. Serialization is deferred so that memory can be reserved for it first. Immutable.
+/// </summary>
+/// <param name="Body">The raw bytes of a stored value, an object that <see cref="KvJson"/> can serialize, or null for no body.</param>
 internal sealed record Reply(int Status, object? Body, long Bytes = 0) : IPlainReply
 {
     public static readonly Reply NotModified = new(StatusCodes.Status304NotModified, Body: null);

@@ -21,7 +21,8 @@ internal static class ResumeTokens
 
     public static string ListingTag(ResumePoint origin, string content) => $"{Format(origin)}.{content}";
 
-    /// <returns>The resume position encoded in a listing's ETag. Null if the ETag is malformed or belongs to different content.</returns>
+    /// <summary>Extracts the resume position from a listing's ETag, which has the form <c>EVENT_ID.CONTENT_TAG</c>.</summary>
+    /// <returns>Null if the ETag is malformed, or if its content tag differs from <c>content</c>.</returns>
     public static ResumePoint? OriginIn(string tag, string content) =>
         tag.Split('.') is [var id, var of] && of == content ? Point(id) : null;
 

@@ -5,7 +5,10 @@ using static Regatta.Api.Http.Kv.Parameter;
 
 namespace Regatta.Api.Http.Kv;
 
-/// <summary>One operation of the HTTP API. It has either <see cref="Answer"/> or <see cref="Stream"/>.</summary>
+/// <summary>
+/// Describes one operation of the HTTP API. Exactly one handler is set: <see cref="Answer"/> for a single response, or <see cref="Stream"/>
+/// for a stream of events.
+/// </summary>
 /// <param name="Name">The operation's name in metrics, the audit log and generated clients.</param>
 /// <param name="Returns">The type of the response body, or of each event in a stream. <c>byte[]</c> stands for a raw value.</param>
 internal sealed record Route(string Name, string Verb, string Path, Type Returns, string Summary) : IMethod, IPlainRequest

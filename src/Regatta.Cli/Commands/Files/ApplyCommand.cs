@@ -68,8 +68,8 @@ internal static class ApplyCommand
             {
                 ChangeReport report = new(run, folder, plan.Changes);
                 bool hasChanges = plan.Changes.Length > 0;
-                // The server rejects direct writes to a staged table, but an empty plan sends no write, so check here. Reporting "no
-                // changes" would be misleading, because the plan saw only the version released to this site.
+                // Applying files directly to a staged table is an error. Normally the server rejects the write, but an empty plan sends
+                // none, so check here. Reporting "no changes" would be misleading, because other sites may be on a different release.
                 if (!hasChanges && run.Table == staged.Name && await run.IsStagedAsync(run.Table, token))
                     throw new CommandException(
                         ExitCode.Failed,
@@ -135,7 +135,7 @@ internal static class ApplyCommand
         }
         catch (Exception e) when (e is RegattaException or CommandException or OperationCanceledException)
         {
-            // Ignore the error. The write has already succeeded, and the address is needed only for the hint below.
+            // Ignore the error. The write has already succeeded, and the leader site's address is needed only for the hint below.
         }
 
         await run.Context.Error.WriteLineAsync("to undo this and all later changes to the table: "
@@ -156,10 +156,12 @@ internal static class ApplyCommand
             $"{PlanAgain}; if programs keep writing there, give the files a --prefix of their own");
     }
 
-    /// <returns>Null if the error needs no translation.</returns>
+    /// <summary>
+    /// Converts a failed write into an error with advice for the user. Returns null if the original error should be shown.
+    /// </summary>
     private static CommandException? Explain(RegattaException e, ApplySize size, bool sessionWasReset) => e switch
     {
-        // Treat Applied as an unknown outcome too: the transaction ran, but we do not know whether its compares succeeded.
+        // FailureKind.Applied tells us that the transaction ran, but not whether its compares succeeded, so its outcome is unknown too.
         { Kind: FailureKind.OutcomeUnknown or FailureKind.Applied } => new CommandException(
             ExitCode.OutcomeUnknown, e.Message, "either all changes were written or none; it is safe to run the command again"),
         { Kind: not FailureKind.Refused } => null,

@@ -7,7 +7,10 @@ using Regatta.Protocol.Channels;
 
 namespace Regatta.Cli.Commands.Files;
 
-/// <summary>Finds out whether a plan fits into one revision, and names the options to raise if it does not.</summary>
+/// <summary>
+/// Checks that the changes planned by <c>regatta apply</c> fit into one transaction. If they do not, tells the user which server limits to
+/// raise.
+/// </summary>
 internal sealed class ApplySize(FilePlan plan, ApplyTransaction transaction)
 {
     private const string Split = "apply one subdirectory at a time with --prefix";
@@ -20,8 +23,8 @@ internal sealed class ApplySize(FilePlan plan, ApplyTransaction transaction)
     private bool HasManyKeys => plan.Changes.Length > Limits.Default.TxnOperations;
 
     /// <summary>
-    /// Throws if the plan is too large. Only the nodes know their configured limits. If the plan exceeds the default limits, this method
-    /// tests the real ones by sending a read-only transaction of about the same size.
+    /// Throws if the plan exceeds the nodes' size limits. The CLI knows only the default limits. If the plan exceeds those, it sends a
+    /// read-only transaction of about the same size to see whether the nodes accept it.
     /// </summary>
     public async Task ThrowIfTooLargeAsync(RegattaClient client, CancellationToken token)
     {
@@ -36,7 +39,7 @@ internal sealed class ApplySize(FilePlan plan, ApplyTransaction transaction)
         }
     }
 
-    /// <returns>Null if the refusal is not about a size.</returns>
+    /// <summary>Converts a size limit error into an error that tells the user what to do. Returns null for any other error.</summary>
     public CommandException? Explain(RegattaException refusal)
     {
         IReadOnlyDictionary<string, string> found = refusal.Metadata;
@@ -52,8 +55,8 @@ internal sealed class ApplySize(FilePlan plan, ApplyTransaction transaction)
 
         string operations = $"limits.max-txn-operations to at least {plan.Changes.Length}";
         string bytes = $"limits.max-request-bytes to at least {(_bytes >> 20) + 1}MiB";
-        // If both limits are exceeded, the node reports only the byte limit. Name both options in that case, so that the operator has to
-        // restart the nodes only once.
+        // If a request exceeds both the byte limit and the operation limit, the node reports only the first. Suggest raising both, so that
+        // the operator has to restart the nodes only once.
         string? hint = refusal.Reason switch
         {
             ErrorReasons.RequestTooLarge => $"{Split}, or raise {bytes}{(HasManyKeys ? $" and {operations}" : "")} {Where}",

@@ -40,7 +40,8 @@ internal sealed class DiffCommand
         {
             if (result.GetResult(_path) is { Tokens.Count: > 0 } == states.Any(option => result.GetResult(option) is not null))
                 result.AddError("specify either PATH, or any of " + string.Join(", ", states.Select(static option => option.Name)));
-            // An earlier state is computed from the keys and the changelog, which must come from the same site.
+            // A past revision is reconstructed from the current keys and the changelog. Both must be read from the same site, so the reads
+            // must not be forwarded.
             if (result.GetValue(common.Forward) && (result.GetResult(_fromRevision) ?? result.GetResult(_toRevision)) is not null)
                 result.AddError("--forward cannot be combined with --from-revision or --to-revision");
         });
@@ -82,7 +83,8 @@ internal sealed class DiffCommand
 
     private async Task<(Change[], string)> CompareStatesAsync(Invocation run, KeyFolder folder, RangeRequest read, CancellationToken token)
     {
-        // Use a separate client and session for the other site, so that it returns its current data instead of waiting to catch up.
+        // Read the --to-endpoints site in a separate session. In a shared session, it would wait to catch up with the first site instead of
+        // returning its current data.
         using RegattaClient? other = run.Get(_toEndpoints) is { } endpoints ? new(OtherConnection(run, endpoints)) : null;
         KeyFolder otherFolder = folder with { Table = ByteString.CopyFromUtf8(run.Get(_toTable) ?? run.Table) };
         FolderState from = await ReadAsync(run, run.Client, folder, read, run.Get(_fromRevision), token);

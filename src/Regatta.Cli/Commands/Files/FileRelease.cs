@@ -19,8 +19,8 @@ internal sealed class FileRelease(Invocation run, StagedTable table, FilePlan pl
     public FilePlan Plan => plan;
 
     /// <summary>
-    /// Extends a plan to undo the changes that a failed release left in the draft, except for keys that the files still define. Without
-    /// this, a key added by a bad Git commit would stay in the draft after the commit was reverted.
+    /// Plans the release. If a failed release left changes in the draft to keys that the files do not define, the plan also undoes those
+    /// changes. Otherwise, a key added by a bad Git commit would stay in the draft after the commit was reverted.
     /// </summary>
     /// <exception cref="CommandException">
     /// The draft has unrelated unreleased changes. This is an error, not a warning, because with --yes nobody reads the plan.
@@ -47,7 +47,8 @@ internal sealed class FileRelease(Invocation run, StagedTable table, FilePlan pl
         bool IsManaged(ByteString key) => key.Span.StartsWith(folder.Prefix.Span) && !plan.Ignores(folder.RelativeKey(key));
     }
 
-    /// <param name="writeDraft">Carries out the plan, and returns the draft's revision.</param>
+    /// <summary>Asks for confirmation, writes the draft, and starts the release.</summary>
+    /// <param name="writeDraft">Writes the planned changes to the draft, and returns the draft's revision.</param>
     /// <param name="waits">True to wait for the release to end, and to fail if it does not complete successfully.</param>
     public async Task RunAsync(
         Confirmation confirmation, ReleaseStatus status, Func<Task<ulong>> writeDraft, bool waits, CancellationToken token)

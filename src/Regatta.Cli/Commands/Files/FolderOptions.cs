@@ -18,7 +18,7 @@ internal sealed class FolderOptions
         command.Add(_prefix);
         command.Add(common.Table);
         common.Connected(command);
-        // An unset shell variable must not select the whole table or the working directory.
+        // Reject an empty prefix or path. Otherwise, an unset shell variable would select the whole table or the working directory.
         command.Validators.Add(result =>
         {
             if (result.GetResult(_prefix)?.Tokens is [{ Value: "" }])

@@ -40,7 +40,9 @@ internal static class RecordExport
 
         public long Records => Interlocked.Read(ref _records);
 
-        /// <summary>The number of keys that were skipped because they have a lease. Once imported, they would never expire.</summary>
+        /// <summary>
+        /// The number of leased keys that were skipped. They are not exported because their imported copies would never expire.
+        /// </summary>
         public long Leased { get; private set; }
 
         public ulong Revision { get; private set; }

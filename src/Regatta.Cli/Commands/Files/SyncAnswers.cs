@@ -9,10 +9,11 @@ namespace Regatta.Cli.Commands.Files;
 /// </summary>
 internal sealed class SyncAnswers(RegattaClient client, string table, string application)
 {
-    /// <summary>The most recent acceptance. It is kept so that it can be resent for as long as a release might need it.</summary>
+    /// <summary>The latest report that a revision was accepted. It is kept for resending until no release needs it.</summary>
     private AcknowledgeRequest? _open;
 
-    /// <returns>Null if the acceptance did not reach the node. <see cref="RepeatAsync"/> then sends it again.</returns>
+    /// <summary>Reports to the node that the application has accepted the revision.</summary>
+    /// <returns>Null if the report was not delivered. <see cref="RepeatAsync"/> retries a report that failed.</returns>
     public Task<AcknowledgeResponse?> AcceptAsync(ulong revision, CancellationToken token)
     {
         _open = About(revision);
@@ -20,8 +21,8 @@ internal sealed class SyncAnswers(RegattaClient client, string table, string app
     }
 
     /// <summary>
-    /// Resends the latest acceptance, in case the node has restarted and lost it, or the watch has moved to another node. Safe to call
-    /// concurrently with the other methods.
+    /// Resends the latest report that a revision was accepted. The node may have lost the report in a restart, or the watch may have
+    /// reconnected to another node. Safe to call concurrently with the other methods.
     /// </summary>
     public async Task<AcknowledgeResponse?> RepeatAsync(CancellationToken token)
     {
@@ -40,6 +41,7 @@ internal sealed class SyncAnswers(RegattaClient client, string table, string app
         }
     }
 
+    /// <summary>Reports to the node that the application has rejected the revision.</summary>
     /// <exception cref="RegattaException">The rejection was not stored.</exception>
     public async Task RejectAsync(ulong revision, string reason, CancellationToken token)
     {
@@ -48,7 +50,9 @@ internal sealed class SyncAnswers(RegattaClient client, string table, string app
             await client.Releases.AcknowledgeAsync(new AcknowledgeRequest(answer) { Rejected = true, Reason = reason }, token);
     }
 
-    /// <returns>Null for a table that was never written, and so has no releases.</returns>
+    /// <summary>
+    /// Creates the report for a revision. Returns null for revision 0, because a table that was never written has no releases.
+    /// </summary>
     private AcknowledgeRequest? About(ulong revision) =>
         revision == 0 ? null : new() { Table = table, Revision = (long)revision, Application = application };
 }

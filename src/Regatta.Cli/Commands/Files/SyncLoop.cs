@@ -46,7 +46,7 @@ internal sealed class SyncLoop : IDisposable
                     + "or delete the directory");
         }
 
-        // Remove files left by a crash now, so that this happens even if no node answers.
+        // Clean up after any earlier crash before connecting, so that leftover files are removed even if no node answers.
         directory.RemoveUnused();
         _session = Session.Resume(state?.Session ?? "");
         string application = hook is null ? "" : $"sync@{Environment.MachineName}:{directory.Root}";
@@ -169,10 +169,12 @@ internal sealed class SyncLoop : IDisposable
     }
 
     /// <summary>
-    /// If the next update is a rollback, first reruns the --exec hook on the current files, and rejects the current revision if the hook
-    /// fails. Otherwise, a service that is already down would make the hook fail on the rollback's files, and that rejection would hold up
-    /// the rollback.
+    /// Before a rollback is applied, reruns the --exec hook on the current files, and rejects the current revision if the hook fails.
     /// </summary>
+    /// <remarks>
+    /// This detects a service that is already down. Otherwise, its failure would be blamed on the rollback's files, which would hold up the
+    /// rollback.
+    /// </remarks>
     private async Task RecheckAsync(ulong next, CancellationToken token)
     {
         if (_hook is null || _directory.LoadState() is not { ExecPending: false } state || state.Revision == next
@@ -196,7 +198,7 @@ internal sealed class SyncLoop : IDisposable
             _problems.Remove(consequence);
             return true;
         }
-        // A failed fsync is not retried but ends the process, because a second fsync could report success although the data is lost.
+        // Let a failed fsync (SyncFailedException) end the process. A retry could report success even though the data was lost.
         catch (Exception e) when (e is (RegattaException or CommandException or IOException or UnauthorizedAccessException)
             and not (SyncFailedException or ClosedPipeException))
         {

@@ -10,14 +10,15 @@ namespace Regatta.Cli.Commands.Files;
 internal sealed class SyncWatch(RegattaClient client, SyncAnswers answers, TimeProvider clock) : IAsyncDisposable
 {
     /// <summary>
-    /// How long the watch can stay silent before it is ended: three progress intervals. A watch hides connection errors by reconnecting, so
-    /// ending it forces a new read, which reports the error.
+    /// The watch is closed if it receives nothing for this long, which means three missed progress notifications. A watch reconnects
+    /// silently, so it hides connection errors. Closing it makes <c>sync</c> read the keys again, and that read reports the error.
     /// </summary>
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(30);
 
     private (CancellationTokenSource Stop, Task Running, Task Changed)? _open;
 
-    /// <summary>Completes at the first change, or when the watch ends. Any earlier watch must have been stopped.</summary>
+    /// <summary>Starts a watch. The caller must stop any earlier watch first.</summary>
+    /// <returns>A task that completes at the first change, or when the watch ends.</returns>
     public Task StartAsync(CreateWatch request, CancellationToken token)
     {
         CancellationTokenSource stop = CancellationTokenSource.CreateLinkedTokenSource(token);

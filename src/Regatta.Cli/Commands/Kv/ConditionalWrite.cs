@@ -17,9 +17,9 @@ internal sealed class ConditionalWrite(Invocation run, ByteString key) : IDispos
     /// <summary>The key as it is shown in messages.</summary>
     public string Name => EscapedText.Of(key.Span);
 
-    /// <summary>Reads the key at the leader site, in order to change it.</summary>
-    /// <returns>The key, or null if it does not exist.</returns>
-    /// <exception cref="CommandException">The key has a lease, which the write would remove.</exception>
+    /// <summary>Reads the key's latest value from the leader site. This is the first step of the compare-and-swap.</summary>
+    /// <returns>The key-value pair, or null if the key does not exist.</returns>
+    /// <exception cref="CommandException">The key is attached to a lease, and writing it would detach it.</exception>
     public async Task<KeyValue?> ReadAsync(CancellationToken token)
     {
         RangeResponse reply = await _client.Kv.RangeAsync(
@@ -31,8 +31,9 @@ internal sealed class ConditionalWrite(Invocation run, ByteString key) : IDispos
             : reply.Kvs.FirstOrDefault();
     }
 
-    /// <param name="modRevision">The revision of the key's last change; 0 if the key must not exist.</param>
-    /// <exception cref="CommandException">The condition is false.</exception>
+    /// <summary>Writes the value if the key has the expected mod revision.</summary>
+    /// <param name="modRevision">The expected mod revision, or 0 if the key must not exist.</param>
+    /// <exception cref="CommandException">The key's mod revision does not match.</exception>
     public async Task<WriteReply> WriteAsync(long modRevision, ByteString value, bool wantPrevious, CancellationToken token)
     {
         RequestOp write = new() { RequestPut = new() { Key = key, Value = value, PrevKv = wantPrevious } };

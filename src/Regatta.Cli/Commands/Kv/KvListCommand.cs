@@ -56,7 +56,7 @@ internal static class KvListCommand
                 ByteString name = slash < 0 ? pair.Key : ByteString.CopyFrom(pair.Key.Span[..(prefix.Length + slash + 1)]);
                 if (name != last)
                     yield return last = name;
-                // The next page starts at the last key itself, not at key + "\0", which could exceed the key length limit.
+                // Start the next page past this subfolder, or at this key again. Starting at key + "\0" could exceed the key length limit.
                 request.Key = slash < 0 ? name : KeySelection.Prefix(name).RangeEnd;
             }
 

@@ -10,7 +10,7 @@ namespace Regatta.Cli.Commands.Kv;
 /// <summary><c>regatta kv txn</c>: parses a transaction from text and runs it.</summary>
 internal static class KvTxnCommand
 {
-    /// <summary>Shown by --help and in docs/reference/cli.md; a test parses it.</summary>
+    /// <summary>The example transaction shown by --help and in docs/reference/cli.md. A test checks that it parses.</summary>
     public const string Example = """
         # Take the lock if it is free; otherwise show who holds it.
         compares:
@@ -44,7 +44,7 @@ internal static class KvTxnCommand
 
     private static async Task<string> ReadAsync(string file, CommandContext context, CancellationToken token)
     {
-        // Refuse invalid UTF-8, which would silently become another key or value.
+        // Reject invalid UTF-8. The default decoder would replace the invalid bytes, silently changing a key or value.
         UTF8Encoding strict = new(encoderShouldEmitUTF8Identifier: false, throwOnInvalidBytes: true);
         if (file == "-" && context.InputIsTerminal)
             await context.Error.WriteLineAsync("reading the transaction from the terminal; end it with Ctrl-D");

@@ -8,7 +8,7 @@ namespace Regatta.Cli.Commands.Kv;
 /// <summary>Reads a range of keys from a node page by page and prints it.</summary>
 internal static class RangePrinter
 {
-    /// <returns>Number of keys.</returns>
+    /// <summary>Prints the range, and returns the number of keys found.</summary>
     public static async Task<long> PrintAsync(RegattaClient client, RangeRequest request, KeyValuePrinter printer, CancellationToken token)
     {
         long found = 0;

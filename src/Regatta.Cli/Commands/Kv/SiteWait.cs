@@ -9,7 +9,7 @@ using static Regatta.Protocol.V1Ext.RevisionAtSite.Types;
 
 namespace Regatta.Cli.Commands.Kv;
 
-/// <summary>The option <c>--wait-for</c> of a command that writes: waits until other sites have the write.</summary>
+/// <summary>Implements <c>--wait-for</c>, which makes a command wait until its write has been replicated to the named sites.</summary>
 internal sealed class SiteWait
 {
     private readonly ValueOption<string?> _sites = new("--wait-for", "SITES",

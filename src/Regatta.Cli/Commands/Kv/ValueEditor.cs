@@ -11,7 +11,7 @@ namespace Regatta.Cli.Commands.Kv;
 /// <summary><c>regatta kv put --edit</c>: opens a value in the user's editor, and saves it with a compare-and-swap.</summary>
 internal static class ValueEditor
 {
-    /// <returns>Null if the user changed nothing.</returns>
+    /// <returns>The result of the write, or null if the user left the value unchanged.</returns>
     public static async Task<WriteReply?> EditAsync(Invocation run, ByteString key, bool wantPrevious, CancellationToken token)
     {
         using ConditionalWrite write = new(run, key);
@@ -20,7 +20,7 @@ internal static class ValueEditor
         if (!Utf8.IsValid(before.Span))
             throw new CommandException(ExitCode.Failed, $"{write.Name} is not text", "replace it with `regatta kv put KEY @FILE`");
 
-        // Only the user can read this directory.
+        // CreateTempSubdirectory makes the directory private, so other users cannot read the value.
         DirectoryInfo directory = Directory.CreateTempSubdirectory("regatta-edit-");
         string file = Path.Combine(directory.FullName, FileName(write.Name));
         await File.WriteAllBytesAsync(file, before.Memory, CancellationToken.None);
@@ -57,7 +57,7 @@ internal static class ValueEditor
             ? "value" + extension
             : "value.txt";
 
-    /// <summary>Drops the final newline that most editors add, unless the value had one.</summary>
+    /// <summary>Reads the edited file. Drops the final newline that most editors add, unless the original value ended with one.</summary>
     private static ByteString Read(string file, ByteString before)
     {
         ReadOnlySpan<byte> text = File.Exists(file) ? File.ReadAllBytes(file) : before.Span;
@@ -70,7 +70,7 @@ internal static class ValueEditor
     {
         string editor = Variable("VISUAL") ?? Variable("EDITOR") ?? Shell.DefaultEditor;
         using Process process = Shell.Start(editor, file);
-        // The editor owns the terminal until it exits.
+        // Do not cancel this wait, because the editor controls the terminal until it exits.
         await process.WaitForExitAsync(CancellationToken.None);
         if (process.ExitCode != 0)
         {

@@ -18,7 +18,7 @@ internal sealed record PlanField(string Name, ConfigNode Node)
 
     private string? Scalar => (Node as ConfigScalar)?.Text;
 
-    /// <summary>Null if the map has no such field.</summary>
+    /// <summary>Returns the named field of this map, or null if it is absent.</summary>
     public PlanField? this[string field] => Entries.FirstOrDefault(entry => entry.Name == field);
 
     /// <summary>Throws unless this value is a map that contains only the given fields.</summary>
@@ -33,7 +33,7 @@ internal sealed record PlanField(string Name, ConfigNode Node)
 
     public PlanField Required(string field) => this[field] ?? throw Error($"{Name} has no {field}", $"add `{field}: ...`");
 
-    /// <summary>The items of a list in this map; none if the field is absent.</summary>
+    /// <summary>Returns the items of the list in the named field, or an empty sequence if the field is absent.</summary>
     public IEnumerable<PlanField> Items(string field, string itemName) => this[field] switch
     {
         null => [],

@@ -7,7 +7,7 @@ using State = Regatta.Protocol.V1Ext.Release.Types.State;
 
 namespace Regatta.Cli.Commands.Releases;
 
-/// <summary><c>regatta release status</c> and <c>log</c>.</summary>
+/// <summary><c>regatta release status</c> and <c>log</c>: show the progress and the history of a table's releases.</summary>
 internal static class ProgressCommands
 {
     public static Command Status(CommonOptions common)

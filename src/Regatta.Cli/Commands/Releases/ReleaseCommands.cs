@@ -7,7 +7,9 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands.Releases;
 
-/// <summary><c>regatta release</c>, with the commands that turn staged releases on and off.</summary>
+/// <summary>
+/// Defines <c>regatta release</c> and its subcommands <c>init</c> and <c>remove</c>, which turn staged releases on and off.
+/// </summary>
 internal static class ReleaseCommands
 {
     public static Command Create(CommonOptions common) =>

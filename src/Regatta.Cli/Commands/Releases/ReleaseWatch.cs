@@ -15,7 +15,7 @@ internal sealed class ReleaseWatch(Invocation run, StagedTable table)
     /// <exception cref="CommandException">The release did not complete.</exception>
     public async Task FollowAsync(ReleaseStatus status, CancellationToken token)
     {
-        // The next release may start between two polls, so the outcome is looked up by id.
+        // Track the release by its ID, because it may end and another may start between two polls.
         long id = ReleaseView.Latest(status).Id;
         OutputFormat format = run.Format(OutputFormat.Table);
         bool redraws = format == OutputFormat.Table && run.Context.OutputIsTerminal;
@@ -35,7 +35,7 @@ internal sealed class ReleaseWatch(Invocation run, StagedTable table)
         if (outcome != State.Completed)
             throw new CommandException(ExitCode.Failed, $"release {id} was {(outcome == State.Aborted ? "aborted" : "replaced or lost")}");
 
-        // Unless the screen is redrawn, the status is printed again only when the release's last step or verdict changes.
+        // The parts of the status that trigger a reprint when they change. Not used if the screen is redrawn after every poll.
         static (long?, ReleaseVerdict?) Stage(ReleaseStatus? one) => (one?.Log[^1].Sequence, one?.Judgement?.Verdict);
 
         async Task ShowAsync()
@@ -46,8 +46,8 @@ internal sealed class ReleaseWatch(Invocation run, StagedTable table)
     }
 
     /// <summary>
-    /// Waits until the release in progress ends or gets stuck. If another release starts in the meantime, this method does not wait for it:
-    /// it might contain newer files, which this command must not go on to overwrite.
+    /// Waits until the release in progress ends or gets stuck, so that <c>regatta apply</c> can start its own. Does not wait for a release
+    /// that starts later, because that one might contain newer files, which <c>apply</c> would then overwrite.
     /// </summary>
     public async Task AwaitTurnAsync(CancellationToken token)
     {

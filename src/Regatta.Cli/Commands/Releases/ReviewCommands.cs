@@ -6,7 +6,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands.Releases;
 
-/// <summary><c>regatta release start</c> and <c>rollback</c>: the commands that show a release's changes.</summary>
+/// <summary><c>regatta release start</c> and <c>rollback</c>. Both show their changes for review before making them.</summary>
 internal static class ReviewCommands
 {
     public static Command Start(CommonOptions common)
@@ -58,7 +58,8 @@ internal static class ReviewCommands
             StagedTable table = new(run, run.Get(name));
             ReleaseChanges diff = await table.DiffAsync(new ReleaseDiffRequest { RollbackTo = run.Get(to) ?? 0 }, token);
             ReleaseStatus status = await table.StatusAsync(token);
-            // Send the target's ID explicitly, because "the release before the latest" can change while the user reviews the plan.
+            // Name the release to roll back to explicitly. The default, the release before the latest, can change while the user reviews
+            // the plan.
             RollbackRequest request = new() { Table = table.Name, To = diff.Summary.RollbackTo, Now = run.Get(now) };
             List<string> notes =
             [
@@ -74,7 +75,8 @@ internal static class ReviewCommands
     }
 
     /// <summary>
-    /// Returns the error if the server would refuse the release. Checked here too, because a dry run never sends the start request.
+    /// Returns an error if the server would refuse to start the release, and null otherwise. The CLI duplicates the server's check because
+    /// a dry run never sends the start request.
     /// </summary>
     private static CommandException? Refusal(ReleaseDiff diff, StartReleaseRequest request) =>
         diff.Violations.Count > 0 && !request.OverrideGuards

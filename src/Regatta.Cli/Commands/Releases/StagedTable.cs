@@ -17,7 +17,9 @@ internal sealed record ReleaseChanges(IReadOnlyList<Change> Changes, IReadOnlyLi
         .Concat(Summary.Violations.Select(static text => "guard violated: " + text)).Select(FileTree.Printable);
 }
 
-/// <summary>The staged table that a command works on: the calls and hints that several commands share.</summary>
+/// <summary>
+/// Helpers for commands that work on a staged table. They call the release API and build commands to suggest to the user.
+/// </summary>
 internal sealed class StagedTable(Invocation run, string name)
 {
     private const string DraftSuffix = "@draft";
@@ -36,11 +38,11 @@ internal sealed class StagedTable(Invocation run, string name)
 
     public static Positional<string> MakeArgument() => new("TABLE", "Name of the table, without @draft.");
 
-    /// <returns>Null if --table does not name a draft.</returns>
+    /// <summary>Returns the staged table if --table names its draft (TABLE@draft), and null otherwise.</summary>
     public static StagedTable? OfDraft(Invocation run) =>
         run.Table.EndsWith(DraftSuffix, StringComparison.Ordinal) ? new(run, run.Table[..^DraftSuffix.Length]) : null;
 
-    /// <summary>A <c>regatta release</c> command for this table that the user can paste.</summary>
+    /// <summary>Builds a <c>regatta release</c> command line for this table that the user can copy and run.</summary>
     public string Command(string verb, params string[] options) =>
         string.Join(' ', ["regatta release", verb, .. options.Prepend(name).Select(ConnectionHints.Quoted)]) + run.Hints.Here;
 
@@ -54,7 +56,7 @@ internal sealed class StagedTable(Invocation run, string name)
         return Busy(status) is { } error ? throw error : status;
     }
 
-    /// <returns>Null unless a release is in progress.</returns>
+    /// <summary>Returns the error to report if a release is in progress, and null otherwise.</summary>
     public CommandException? Busy(ReleaseStatus status) => status.Release == 0 ? null : new CommandException(
         ExitCode.Failed, $"release {status.Release} of table {name} is still in progress; nothing was changed",
         $"wait for it with `{Command("status", "--watch")}`, or run `{Command("abort")}`");

@@ -7,7 +7,10 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands.Releases;
 
-/// <summary>The <c>regatta release</c> commands that act at once. They are needed in emergencies, so none asks for confirmation.</summary>
+/// <summary>
+/// The <c>regatta release</c> commands pause, resume, abort, approve, promote and hotfix. They are needed in emergencies, so none asks for
+/// confirmation.
+/// </summary>
 internal static class StepCommands
 {
     private delegate Task<ReleaseStatus> StepCall(ReleaseStepRequest request, CancellationToken token);
@@ -79,8 +82,8 @@ internal static class StepCommands
             ReleaseStatus seen = await table.StatusAsync(token);
             ReleaseStepRequest step =
                 new() { Table = table.Name, Release = run.Get(release) ?? seen.Release, Ring = run.Get(from) ?? meantRing(seen) };
-            // Fail here if no release is running. The request would lack a release ID or ring, and the server treats a missing value as a
-            // wildcard.
+            // Fail here if no release is running. Otherwise, the request would have no release ID or no ring, which the server takes to
+            // mean "any release" or "any ring".
             if (step.Release == 0 || (step.Ring.Length == 0 && seen.Phase is ReleasePhase.Idle or ReleasePhase.Interrupted))
                 throw new CommandException(ExitCode.Failed, $"there is no running release to {verb}", $"see `{table.Command("status")}`");
             try

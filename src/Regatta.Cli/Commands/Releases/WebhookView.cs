@@ -9,7 +9,7 @@ internal static class WebhookView
         ? null
         : [("pending", webhook.Pending), ("dropped", webhook.Dropped), ("problem", webhook.Problem.Length > 0 ? webhook.Problem : null)];
 
-    /// <returns>Empty if nothing needs attention.</returns>
+    /// <summary>Describes the webhook's delivery problems. Returns an empty string if there are none.</summary>
     public static string Trouble(WebhookStatus? webhook) => webhook is null or { Problem: "", Dropped: 0 }
         ? ""
         : $"{webhook.Pending} events pending, {webhook.Dropped} dropped" + (webhook.Problem.Length > 0 ? $"; {webhook.Problem}" : "");

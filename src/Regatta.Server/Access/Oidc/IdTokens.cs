@@ -14,7 +14,7 @@ internal sealed class IdTokens(OidcOptions options, IssuerKeys keys, TimeProvide
     /// <summary>Maximum number of cached tokens. They are cached because verifying a signature takes longer than serving a read.</summary>
     private const int MostCached = 2000;
 
-    /// <summary>How far the issuer's clock may be ahead.</summary>
+    /// <summary>How far the issuer's clock may run ahead of ours before its new tokens are rejected as not yet valid.</summary>
     private static readonly TimeSpan ClockSkew = TimeSpan.FromMinutes(1);
 
     // No symmetric algorithms: anyone who can verify such a token can also forge one.
@@ -66,8 +66,10 @@ internal sealed class IdTokens(OidcOptions options, IssuerKeys keys, TimeProvide
         return caller;
     }
 
-    /// <summary>Forgets tokens that have expired, or were verified with keys that have changed since.</summary>
-    /// <returns>Whether a token that <see cref="Read"/> has accepted may be invalid now, so that open streams need a new check.</returns>
+    /// <summary>Evicts cached tokens that have expired or were verified before the issuer's keys changed.</summary>
+    /// <returns>
+    /// True if a token that <see cref="Read"/> accepted earlier might now be invalid. Open streams must then be authorized again.
+    /// </returns>
     public bool Sweep() =>
         _cache.Count(entry => !Holds(entry.Value) && _cache.TryRemove(entry)) + Interlocked.Exchange(ref _overflows, 0) > 0;
 
@@ -131,6 +133,6 @@ internal sealed class IdTokens(OidcOptions options, IssuerKeys keys, TimeProvide
         };
     }
 
-    /// <summary>The cached result of verifying a token with these keys.</summary>
+    /// <summary>A cache entry for a verified token: its user, its expiry time, and the issuer's keys that were used to verify it.</summary>
     private sealed record Verified(Caller Caller, DateTime Expiry, PublishedKeys Keys);
 }

@@ -17,11 +17,14 @@ public sealed class IssuerClient(HttpMessageHandler handler) : IDisposable
     public static IssuerClient Create() => new(
         new SocketsHttpHandler { AllowAutoRedirect = false, UseCookies = false, PooledConnectionLifetime = TimeSpan.FromMinutes(1) });
 
-    /// <summary>Whether keys and tokens may travel over this URL: it uses TLS, or stays on this machine.</summary>
+    /// <summary>Whether the URL is safe for transferring keys and tokens, because it uses HTTPS or a loopback address.</summary>
     public static bool IsSecure(string? url) => Uri.TryCreate(url, UriKind.Absolute, out Uri? parsed)
         && (parsed.Scheme == Uri.UriSchemeHttps || (parsed.Scheme == Uri.UriSchemeHttp && HostPort.IsLoopback(parsed.Host)));
 
-    /// <summary>The scopes to request for an ID token with the user's name and groups. Some issuers refuse unknown scopes.</summary>
+    /// <summary>
+    /// Returns the scopes to request so that the ID token contains the user's name and groups. Omits optional scopes that the issuer does
+    /// not advertise, because some issuers reject unknown scopes.
+    /// </summary>
     public static IEnumerable<string> Scopes(OpenIdConnectConfiguration metadata) =>
         metadata.ScopesSupported.Intersect(["profile", "email", "groups"]).Prepend("openid");
 
@@ -37,7 +40,7 @@ public sealed class IssuerClient(HttpMessageHandler handler) : IDisposable
     }
 
     /// <summary>Posts a form to an OAuth endpoint.</summary>
-    /// <returns>The reply. It has <see cref="OpenIdConnectMessage.Error"/> if the issuer has refused the request.</returns>
+    /// <returns>The issuer's reply, with <see cref="OpenIdConnectMessage.Error"/> set if the request was refused.</returns>
     public async Task<OpenIdConnectMessage> PostAsync(string url, Dictionary<string, string> form, CancellationToken cancellationToken)
     {
         (int status, string body) = await SendAsync(url, new FormUrlEncodedContent(form), cancellationToken);

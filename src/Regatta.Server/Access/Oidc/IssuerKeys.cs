@@ -11,7 +11,7 @@ using Regatta.Storage.Files;
 
 namespace Regatta.Server.Access.Oidc;
 
-/// <summary>The signing keys and metadata from one fetch from an OpenID Connect issuer. Immutable.</summary>
+/// <summary>An immutable snapshot of the signing keys and metadata that an OpenID Connect issuer publishes.</summary>
 internal sealed record PublishedKeys(StoredIssuer Stored, ImmutableArray<SecurityKey> Keys);
 
 /// <summary>
@@ -27,7 +27,7 @@ internal sealed partial class IssuerKeys(
     private static readonly TimeSpan Interval = TimeSpan.FromMinutes(5);
 
     /// <summary>
-    /// The retry delay after a failed fetch. Also the minimum time between fetches that clients trigger, because anyone can send a token
+    /// The retry delay after a failed fetch. It also rate-limits fetches on demand, which any client can trigger by sending a token signed
     /// with an unknown key.
     /// </summary>
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(10);
@@ -90,7 +90,7 @@ internal sealed partial class IssuerKeys(
 
     private async Task<TimeSpan> UpdateAsync(CancellationToken stopping)
     {
-        // A request that arrives during this fetch is answered by the next one.
+        // Capture the pending refresh request before fetching. A request made during this fetch must wait for the next fetch.
         TaskCompletionSource? request = _request;
         try
         {

@@ -7,12 +7,14 @@ using Regatta.Server.Kv.Watches;
 namespace Regatta.Server.Kv.Conditional;
 
 /// <summary>
-/// Serves long polls: reads that wait until the result differs from the one that the client already has. A waiting read holds no data. It
-/// uses a watch, so it counts as a watch and ends if the client loses access. Thread-safe.
+/// Serves long polls: reads that wait until the result differs from the one that the client already has. A long poll keeps no table data in
+/// memory while it waits. It waits by opening a watch, so the limits on watches apply, and it ends if the client loses access. Thread-safe.
 /// </summary>
 internal sealed class BlockingReads(ReadPipeline reads, WatchHub watches, TimeProvider time)
 {
-    /// <summary>Returns the first result that is new to the client, or the current one when the wait is over.</summary>
+    /// <summary>
+    /// Waits until the query's result differs from what the client has, and returns it. On timeout, returns the current result.
+    /// </summary>
     /// <param name="isKnown">Returns true if the client already has the given result.</param>
     /// <param name="wait">The maximum time to wait. The wait ends early if the table is replaced.</param>
     public async Task<ReadResult> ReadAsync(

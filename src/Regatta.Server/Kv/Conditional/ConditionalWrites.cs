@@ -9,15 +9,20 @@ using Regatta.Server.Kv.Writes;
 
 namespace Regatta.Server.Kv.Conditional;
 
-/// <summary>The state in which a write expects its key.</summary>
-/// <param name="Tags">The key must have one of these <see cref="RecordTag"/>s. If null, any tag is accepted.</param>
+/// <summary>
+/// The precondition of a conditional write: whether the key must exist, and optionally which versions of it are acceptable.
+/// </summary>
+/// <param name="Tags">The acceptable versions, as ETags (see <see cref="RecordTag"/>). Null accepts any version.</param>
 internal sealed record KeyCondition(bool Exists, IReadOnlyList<string>? Tags = null);
 
 /// <summary>Puts or deletes one key only if it is in the expected state. Thread-safe.</summary>
 internal sealed class ConditionalWrites(Authorizer access, ReadPipeline reads, WritePipeline writes, LeaseOperations leases)
 {
+    /// <summary>Executes a put or delete if the key meets the condition.</summary>
     /// <param name="ttl">For a put, the key's time to live in seconds, or 0 if the key should not expire.</param>
-    /// <exception cref="ServerException"><see cref="ErrorKind.ConditionFailed"/>, or any error of a write.</exception>
+    /// <exception cref="ServerException">
+    /// The condition is not met (<see cref="ErrorKind.ConditionFailed"/>), or the write failed.
+    /// </exception>
     public async ValueTask<WriteResult> ExecuteAsync(Call call, ByteString table, TxnOp operation, KeyCondition condition, long ttl)
     {
         // A missing key has mod revision 0.
@@ -48,9 +53,10 @@ internal sealed class ConditionalWrites(Authorizer access, ReadPipeline reads, W
     }
 
     /// <summary>
-    /// Returns the key's mod revision if the key has one of the tags. Needed because transactions can compare revisions, but not tags.
+    /// Returns the key's mod revision if its ETag is one of <c>tags</c>. A transaction cannot compare ETags, so the write is made
+    /// conditional on this revision instead.
     /// </summary>
-    /// <returns>Null if the key has none of the tags.</returns>
+    /// <returns>Null if the key does not exist or its ETag does not match.</returns>
     private async Task<long?> RevisionOfAsync(Call call, ByteString table, KeyRange key, IReadOnlyList<string> tags)
     {
         Query.Paged query = new(new RangeQuery(key, Limit: 0, KeysOnly: false, CountOnly: false), At: 0);

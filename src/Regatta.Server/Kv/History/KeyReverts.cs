@@ -84,7 +84,8 @@ internal sealed class KeyReverts(
     }
 
     /// <summary>
-    /// Finds the change that gave the key the value it had in the earlier state. Ignores changes after <paramref name="revision"/>.
+    /// Searches the key's history for the version to revert to: the one that was current at <c>state</c>, or the previous version if
+    /// <c>state</c> is null. Ignores changes after <paramref name="revision"/>.
     /// </summary>
     private static async Task<KeyChange> FindAsync(
         IAsyncEnumerable<(KeyChange Change, DateTimeOffset? Time)[]> pages, EarlierState? state, long revision, long? plannedAt)

@@ -32,8 +32,8 @@ internal sealed class LogPages(TableCatalogue catalogue, ReadScheduler scheduler
         int bytes = 0;
         await ScanAsync(call, log, found =>
         {
-            // Skip revisions that changed no key under the prefix, so that their messages do not leak. History breaks and changes of the
-            // leader site affect all keys, so they are always listed.
+            // Skip revisions that changed no key under the requested prefix, because the caller might not be allowed to see their commit
+            // messages. History breaks and promotions affect all keys, so they are always listed.
             if (found.Changes > 0 || found.BreakAfter is not null || found.Epoch.Number > 0)
             {
                 page.Entries.Add(Entry(found, times));
@@ -78,7 +78,8 @@ internal sealed class LogPages(TableCatalogue catalogue, ReadScheduler scheduler
     private TableLogEntry Entry(RevisionSummary found, IReadOnlyList<RevisionTime> times) => new()
     {
         Revision = (ulong)found.Revision,
-        // Do not estimate the time of a restore or promotion: nodes often restart around one, which makes the estimate far too late.
+        // If the revision has no timestamp, estimate one, except for a restore or promotion. Nodes often restart around those events, which
+        // would make the estimate far too late.
         TimeMs = found.Origin?.Time ?? (Explain(found).Any()
             ? 0
             : RevisionTimes.TimeOf(found.Revision, times, oldest: 0)?.ToUnixTimeMilliseconds() ?? 0),

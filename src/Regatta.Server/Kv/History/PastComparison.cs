@@ -28,7 +28,7 @@ internal readonly record struct KeyDifference(ReadOnlyMemory<byte> Key, KeyRecor
 /// <param name="Skipped">The number of differing keys that were left out of <c>Keys</c> because they have a lease in either state.</param>
 internal sealed record PastDifference(long Now, long Then, IReadOnlyList<KeyDifference> Keys, int Skipped);
 
-/// <summary>What a comparison returns.</summary>
+/// <summary>Selects which keys and values are included in the result of comparing a table with an earlier state.</summary>
 internal enum Compared
 {
     /// <summary>The differing keys that have no lease, with their earlier values.</summary>
@@ -60,7 +60,8 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
     /// <summary>Limits concurrent comparisons, because each keeps its differences in memory.</summary>
     private SemaphoreSlim Turns { get; } = new(2);
 
-    /// <exception cref="ServerException">The changelog does not reach back so far, or too much has changed.</exception>
+    /// <summary>Returns the keys that differ between the table's current state and its state at the given revision.</summary>
+    /// <exception cref="ServerException">The revision is not in the changelog, or the differences exceed the limits.</exception>
     /// <exception cref="OperationCanceledException">The token was cancelled.</exception>
     public Task<PastDifference> WithRevisionAsync(ITableReader table, long revision, Compared compared, CancellationToken token) =>
         InTurnAsync(

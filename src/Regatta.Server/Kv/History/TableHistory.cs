@@ -30,7 +30,10 @@ internal abstract record EarlierState
     public sealed record OfTable(string Name) : EarlierState;
 }
 
-/// <summary>Compares a table with an earlier state, reverts it to one, and lists its changes or those of a key. Thread-safe.</summary>
+/// <summary>
+/// Compares a table with an earlier state, or reverts the table to that state. Also lists the change history of a table or of a single key.
+/// Thread-safe.
+/// </summary>
 internal sealed class TableHistory(
     Authorizer access, ServedTables tables, ISiteCalls site, SiteLeadership leadership, PastComparison comparison, ReadScheduler scheduler,
     WriteOrigins origins, ReadOnlyCheck readOnly, QuotaCheck quotas, RingAlias alias, CallDeadlines deadlines, TimeProvider time,
@@ -67,8 +70,11 @@ internal sealed class TableHistory(
     }
 
     /// <summary>Reverts the table to an earlier state, in a single new revision.</summary>
-    /// <param name="plannedAt">Keys that changed after this revision are not reverted. Null means the current revision.</param>
-    /// <returns>The comparison, with the keys that were changed.</returns>
+    /// <param name="plannedAt">
+    /// The revision at which the caller previewed the revert, or null for the current revision. Keys that changed after it are not
+    /// reverted.
+    /// </param>
+    /// <returns>The reply header and the keys that were reverted.</returns>
     public async Task<(ReplyHeader Header, PastDifference Reverted)> RevertAsync(
         Call call, ByteString name, EarlierState? state, long? plannedAt)
     {
@@ -158,14 +164,16 @@ internal sealed class TableHistory(
         return await log.ReadAsync(call, (await CurrentSourceAsync(call, tables.Get(request.Table))).Group.Reader, request);
     }
 
-    /// <summary>Refuses a table that accepts no writes, such as a staged one.</summary>
+    /// <summary>Throws if clients cannot write to the table, because it is staged or being imported.</summary>
     public async Task ThrowIfReadOnlyAsync(Call call, ByteString name)
     {
         using CallDeadline deadline = deadlines.Start(call);
         await readOnly.ThrowIfReadOnlyAsync(tables.Get(name), deadline);
     }
 
-    /// <summary>Builds the transaction that reverts the keys. Its conditions fail if any key was written after the comparison.</summary>
+    /// <summary>
+    /// Builds the transaction that reverts the keys. It applies only if none of them has changed since the differences were computed.
+    /// </summary>
     public static TxnCommand Command(IReadOnlyList<KeyDifference> keys) => new(
         [.. keys.Select(static one => new Compare(
             KeyRange.Single(one.Key), CompareOperator.Equal, CompareTarget.ModRevision, default, one.Now?.Header.ModRevision ?? 0))],
@@ -181,7 +189,10 @@ internal sealed class TableHistory(
         ? [RequiredAccess.ReadAll(table.ToStringUtf8()), RequiredAccess.ReadAll(other.Name)]
         : [RequiredAccess.ReadAll(table.ToStringUtf8())];
 
-    /// <summary>Runs a read barrier and returns the table to read from, which for a staged table is this site's ring table.</summary>
+    /// <summary>
+    /// Runs a read barrier and returns the table to read from. For a staged table, returns the table that stores the content of this site's
+    /// ring.
+    /// </summary>
     private async Task<ServedTable> CurrentSourceAsync(Call call, ServedTable table)
     {
         using CallDeadline deadline = deadlines.Start(call);
@@ -195,7 +206,8 @@ internal sealed class TableHistory(
     private async Task<PastDifference> WithoutChangesAfterAsync(
         long revision, PastDifference found, ServedTable table, CancellationToken token)
     {
-        // Mod revisions do not reveal keys that were deleted after the revision, so also compare the table with that revision.
+        // Exclude the keys that changed after the given revision. A deleted key has no mod revision to check, so find deletions by
+        // comparing the table with its state at that revision.
         PastDifference since = await comparison.WithRevisionAsync(table.Group.Reader, revision, Compared.LeasedKeys, token);
         HashSet<ReadOnlyMemory<byte>> changed = new(since.Keys.Select(static one => one.Key), KeyComparer.Instance);
         return found with { Keys = [.. found.Keys.Where(one => !(one.Now?.Header.ModRevision > revision) && !changed.Contains(one.Key))] };

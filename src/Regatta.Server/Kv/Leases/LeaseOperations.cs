@@ -33,6 +33,7 @@ internal sealed class LeaseOperations(
     private static readonly TimeSpan PeerTimeout = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
 
+    /// <summary>Grants a lease, and returns its id and actual TTL.</summary>
     /// <param name="id">The lease id, or 0 to choose a random id.</param>
     /// <param name="ttl">The TTL in seconds. Values below 2 are raised to 2.</param>
     public async Task<(ReplyHeader Header, long Id, long Ttl)> GrantAsync(Call call, ByteString table, long id, long ttl)
@@ -230,7 +231,7 @@ internal sealed class LeaseOperations(
                     return [.. answer.LeftMs.Select(static ms => TimeSpan.FromMilliseconds(ms))];
                 await next.WaitAsync(leader == 0 ? NextChange.Unsignalled : RetryDelay, time, deadline);
                 deadline.ThrowIfCancellationRequested();
-                // Throws if this site is no longer the leader site, because none of its nodes would ever answer.
+                // Stop retrying if this site is no longer the leader site, because no node here could answer. Writable throws in that case.
                 leadership.Writable(table);
             }
         }

@@ -88,7 +88,8 @@ internal sealed partial class Lessor(
         tables.Snapshot.Tables is { Count: <= TablesPerInterval } all && all.All(static table => table.Group.Reader.LeaseChanges == 0);
 
     /// <summary>
-    /// The tables to check now: all with lease timers on this node, and a rotating share of the rest, so that idle tables cost little.
+    /// Returns the tables to check for expired leases now. Tables with lease timers on this node are always included. The others take
+    /// turns, so that idle tables cost little.
     /// </summary>
     private HashSet<ServedTable> TablesDue()
     {
@@ -129,7 +130,8 @@ internal sealed partial class Lessor(
 
     private async Task RevokeAsync(ServedTable table, TableTimes times, long id, long granted, CancellationToken cancellationToken)
     {
-        // The command carries our Raft term, so it has no effect under a new leader, which has reset the lease to its full TTL.
+        // The command carries our Raft term, so that it is ignored after a leader change. A new leader resets the lease to its full TTL, so
+        // the lease would no longer be expired.
         RevokeLeaseCommand expiry = new(id, times.Term, granted)
         {
             Origin = new CommandOrigin(Author: "", time.GetUtcNow().ToUnixTimeMilliseconds()) { Message = "lease expired" },
@@ -192,7 +194,7 @@ internal sealed partial class Lessor(
                 Dictionary<long, TableLease> stored = reader.ReadLeases(withKeys: false).ToDictionary(static lease => lease.Id);
                 foreach (TableLease lease in stored.Values)
                 {
-                    // Compare Granted too, because a new lease can reuse the id of an old one.
+                    // Start a timer for each new lease. Ids can be reused, so also compare Granted, the Raft index of the grant.
                     if (!_leases.TryGetValue(lease.Id, out LeaseTime known) || known.Granted != lease.Granted)
                         _leases[lease.Id] = new LeaseTime(lease.Granted, TimeSpan.FromSeconds(lease.Ttl), now, IsEnding: false);
                 }
@@ -203,8 +205,9 @@ internal sealed partial class Lessor(
             }
         }
 
+        /// <summary>Returns a lease's remaining time, optionally renewing the lease first.</summary>
         /// <param name="renewed">The timestamp from which to restart the lease's TTL, or null to leave the lease unchanged.</param>
-        /// <returns>The remaining time. Zero if the lease does not exist, is being revoked, or cannot be renewed.</returns>
+        /// <returns>Zero if the lease does not exist, is being revoked, or cannot be renewed.</returns>
         public TimeSpan Left(long id, long? renewed)
         {
             lock (_gate)
@@ -223,7 +226,7 @@ internal sealed partial class Lessor(
             }
         }
 
-        /// <summary>Extends all leases by this time.</summary>
+        /// <summary>Postpones the expiry of every lease by <c>lost</c>, the time for which the process was paused.</summary>
         public void Extend(TimeSpan lost)
         {
             lock (_gate)
@@ -247,7 +250,7 @@ internal sealed partial class Lessor(
             }
         }
 
-        /// <summary>Undoes <see cref="TakeEnded"/> for a lease whose revocation has failed.</summary>
+        /// <summary>Makes a lease renewable again after an attempt to revoke it has failed. This undoes <see cref="TakeEnded"/>.</summary>
         public void GiveBack(long id)
         {
             lock (_gate)

@@ -52,7 +52,8 @@ internal sealed class LocalWaiters
             return queue.Min == own ? null : queue.GetViewBetween(queue.Min, own with { Number = own.Number - 1 }).Max;
     }
 
-    /// <param name="Number">A sequence number that orders callers that share a key, and therefore a revision.</param>
+    /// <summary>A caller that waits for a lock or election. Waiters are ordered by the create revision of their keys.</summary>
+    /// <param name="Number">A sequence number that breaks ties between callers that use the same key.</param>
     private sealed record Waiter(long Revision, long Number)
     {
         public TaskCompletionSource Done { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);

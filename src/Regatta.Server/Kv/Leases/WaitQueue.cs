@@ -26,7 +26,7 @@ internal sealed class WaitQueue(
     Authorizer access, WritePipeline writes, ReadPipeline reads, LeaseOperations leases, WatchHub watches, ServedTables tables,
     ServerOptions options)
 {
-    /// <summary>The TTL in seconds of the lease that is created for a caller that has none, as in etcd.</summary>
+    /// <summary>If a caller supplies no lease, it gets a new one with this TTL in seconds, as in etcd.</summary>
     private const long DefaultTtl = 60;
 
     private readonly Recency _linearizable = new(options.Etcd.Linearizable);
@@ -43,8 +43,8 @@ internal sealed class WaitQueue(
         Call call, ByteString table, ByteString name, long lease, ReadOnlyMemory<byte> value, bool leavesOnFailure)
     {
         Action reauthorize = access.AuthorizeStream(call, RequiredAccess.Write(table.ToStringUtf8(), KeysOf(name), alsoReads: true));
-        // Authorize once for the whole call instead of for each read and write. The caller's key must be removed from the queue even if the
-        // caller's token expires during the wait.
+        // Authorize the call as a whole, not each of its reads and writes. Otherwise we could not remove the caller's key from the queue if
+        // its auth token expired during the wait.
         call.StepsRunAs = access.CallerOf(call);
         if (lease == 0)
             (_, lease, _) = await leases.GrantAsync(call, table, id: 0, DefaultTtl);
@@ -59,7 +59,8 @@ internal sealed class WaitQueue(
         {
             if (present is not null && !present.Value.Span.SequenceEqual(value.Span))
                 await ProclaimAsync(call, table, place, value);
-            // If the caller's key already existed, check its position at once: a key that holds the lock must not be deleted on failure.
+            // A new key first waits for the earlier callers on this node. An existing key checks its position at once, because it might
+            // already hold the lock, and must then not be deleted if this call fails.
             await (present is null
                 ? _here.InTurnAsync(table, name, place.CreateRevision, UntilFirstAsync, call.Cancellation)
                 : UntilFirstAsync());
@@ -100,7 +101,10 @@ internal sealed class WaitQueue(
         return (read.Header, read.Page!.Records.FirstOrDefault());
     }
 
-    /// <summary>Streams the first key in a queue, and again whenever the holder or its value changes. Runs until the call ends.</summary>
+    /// <summary>
+    /// Yields the queue's first key (the lock holder or election leader), then yields an update whenever the holder or its value changes.
+    /// Runs until the call ends.
+    /// </summary>
     public async IAsyncEnumerable<(ReplyHeader Header, KeyRecord First)> ObserveAsync(Call call, ByteString table, ByteString name)
     {
         Action reauthorize = access.AuthorizeStream(call, new RequiredAccess(AccessRights.Read, table.ToStringUtf8(), KeysOf(name)));

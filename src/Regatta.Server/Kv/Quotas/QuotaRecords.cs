@@ -11,7 +11,7 @@ namespace Regatta.Server.Kv.Quotas;
 /// <summary>The size quota of a table, at the catalogue's key <c>quota/size/TABLE</c>.</summary>
 internal sealed record SizeRecord(long MaxBytes);
 
-/// <summary>The write rate of an identity, at the catalogue's key <c>quota/rate/WHO</c>. 0 means no limit.</summary>
+/// <summary>The write rate limits of one identity, stored in the catalogue under <c>quota/rate/IDENTITY</c>. 0 means no limit.</summary>
 internal sealed record RateRecord(long WritesPerSecond, long BytesPerSecond);
 
 /// <summary>All quotas at one revision of the catalogue. Immutable.</summary>
@@ -44,11 +44,11 @@ internal sealed partial class QuotaRecords : JsonSerializerContext
 
     public static QuotaSet Read(ITableView view) => new(Read(view, Sizes, Default.SizeRecord), Read(view, Rates, Default.RateRecord));
 
-    /// <summary>The write that sets or removes the quota.</summary>
+    /// <summary>Builds the catalogue write that sets a table's size quota, or removes it if <c>MaxBytes</c> is 0.</summary>
     public static TableCommand Change(SizeQuota quota) =>
         Change(Sizes + quota.Table, quota.MaxBytes == 0 ? null : new SizeRecord(quota.MaxBytes));
 
-    /// <summary>The write that sets or removes the rate.</summary>
+    /// <summary>Builds the catalogue write that sets an identity's write rate limits, or removes them if both are 0.</summary>
     public static TableCommand Change(WriteRate rate) => Change(
         Rates + rate.Who,
         rate is { WritesPerSecond: 0, BytesPerSecond: 0 } ? null : new RateRecord(rate.WritesPerSecond, rate.BytesPerSecond));

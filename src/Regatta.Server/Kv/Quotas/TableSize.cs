@@ -2,8 +2,11 @@ using Regatta.Core;
 
 namespace Regatta.Server.Kv.Quotas;
 
-/// <summary>The size of one table on this node, and the room that this node has reserved for writes in flight. Thread-safe.</summary>
-/// <param name="scan">The initial scan of the table. Completes when the counter is exact or has been invalidated. Never faults.</param>
+/// <summary>Tracks one table's size on this node, and how much of its quota is reserved for writes in flight. Thread-safe.</summary>
+/// <param name="scan">
+/// The task that adds the table's existing data to <c>counter</c>. It completes when the count is exact or the counter has been
+/// invalidated, and never faults.
+/// </param>
 internal sealed class TableSize(SizeCounter counter, Task scan)
 {
     private readonly Lock _gate = new();
@@ -16,6 +19,7 @@ internal sealed class TableSize(SizeCounter counter, Task scan)
     /// <summary>The table's size in bytes, or null if it is not known yet.</summary>
     public long? Bytes => scan.IsCompleted && !counter.IsInvalid ? counter.Bytes : null;
 
+    /// <summary>Reserves part of the table's quota for a write in flight.</summary>
     /// <returns>The reservation, or null if the write would exceed the quota.</returns>
     public IDisposable? TryReserve(WriteGrowth growth, long maxBytes)
     {
@@ -23,8 +27,8 @@ internal sealed class TableSize(SizeCounter counter, Task scan)
         {
             if (growth.Added > 0 && counter.Bytes + _reserved + growth.Net > maxBytes)
                 return null;
-            // Reserve the added bytes without subtracting the freed ones. If concurrent writes delete the same key, its space is freed only
-            // once.
+            // Do not subtract the bytes that the write frees from its reservation. Two concurrent writes that delete the same key would
+            // both get credit for space that is freed only once.
             _reserved += growth.Added;
             return new Reservation(this, growth.Added);
         }

@@ -34,8 +34,8 @@ internal sealed partial class TableSizes(
     public IEnumerable<SizeQuota> Uses() => quotas.Current.ToMessage().Sizes.Select(quota =>
         Measured(quota.Table) is { } table && Find(table)?.Bytes is { } used ? new SizeQuota(quota) { UsedBytes = used } : quota);
 
-    /// <summary>Starts to measure all tables that need it.</summary>
-    /// <returns>A task that completes when the tables have been scanned.</returns>
+    /// <summary>Starts tracking the size of every table that has a size quota. Does nothing at a follower site.</summary>
+    /// <returns>A task that completes when the initial scans of those tables have finished.</returns>
     public Task MeasureAsync() => Task.WhenAll([.. AllMeasured().Select(table => Of(table).Scan)]);
 
     /// <summary>Starts and stops measuring tables as quotas, tables and the site's role change. Runs until cancelled.</summary>
@@ -106,7 +106,8 @@ internal sealed partial class TableSizes(
         }
         catch (Exception e)
         {
-            // Do not retry, because another scan would fail too. The partial count is a lower bound, and still limits growth.
+            // Do not retry, because another scan would fail too. Keep the partial count: it underestimates the table's size, but still lets
+            // the quota limit the table's growth.
             LogScanFailed(name, e);
         }
         finally

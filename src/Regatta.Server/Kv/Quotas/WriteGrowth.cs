@@ -38,7 +38,7 @@ internal readonly record struct WriteGrowth(long Added, long Net)
 
     private static WriteGrowth Of(ImmutableArray<TxnOp> branch, ITableReader table)
     {
-        // The largest size that each key can have afterwards.
+        // For each key that the branch writes, the largest size that its record can have after the branch has run.
         Dictionary<ReadOnlyMemory<byte>, long> sizes = new(KeyComparer.Instance);
         foreach (TxnOp operation in branch)
         {

@@ -15,7 +15,10 @@ internal sealed class WriteRates(TimeProvider time)
     private readonly Lock _gate = new();
     private double _swept;
 
-    /// <summary>Counts a write, unless the identity is above its rate. A change of the rate empties the bucket.</summary>
+    /// <summary>
+    /// Charges a write against an identity's rate limit, or refuses it if the identity is over the limit. Earlier usage is forgotten when
+    /// the configured limit changes.
+    /// </summary>
     /// <returns>Zero if the write is accepted. Otherwise, how long the client must wait before retrying.</returns>
     public TimeSpan Take(string who, RateRecord rate, long bytes)
     {
@@ -38,7 +41,7 @@ internal sealed class WriteRates(TimeProvider time)
 
     private static double Seconds(long amount, long perSecond) => perSecond == 0 ? 0 : (double)amount / perSecond;
 
-    /// <summary>Removes empty buckets. This bounds memory, because an identity provider can issue any number of names.</summary>
+    /// <summary>Removes empty buckets. Otherwise memory could grow without bound, because there can be any number of identities.</summary>
     private void Sweep(double now)
     {
         _swept = now;

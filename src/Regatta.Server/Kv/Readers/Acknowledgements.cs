@@ -20,7 +20,8 @@ internal sealed class Acknowledgements(
     // in this site's health report, which is sent every two seconds and waits up to a second at each relay.
     private static readonly TimeSpan RejectionDeadline = TimeSpan.FromSeconds(15);
 
-    /// <exception cref="ServerException">The request is incomplete or not allowed, or its deadline has passed.</exception>
+    /// <summary>Records that an application accepts or rejects the revision that it has read.</summary>
+    /// <exception cref="ServerException">The request is invalid, the caller lacks a required right, or the deadline has passed.</exception>
     public async Task<AcknowledgeResponse> AddAsync(Call call, AcknowledgeRequest request)
     {
         access.Authorize(call, RequiredAccess.Any(AccessRights.Read, request.Table));
@@ -41,8 +42,8 @@ internal sealed class Acknowledgements(
         if (ring.Group.Reader.HasGivenUp(request.Revision) ?? !request.Rejected)
             return new AcknowledgeResponse();
 
-        // Record the answer before refusing a caller that lacks the right to reject. Even an unauthorized rejection must keep the release
-        // from advancing.
+        // A caller without the Reject right gets an error below, but its rejection is recorded first. Even an unauthorized rejection must
+        // keep the release from advancing.
         RequiredAccess right = RequiredAccess.Any(AccessRights.Reject, request.Table);
         Answer answer = Answer.Of(request, call.Peer, access.Allows(call, right));
         AcknowledgeResponse response = feedback.Add(table.Name, request.Revision, answer);

@@ -15,7 +15,7 @@ internal sealed record Answer(string Application, string? Rejection, string Conn
         new(NameOf(request.Application), request.Rejected ? ShortText.Of(request.Reason, MostCharacters) : null, connection, mayReject);
 }
 
-/// <summary>What a reader has said about a release.</summary>
+/// <summary>Whether a client that reads a staged table has accepted the current release, rejected it, or not answered yet.</summary>
 internal enum AnswerState
 {
     /// <summary>The reader has accepted the release, or does not send acknowledgements at all.</summary>
@@ -28,17 +28,21 @@ internal enum AnswerState
     Unauthorized,
 
     /// <summary>
-    /// The reader sees none of the release's changes, because hotfixes override them. It does not have to answer, and it is not evidence
-    /// that the release is healthy.
+    /// The client sees none of the release's changes, because hotfixes (writes sent to all rings at once) override them. The client need
+    /// not accept the release, and does not count as evidence that the release is healthy.
     /// </summary>
     Overridden,
 }
 
-/// <summary>The answers of applications about one table's release at one node. A rejection is final. Not thread-safe.</summary>
+/// <summary>
+/// Tracks which applications have told this node that they accept or reject the current release of a table. A rejection cannot be
+/// withdrawn. Not thread-safe.
+/// </summary>
 internal sealed class ApplicationTally
 {
     /// <summary>
-    /// The maximum number of rejections kept per node, report and ring. A release plan's tolerance for rejections must be lower.
+    /// The maximum number of rejections kept for a release. It applies separately to each node, health report and ring. The
+    /// <c>max-rejections</c> setting of a release plan must be below this value.
     /// </summary>
     public const int MostRejections = 50;
 
@@ -61,7 +65,9 @@ internal sealed class ApplicationTally
         _others.Clear();
     }
 
-    /// <summary>Records an answer that is not about the release in progress.</summary>
+    /// <summary>
+    /// Records whether an application accepted or rejected earlier content of the table, rather than the release in progress.
+    /// </summary>
     public void AddEarlier(Answer answer)
     {
         // Applications never deregister, so clear the maps when they are full. Running applications reappear with their next answers.

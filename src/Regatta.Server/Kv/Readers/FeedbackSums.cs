@@ -2,7 +2,7 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Server.Kv.Readers;
 
-/// <summary>Adds up the reader feedback on releases from several nodes or sites. No side effects.</summary>
+/// <summary>Pure functions that merge the reports of several nodes or sites on how clients have reacted to a release.</summary>
 internal static class FeedbackSums
 {
     /// <summary>Merges the feedback of a site's nodes into one entry per table, or several if the nodes serve different releases.</summary>
@@ -12,8 +12,8 @@ internal static class FeedbackSums
         .OrderBy(static one => one.Served.Source, StringComparer.Ordinal);
 
     /// <summary>
-    /// Adds up feedback entries. The result's <see cref="TableFeedback.Served"/> is unset, and its <see cref="TableFeedback.Proof"/> is
-    /// always set.
+    /// Merges several feedback entries into one by adding up their counts. The result does not say which release it describes:
+    /// <see cref="TableFeedback.Served"/> is left null. <see cref="TableFeedback.Proof"/> is never null.
     /// </summary>
     public static TableFeedback Sum(IReadOnlyList<TableFeedback> all) => new()
     {
@@ -30,8 +30,8 @@ internal static class FeedbackSums
     };
 
     /// <summary>
-    /// Counts the watchers lost since the release: those that disconnected for good, and those that reconnected and left again, as in a
-    /// crash loop. Add up the counts of all nodes first, because a watcher can reconnect to another node.
+    /// Returns how many watchers were lost since the release arrived. A watcher is lost if it never reconnected, or if it reconnected and
+    /// left again, as in a crash loop. Call this only on the totals of all nodes, because a watcher can reconnect to another node.
     /// </summary>
     public static long Lost(this ReaderGroup group) => Math.Min(group.Gone, Math.Max((long)group.Gone - group.Joined, group.GoneAgain));
 

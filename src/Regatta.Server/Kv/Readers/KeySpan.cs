@@ -46,7 +46,7 @@ internal readonly record struct KeySpan(ByteString Start, ByteString End)
             firsts.Skip(1).Append(apart.Count), (first, next) => new ReadRange { Start = apart[first].Start, End = apart[next - 1].End });
     }
 
-    /// <summary>The keys that none of the ranges contains.</summary>
+    /// <summary>Returns the keys that lie outside all the given ranges.</summary>
     public static ByteString[] Outside(IEnumerable<ReadRange> ranges, IEnumerable<ByteString> keys)
     {
         KeySpan[] spans = [.. ranges.Select(Of).Distinct()];

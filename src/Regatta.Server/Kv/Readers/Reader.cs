@@ -10,8 +10,8 @@ internal readonly record struct ReaderId(string Address, string Application, Key
 }
 
 /// <summary>
-/// Tracks when one client has watched or read one range of keys, to tell whether it survives a release. Times are monotonic. Not
-/// thread-safe.
+/// Tracks one client's reads and watches of one key range, to tell whether the client keeps running after it receives a release. Times come
+/// from the monotonic clock. Not thread-safe.
 /// </summary>
 internal sealed class Reader(TimeSpan came, CancellationToken disconnected)
 {
@@ -57,7 +57,10 @@ internal sealed class Reader(TimeSpan came, CancellationToken disconnected)
     /// <summary>Whether the reader was already active when the current release reached this node.</summary>
     public bool IsEarlier { get; private set; }
 
-    /// <summary>When the reader's current uninterrupted run with the release began. Null if it has not received the release.</summary>
+    /// <summary>
+    /// When the client received the current release, or null if it has not yet. The client's bake time counts from here, so this is reset
+    /// if the client goes away and returns.
+    /// </summary>
     public TimeSpan? Received { get; private set; }
 
     /// <summary>Returns the latest time at which the reader is known to have been alive.</summary>
@@ -66,7 +69,9 @@ internal sealed class Reader(TimeSpan came, CancellationToken disconnected)
     public bool IsPresent(TimeSpan now) =>
         IsWatcher ? now - Seen(now) <= (2 * _rest) + Slack : IsPoller && now - _seen <= (2 * _longestInterval) + Slack;
 
-    /// <summary>Whether the client was active recently enough that its next read or long poll would count as the same reader.</summary>
+    /// <summary>
+    /// Whether the client was active so recently that it might still send another read or long poll, and is worth tracking.
+    /// </summary>
     public bool MayContinue(TimeSpan now) =>
         IsWatcher ? now - _seen <= LongestRest : !disconnected.IsCancellationRequested && now - _seen <= LongestInterval;
 
@@ -88,6 +93,7 @@ internal sealed class Reader(TimeSpan came, CancellationToken disconnected)
             _rest = now - _seen;
     }
 
+    /// <summary>Records that the client has opened a watch.</summary>
     /// <param name="hasContent">Whether the client has the table's current content. False if it receives only future changes.</param>
     public void Open(bool hasContent, TimeSpan now)
     {
@@ -98,6 +104,7 @@ internal sealed class Reader(TimeSpan came, CancellationToken disconnected)
 
     public void Close(bool byServer, TimeSpan now) => (Watches, WasDismissed, _seen) = (Watches - 1, byServer, now);
 
+    /// <summary>Records a read by the client, and updates the estimate of how often the client polls.</summary>
     /// <param name="showsRelease">Whether the read returned the current release, rather than earlier content.</param>
     public void Read(bool showsRelease, TimeSpan now)
     {

@@ -24,7 +24,8 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
 
     private TimeSpan Now => time.GetElapsedTime(0);
 
-    /// <param name="table">The name that the client used.</param>
+    /// <summary>Records that a client has opened a watch or started a long poll.</summary>
+    /// <param name="table">The table name as given in the client's request.</param>
     /// <param name="hasContent">Whether the client has the table's current content. False if it receives only future changes.</param>
     /// <returns>The id to pass to <see cref="WatchClosed"/>, or null if the watch is not tracked.</returns>
     public ReaderId? WatchOpened(Call call, string table, KeyRange keys, bool hasContent)
@@ -41,6 +42,7 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
         }
     }
 
+    /// <summary>Records that a client's watch or long poll has ended.</summary>
     /// <param name="byServer">Whether the server, rather than the client, ended the watch.</param>
     public void WatchClosed(Call call, string table, ReaderId reader, bool byServer)
     {
@@ -50,11 +52,11 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
             readers.Tally.Close(reader, ending, Now);
     }
 
-    /// <summary>Notes a read of a staged table.</summary>
+    /// <summary>Records which key ranges a client has read from a staged table, and whether it saw the current release.</summary>
     public void Read(Call call, string table, Query query, in ReadResult result)
     {
-        // IsCounting is read without the lock, so a read might be skipped just as a release begins. That is harmless, because the
-        // connection's reads are tracked again in the next second.
+        // Skip reads above the per-second limit, unless a release is in progress (IsCounting). That flag is read without the lock, so we
+        // might skip a read just as a release begins. This is harmless, because the limit resets every second.
         bool isSurplus = call.StagedReads.Add(Now) > MostIdleReads && _tables.GetValueOrDefault(table)?.Readers.Tally.IsCounting != true;
         if (isSurplus || call.IsObserver || call.IsLongPoll || call.IsFromSite)
             return;
@@ -76,7 +78,7 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
             return readers.Add(revision, answer);
     }
 
-    /// <summary>Returns this node's reader feedback, with one entry for each staged table.</summary>
+    /// <summary>Reports how this node's clients have reacted to releases, with one entry for each staged table.</summary>
     public List<TableFeedback> Report()
     {
         List<TableFeedback> report = [];
@@ -133,7 +135,9 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
 
     private static bool IsUnreadable(Exception e) => e is TableClosedException or StorageException or ServerException;
 
-    /// <summary>Takes a table's lock, and brings its readers up to date.</summary>
+    /// <summary>
+    /// Locks the object that tracks a table's readers, and updates it with the table's current release. Dispose the result to unlock it.
+    /// </summary>
     private Lock.Scope Enter(string table, out TableReaders readers)
     {
         while (true)
@@ -164,12 +168,14 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
         }
         catch (Exception e) when (IsUnreadable(e))
         {
-            // The table is being replaced or cannot be read. Keep the previous state, because its readers received nothing new.
+            // The table is being replaced or cannot be read. Keep the last known release state, because clients cannot have read anything
+            // newer either.
         }
     }
 
     /// <summary>
-    /// Loads the current release's changes if they are needed. They can be large, so they are read outside the lock that client calls take.
+    /// Loads the keys and values that the current release changes, if the table's reader tracking still needs them. They can be large, so
+    /// they are read outside the lock to avoid blocking client calls.
     /// </summary>
     private void LoadChanges(string name)
     {
@@ -201,8 +207,8 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
         public TableReaders Readers => readers;
 
         /// <summary>
-        /// Identifies the release state and ring table that <see cref="Readers"/> was last updated from. The next update is skipped if they
-        /// are unchanged.
+        /// The versions of the release state and of this site's ring at the last update of <see cref="Readers"/>. Used to skip updates when
+        /// nothing has changed.
         /// </summary>
         public (long? Mark, long? Group, long? Revision) Version { get; set; }
     }

@@ -39,7 +39,9 @@ internal sealed class ReaderTally
 
     private bool IsFull => _bytes >= MostBytes;
 
-    /// <summary>Starts counting again, from the readers that are present now.</summary>
+    /// <summary>
+    /// Resets the tracking for a new release. The readers that are active now become the baseline for counting who leaves or joins.
+    /// </summary>
     public void BeginRelease(TimeSpan now)
     {
         foreach ((ReaderId id, Reader reader) in _readers)
@@ -100,7 +102,7 @@ internal sealed class ReaderTally
             DiscountHost(id, now);
     }
 
-    /// <summary>Removes the readers that no longer affect the feedback.</summary>
+    /// <summary>Stops tracking inactive readers, unless they might return or are still needed to judge the current release.</summary>
     public void Prune(TimeSpan now)
     {
         bool wasFull = IsFull;
@@ -124,8 +126,8 @@ internal sealed class ReaderTally
         && own.All(id => trial.GroupOf(id.Keys) is null);
 
     /// <summary>
-    /// Fills in the reader counts of the feedback: one set for each group of changed keys, and the totals that decide whether the release
-    /// can advance.
+    /// Writes the reader counts into <c>feedback</c>. Readers are grouped by which of the release's changed keys they read, and each group
+    /// is counted separately. Also writes the totals that decide whether the release can advance.
     /// </summary>
     public void Describe(TableFeedback feedback, Trial trial, ApplicationTally answers, TimeSpan now)
     {
@@ -178,8 +180,8 @@ internal sealed class ReaderTally
     private static int SizeOf(ReaderId id) => BytesPerReader + id.Keys.Start.Length + id.Keys.End.Length + id.Application.Length;
 
     /// <summary>
-    /// Records a connection's first read under the client's host, to track clients that reconnect for every poll. During a release, only
-    /// hosts that were already polling are tracked this way, because a client in a crash loop would look the same.
+    /// Counts a connection's first read as a poll by the client's host. This detects clients that open a new connection for every poll.
+    /// During a release, only hosts that were already polling are counted, because a client in a crash loop also keeps reconnecting.
     /// </summary>
     private void ReadOnNewConnection(ReaderId host, bool showsRelease, TimeSpan now)
     {
@@ -189,8 +191,9 @@ internal sealed class ReaderTally
     }
 
     /// <summary>
-    /// Stops counting a client's first request as a poll by its host, once the client turns out to reuse its connection. Such a client does
-    /// not reconnect for every poll, so its new connection could mean that it restarted.
+    /// Called when a client turns out to reuse its connection. Its first request was counted as a poll by its host, on the assumption that
+    /// it reconnects for every poll. The new connection could instead mean that the client restarted, so this restarts the host's bake time
+    /// or stops tracking the host.
     /// </summary>
     private void DiscountHost(ReaderId client, TimeSpan now)
     {

@@ -20,7 +20,8 @@ internal sealed class TableReaders(string site)
     public ReaderTally Tally { get; } = new();
 
     /// <summary>
-    /// The id of the release whose changes should now be loaded and passed to <see cref="SetChanges"/>, or null if there is none.
+    /// The id of the release in progress if its changes have not been loaded yet; otherwise null. The caller should load them and pass them
+    /// to <see cref="SetChanges"/>.
     /// </summary>
     public long? NeedsChanges => Tally.IsCounting && _trial is null ? _decision!.Find(_served!.Release)?.Id : null;
 
@@ -55,7 +56,8 @@ internal sealed class TableReaders(string site)
         (_served, _decision, _ring) = (served, decision, ring);
     }
 
-    /// <param name="changes">The changes of the release that <see cref="NeedsChanges"/> names, in key order.</param>
+    /// <summary>Records which keys the release in progress changes, so that the affected readers can be identified.</summary>
+    /// <param name="changes">The changes of the release that <see cref="NeedsChanges"/> returned, in key order.</param>
     public void SetChanges(IEnumerable<ValueChange> changes)
     {
         ByteString[] keys = [.. changes.Select(static change => change.Key)];
@@ -63,6 +65,7 @@ internal sealed class TableReaders(string site)
         _trial = new Trial(keys, [.. keys.Except(overridden)], _decision!.Plan, _decision.Plan.RingOf(site));
     }
 
+    /// <summary>Records that an application has accepted or rejected the data that it read.</summary>
     /// <param name="revision">The revision that the application has read. It must be in the history of this node's ring table.</param>
     public AcknowledgeResponse Add(long revision, Answer answer)
     {
@@ -73,14 +76,14 @@ internal sealed class TableReaders(string site)
             return new AcknowledgeResponse { PrecedesRollback = isRollback && !_decision!.IsInLastRing() };
         }
 
-        // A rejection is unrelated to the release only if the application was failing before it and reads no changed key on this node. The
-        // second condition alone is not enough, because the application might have read a changed key from another node.
+        // Ignore a rejection if the application was already failing before the release and reads none of the changed keys on this node.
+        // Checking the keys alone is not enough, because the application might have read a changed key from another node.
         bool isUnrelated = answer.Rejection is not null && _applications.WasFailing(answer.Application)
             && _trial is not null && Tally.IsUnaffected(answer.Application, _trial);
         return new AcknowledgeResponse { Release = !isUnrelated && _applications.Add(answer, isRollback) ? _served!.Release : 0 };
     }
 
-    /// <returns>Null if the table is not staged.</returns>
+    /// <summary>Reports which release this node serves and how its readers react. Returns null if the table is not staged.</summary>
     public TableFeedback? Report(TimeSpan now)
     {
         Tally.Prune(now);

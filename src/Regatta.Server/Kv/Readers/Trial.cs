@@ -21,8 +21,8 @@ internal sealed class Trial(ByteString[] changed, ByteString[] effective, Releas
     public TimeSpan Bake { get; } = TimeSpan.FromMilliseconds((long)Math.Max(ring.BakeMs, ShortestBakeMs));
 
     /// <summary>
-    /// How long a watcher can stay disconnected before it counts as gone. This is a quarter of the plan's longest bake time, clamped to
-    /// between 4 and 60 seconds. A new watcher counts as stable after half of the grace period.
+    /// How long a watcher can stay disconnected before it is presumed to have crashed. This is a quarter of the plan's longest bake time,
+    /// clamped to between 4 and 60 seconds. A new watcher counts as having joined once it has stayed for half of this time.
     /// </summary>
     public TimeSpan Grace { get; } =
         TimeSpan.FromMilliseconds((long)Math.Clamp(plan.Rings.Max(static one => one.BakeMs) / 4, ShortestGraceMs, LongestGraceMs));
@@ -31,7 +31,8 @@ internal sealed class Trial(ByteString[] changed, ByteString[] effective, Releas
     public bool Reaches(KeySpan keys) => keys.Find(effective) is var (first, end) && first < end;
 
     /// <summary>
-    /// Returns a group id that is shared by all ranges that contain the same changed keys. Null if the range contains none.
+    /// Returns the id of the group in which readers of the key range are reported, or null if the release changes no key in the range.
+    /// Ranges that contain the same changed keys get the same id.
     /// </summary>
     public uint? GroupOf(KeySpan keys) =>
         keys.Find(changed) is var (first, end) && first < end ? (uint)((first * 31) + end) % MostGroups : null;

@@ -55,7 +55,9 @@ internal sealed class Listings(ServedTables tables, Sessions sessions, RingAlias
         return origin.Incarnation == incarnation ? origin : throw OtherHistory.ToException();
     }
 
-    /// <summary>Whether a watch at this node can still start at the origin of an earlier listing. False if in doubt.</summary>
+    /// <summary>
+    /// Whether this node still has the history needed to start a watch just after an earlier listing's first page. False if in doubt.
+    /// </summary>
     public bool CanResume(ByteString table, ResumePoint origin)
     {
         if (tables.Find(table) is not { } here || here.Incarnation != origin.Incarnation)
@@ -67,7 +69,8 @@ internal sealed class Listings(ServedTables tables, Sessions sessions, RingAlias
     }
 
     /// <summary>
-    /// Whether the table's history has diverged from the resume point, so that waiting for the point's revision is useless.
+    /// Whether the resume point belongs to a different history or precedes a history break. In either case, waiting for its revision would
+    /// not help.
     /// </summary>
     private static bool HasLeft(ServedTable table, ResumePoint point) =>
         table.Incarnation.History != point.Incarnation.History || point.Start.Revision < table.Group.Reader.Break.Revision;

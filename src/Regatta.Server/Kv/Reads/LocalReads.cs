@@ -47,7 +47,7 @@ internal sealed class LocalReads(
         return new ValueTask<ReadResult>(result with { Origin = new ReadOrigin(freshness.StalenessSince(timestamp, table)) });
     }
 
-    /// <summary>Reads when this node's state is recent enough.</summary>
+    /// <summary>Waits until this node's replica is as fresh as the read requires, and then runs the query.</summary>
     /// <param name="running">The call's deadline if the caller has already started it, or null to start one here.</param>
     public async ValueTask<ReadResult> WaitAndReadAsync(
         Call call, ServedTable table, Query query, Recency recency, CallDeadline? running = null)
@@ -87,8 +87,8 @@ internal sealed class LocalReads(
         await WaitAndReadAsync(call, await FindAsync(call, name, recency), query, recency);
 
     /// <summary>
-    /// Finds the table to read. If its initial sync is unfinished, a read that requires a minimum revision waits for the sync. Other reads
-    /// wait only briefly, and only if the table was just opened.
+    /// Finds the table to read. If this node is still receiving the table's initial data, a read with a minimum revision waits for that
+    /// data. Other reads wait only briefly, and only if the table was just opened.
     /// </summary>
     private async ValueTask<ServedTable> FindAsync(Call call, ByteString name, Recency recency)
     {

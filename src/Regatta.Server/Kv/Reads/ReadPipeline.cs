@@ -19,8 +19,8 @@ internal sealed class ReadPipeline(
     SiteLeadership leadership, Freshness freshness, CatchUp catchUp, Traffic traffic, RingReads rings, CallDeadlines deadlines,
     ReaderFeedback feedback, TimeProvider time)
 {
-    // How long a read waits for replication before it is forwarded. Changes that are already on their way arrive sooner than the leader
-    // site could reply.
+    // How long a read waits for its revision to be replicated before it is forwarded to the leader site. If the revision is already on its
+    // way, waiting is faster than forwarding.
     private static readonly TimeSpan ForwardAfter = TimeSpan.FromMilliseconds(100);
 
     /// <summary>
@@ -174,7 +174,9 @@ internal sealed class ReadPipeline(
         return (rings.Choose(call, found), recency with { MinRevision = least, NamedRevision = recency.MinRevision, SeenRevision = seen });
     }
 
-    /// <summary>Waits for a table that this node lacks, unless the leader site says that it does not exist.</summary>
+    /// <summary>
+    /// Waits for a missing table to be replicated to this node. Asks the leader site first, and throws if the table does not exist there.
+    /// </summary>
     private async Task<ServedTable?> AwaitAsync(Call call, ByteString table, Query query, CallDeadline deadline)
     {
         ForwardedCall question = router.Prepare(call, table, comparesHistory: false) with { IgnoresSession = true };
@@ -215,7 +217,7 @@ internal sealed class ReadPipeline(
 
         if (recency.ReplacedGroup != 0)
             return recency;
-        // An earlier revision is the same at every site, so the leader site need not be asked.
+        // A read at a specific revision gives the same result at every site, so there is no need to ask the leader site.
         if (query.Revision > 0 && query is Query.Paged)
             return leadership.Leads ? recency : recency with { Consistency = ReadConsistency.Local };
         if (query.Revision > 0 && recency.Consistency == ReadConsistency.Global
@@ -228,8 +230,8 @@ internal sealed class ReadPipeline(
     }
 
     /// <summary>
-    /// Whether the old copy of a restored table can still serve the read. The old copy receives no more changes, so it must already be
-    /// fresh enough.
+    /// Whether a table that is being replaced by a restore is fresh enough to serve the read right now. Waiting would not help, because
+    /// that table receives no more changes.
     /// </summary>
     private static bool IsRecentEnough(ServedTable replaced, Query query, Recency recency) =>
         Freshness.NeedsNoWait(recency with { MinRevision = Math.Max(recency.MinRevision, query.Revision) }, replaced);
@@ -242,8 +244,9 @@ internal sealed class ReadPipeline(
 
     /// <summary>Forwards a read to the leader site.</summary>
     /// <remarks>
-    /// etcd clients have no session token, so they need two extra steps. The two sites' histories are compared to detect divergence. And
-    /// the reply is delayed until this node has applied its revision, to keep reads monotonic.
+    /// etcd clients have no session token, so their reads take two extra steps. First, this site's history is compared with the leader
+    /// site's to detect divergence. Second, this node holds the reply until it has applied the reply's revision, so that a later read
+    /// cannot return older data.
     /// </remarks>
     private async Task<ReadResult> ForwardAsync(Call call, ByteString table, Query query, Recency recency, CallDeadline deadline)
     {
@@ -265,8 +268,8 @@ internal sealed class ReadPipeline(
         router.Prepare(call, table, recency.ComparesHistory || !query.IsBasic()) with { SeenRevision = recency.SeenRevision };
 
     /// <summary>
-    /// Returns whether this node is fresh enough for the read, after waiting briefly for its minimum revision. Does not wait to meet a
-    /// staleness bound, because that takes as long as forwarding the read.
+    /// Waits briefly for this node to reach the read's minimum revision, and returns whether the node is fresh enough for the read. Returns
+    /// false at once if the staleness bound is not met, because waiting for that would take as long as forwarding the read.
     /// </summary>
     private async ValueTask<bool> CatchesUpAsync(ByteString name, Recency recency, CancellationToken cancellationToken)
     {

@@ -71,7 +71,7 @@ internal sealed class ReadScheduler(int atOnce)
             await Turns.WaitAsync(cancellationToken);
             try
             {
-                // Yields the thread to other work even if no read waits for a turn.
+                // Yield explicitly, so that other work gets the thread even if the wait above completed immediately.
                 await Task.Yield();
                 isDone = advance(Turn);
             }

@@ -33,11 +33,12 @@ internal sealed class RingReads(
         alias.Resolve(table) is not { } choice ? null : call.IsFromSite ? choice with { Ring = null } : choice;
 
     /// <summary>
-    /// Catches up with the leader site if the client's revision is far ahead of the table and seems to belong to another ring.
+    /// Waits for this node to catch up with the leader site if the client's revision is far ahead of the local table and seems to belong to
+    /// another ring.
     /// </summary>
     /// <remarks>
-    /// Each ring has its own revision numbers, but after <c>release remove</c> the table uses all numbers again. A node that has not seen
-    /// the removal yet would wrongly refuse them.
+    /// While a table is staged, each ring uses its own subset of revision numbers. After <c>release remove</c>, the table is no longer
+    /// staged and can use any number. A node that has not seen the removal yet would mistake a valid revision for another ring's.
     /// </remarks>
     public Task ConfirmStagedAsync(Call call, ServedTable table, long seen, long named)
     {
@@ -62,8 +63,8 @@ internal sealed class RingReads(
     }
 
     /// <summary>
-    /// Waits until the local state that determines this site's ring table is as fresh as the read requires. Can run concurrently with the
-    /// read.
+    /// Waits until the local state that was used to choose the ring table, such as the release plan, is as fresh as the read requires. Can
+    /// run concurrently with the read.
     /// </summary>
     public Task ConfirmAsync(Call call, RingChoice? choice, Query query, in Recency recency) =>
         choice is null || !NeedsLatest(query, recency) ? Task.CompletedTask
@@ -99,13 +100,15 @@ internal sealed class RingReads(
     }
 
     /// <summary>
-    /// Reports the staleness as unknown if the read fell back to the staged table and that table has changed since it was staged. The ring
-    /// table's content might then be different.
+    /// Marks a read's staleness as unknown if the staged table served it instead of the ring table, and has changed since staging began. In
+    /// that case, the result might differ from the ring table's content.
     /// </summary>
     public static ReadOrigin Present(RingChoice? choice, ReadOrigin origin) =>
         choice is { Ring: null } && choice.Table.Group.Reader.Revision != choice.Since ? origin with { Staleness = null } : origin;
 
-    /// <summary>Whether a read has failed only because it asked the wrong table.</summary>
+    /// <summary>
+    /// Whether a failed read should be retried because the choice between the staged table and its ring tables was out of date.
+    /// </summary>
     public bool ShouldRepeat(Call call, ByteString name, RingChoice? choice, Exception failure) =>
         failure is ServerException or TableClosedException && !call.IsFromSite && (failure as ServerException)?.Error.Kind switch
         {
@@ -156,8 +159,8 @@ internal sealed class RingReads(
     }
 
     /// <summary>
-    /// Checks that this site has not received the ring table yet, and makes the read retry if it has. Tables are replicated independently,
-    /// so another node of this site could already be serving newer data from the ring table.
+    /// Confirms that the ring table is missing from the whole site, and not just from this node. Otherwise, throws so that the read is
+    /// retried. Tables are replicated independently, so another node could already be serving newer data from the ring table.
     /// </summary>
     private async Task ConfirmMissingAsync(Call call, RingChoice choice)
     {

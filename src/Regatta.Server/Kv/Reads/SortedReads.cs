@@ -15,7 +15,7 @@ internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options
 {
     public const string TooSlow = "the range could not be read completely in time; read a smaller range or set a later deadline";
 
-    /// <summary>Maximum size of a reply. These reads have no pages, so a larger one is refused.</summary>
+    /// <summary>The maximum size of a reply. Sorted reads are not paged, so a read with a larger result fails.</summary>
     private long MostAnswerBytes => Math.Min(1 << 30, options.HeapBytes / 8);
 
     private ServerError AnswerTooLarge =>
@@ -49,8 +49,8 @@ internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options
     }
 
     /// <summary>
-    /// Refuses a transaction that reads a past revision that this node no longer has. Call this before proposing it, because such reads run
-    /// after the commit.
+    /// Throws if the transaction reads a past revision that this node no longer has. Call this before proposing the transaction: reads of
+    /// past revisions run only after the commit, when it is too late to refuse it.
     /// </summary>
     public static void ThrowIfLost(TxnCommand txn, ITableReader table)
     {
@@ -59,7 +59,8 @@ internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options
     }
 
     /// <summary>
-    /// Fills in a transaction's reads at earlier revisions. They can run after the commit, because their results never change.
+    /// Runs a transaction's reads of past revisions, and adds their responses to its result. It is safe to do this after the commit,
+    /// because past revisions never change.
     /// </summary>
     public async ValueTask<TxnResult> CompleteAsync(ServedTable table, TxnCommand txn, TxnResult result, CallDeadline deadline) =>
         PastRevisions(txn).Any()

@@ -21,7 +21,7 @@ internal sealed class TxnCost(ReadScheduler scheduler, ServerOptions options)
 
     private readonly Limits _limits = options.Limits;
 
-    /// <summary>Whether the request itself is expensive to process.</summary>
+    /// <summary>Whether the transaction has so many comparisons and operations that it is expensive even if it reads little data.</summary>
     public static bool HasManyParts(TxnCommand txn) => txn.Compares.Length + txn.Success.Length + txn.Failure.Length > ManyParts;
 
     public async ValueTask ThrowIfTooLargeAsync(ITableReader table, TxnCommand txn, CallDeadline deadline)

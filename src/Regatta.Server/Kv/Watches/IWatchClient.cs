@@ -7,21 +7,21 @@ using Regatta.Server.Calls;
 namespace Regatta.Server.Kv.Watches;
 
 /// <summary>
-/// The connection to the client of a <see cref="WatchStream"/>, independent of the protocol; each API implements it. One task receives, and
-/// one sends.
+/// A protocol-independent connection to the client of a <see cref="WatchStream"/>. Each API implements it. The stream uses it from two
+/// tasks: one that receives requests and one that sends messages.
 /// </summary>
 internal interface IWatchClient
 {
+    /// <summary>Receives the client's next request.</summary>
     /// <returns>
-    /// The next request, or null if the client has finished sending. Open watches then continue, and the stream ends when the last one
-    /// does.
+    /// The request, or null if the client has finished sending. In that case, the stream stays open until its last watch ends.
     /// </returns>
     ValueTask<WatchCommand?> ReceiveAsync(CancellationToken cancellationToken);
 
     Task SendAsync(WatchMessage message, CancellationToken cancellationToken);
 }
 
-/// <summary>A request of a client about one watch of its stream. Immutable.</summary>
+/// <summary>A request that a client sends on a watch stream. Immutable.</summary>
 internal abstract record WatchCommand(long Id)
 {
     /// <summary>Opens a watch on keys of a table.</summary>

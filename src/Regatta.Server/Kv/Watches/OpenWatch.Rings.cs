@@ -13,7 +13,9 @@ internal sealed partial class OpenWatch
     /// <summary>The highest revision reported to the client. Initially the revision just before the watch's start.</summary>
     private long _told;
 
-    /// <summary>The value of <see cref="_told"/> before the last item, which is restored if that item has to be read again.</summary>
+    /// <summary>
+    /// The value that <see cref="_told"/> had before the last read from the watch. Used to rewind if the events could not be sent.
+    /// </summary>
     private long _toldBefore;
 
     /// <summary>Whether the client is waiting for a progress notification.</summary>
@@ -22,7 +24,9 @@ internal sealed partial class OpenWatch
     /// <summary>Whether the last batch of events ended in the middle of a revision, so that the client expects more.</summary>
     private bool _isInRevision;
 
-    /// <summary>Whether a different table now serves this site's readers, so that the watch is about to move to it or end.</summary>
+    /// <summary>
+    /// Whether this site's reads have switched to another table, such as a new ring table. If so, the watch is about to move there or end.
+    /// </summary>
     public bool IsLeaving => _alias.Serving(Table) != Source;
 
     /// <summary>
@@ -56,8 +60,8 @@ internal sealed partial class OpenWatch
 
     private static long? RevisionOf(WatchItem? item) => (item as WatchItem.Events)?.Revision ?? (item as WatchItem.Progress)?.Revision;
 
-    /// <summary>Caps the revision that an item reports at <c>revision</c>.</summary>
-    /// <param name="item">Must contain no events after that revision.</param>
+    /// <summary>Lowers the revision of an event batch or progress notification to <c>revision</c>, if it is higher.</summary>
+    /// <param name="item">The batch or notification. It must contain no events after that revision.</param>
     private static WatchItem? UpTo(WatchItem? item, long revision) => item switch
     {
         WatchItem.Events events when events.Revision > revision => events with { Revision = revision, IsComplete = true, Chain = null },
@@ -76,8 +80,8 @@ internal sealed partial class OpenWatch
     }
 
     /// <summary>
-    /// Returns the next events from before the ring table was forked from the staged table. Once none remain, moves the watch to the ring
-    /// table.
+    /// Returns the staged table's next events, up to the revision at which the ring table was copied from it. Once none remain, moves the
+    /// watch to the ring table.
     /// </summary>
     private WatchItem? Drain(ServedTable ring)
     {

@@ -62,7 +62,7 @@ internal sealed partial class OpenWatch
     /// </summary>
     public required bool IsAhead { get; init; }
 
-    /// <summary>The id under which this watch is tracked in the feedback on staged releases, or null if it is not tracked.</summary>
+    /// <summary>Identifies this watch among the readers whose reaction to staged releases is tracked. Null if it is not tracked.</summary>
     public ReaderId? Reader { get; set; }
 
     /// <summary>The position at which the watch started in the <c>Source</c> table.</summary>
@@ -73,7 +73,7 @@ internal sealed partial class OpenWatch
     /// <summary>The revision of the last event sent, or 0 if none. Used only by the stream's sending loop.</summary>
     public long LastSent { get; set; }
 
-    /// <summary>Gives the watch a turn in the stream's sending loop.</summary>
+    /// <summary>Queues the watch, so that the stream's sending loop checks whether it has anything to send.</summary>
     public void Wake() => _isReady(this);
 
     public void AskForProgress()

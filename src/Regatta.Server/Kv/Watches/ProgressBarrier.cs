@@ -42,7 +42,7 @@ internal sealed class ProgressBarrier
     /// <summary>Records that a watch has sent all its events up to the barrier's revision, or has ended.</summary>
     public void Arrive(OpenWatch watch) => _lagging.Remove(watch);
 
-    /// <summary>Lets the watches send what was held back.</summary>
+    /// <summary>Resumes the watches, so that they send the events after the barrier's revision.</summary>
     public void Release()
     {
         foreach (OpenWatch watch in _watches)

@@ -28,7 +28,7 @@ internal sealed class WatchHub(
     private readonly ConcurrentDictionary<long, TableWatches> _tables = new();
     private readonly WatchLimit _limit = new(options.MaxWatches);
 
-    /// <summary>The most bytes of one revision's events that a client may get in one message.</summary>
+    /// <summary>The maximum total size, in bytes, of one revision's events when they must be sent in a single message.</summary>
     public long MostRevisionBytes => Math.Min(256 << 20, options.HeapBytes / 12);
 
     /// <summary>
@@ -47,12 +47,14 @@ internal sealed class WatchHub(
         ServedTable table = tables.FindReplaced(name) ?? tables.Get(name);
         ITableReader source = alias.Serving(table).Group.Reader;
         long compacted = source.Compacted;
-        // If an aborted release has been hidden from watches (retracted), report no compaction here. Each watch then checks its own
-        // position, so that those that are up to date can continue.
+        // A staged table uses compaction to hide an aborted release from watches (Retracted > 0). Report 0 in that case, so that the caller
+        // does not refuse watches that are up to date. Each watch checks its own position instead.
         return (alias.Newest(table), source.Retracted > 0 ? 0 : compacted);
     }
 
-    /// <summary>Opens a watch, which the caller starts and closes.</summary>
+    /// <summary>
+    /// Validates and authorizes the request, and creates the watch. The caller must start the watch, and close it when done.
+    /// </summary>
     /// <exception cref="ServerException">
     /// The request is invalid, not allowed or over the watch limit, or the table is unavailable.
     /// </exception>
@@ -129,14 +131,14 @@ internal sealed class WatchHub(
         }
     }
 
-    /// <summary>Applies the present access rules to an open watch.</summary>
+    /// <summary>Checks an open watch against the current access rules, and marks it as forbidden if the client has lost access.</summary>
     public void Reauthorize(Call call, OpenWatch watch)
     {
         watch.HasHashes = MayHash(call, watch.Table);
         watch.Forbidden = access.Refusal(call, [Required(watch.Request)]) ?? tables.Snapshot.Exclusion(watch.Request.Table.Span);
     }
 
-    /// <summary>Builds the final message, with the error for the client, for a watch that its table cannot continue.</summary>
+    /// <summary>Builds the final message for a watch that cannot continue. The message's error tells the client why.</summary>
     public WatchMessage.Ended Ended(OpenWatch watch, WatchEnd end) => end switch
     {
         _ when tables.Snapshot.Exclusion(watch.Request.Table.Span) is { } exclusion => new(watch.Id, exclusion),
@@ -232,8 +234,8 @@ internal sealed class WatchHub(
         }
     }
 
-    // While a restored table is still syncing to this node, a watch can use the old table that it replaces. Returns that old table, or null
-    // if there is none or the request's revision or incarnation shows that the client has already seen the new one.
+    // While a restored table is still being copied to this node, a watch can use the old table instead. This method returns the old table.
+    // It returns null if there is none, or if the request shows that the client has already seen the restored table.
     private ServedTable? ReplacedFor(WatchCommand.Create request) =>
         tables.FindReplaced(request.Table) is { } replaced && request.Start.Revision <= alias.Serving(replaced).Group.Reader.Revision + 1
             && (request.Known ?? replaced.Incarnation) == replaced.Incarnation

@@ -12,7 +12,7 @@ internal sealed class WatchStream(
     WatchHub hub, Call call, IWatchClient client, Signal rulesChanged, Signal placementChanged, Signal ringsChanged, TimeProvider time)
     : IDisposable
 {
-    // Limits the unsent answers; when it is reached, no further requests are read.
+    // The maximum number of replies that can wait to be sent. At this limit, the stream stops reading the client's requests.
     private const int MostAnswers = 16;
 
     // An upper bound on the bytes that any API's encoding adds to an event's keys and values.
@@ -23,8 +23,8 @@ internal sealed class WatchStream(
     private readonly Dictionary<long, OpenWatch> _open = [];
     private readonly SemaphoreSlim _answers = new(MostAnswers);
 
-    // This channel cannot grow without limit. A watch is queued at most once, plus once for each ring change, and at most MostAnswers
-    // replies are queued.
+    // An unbounded channel is safe here. Each watch is queued at most once, plus once for each ring change, and at most MostAnswers replies
+    // are queued.
     private readonly Channel<Work> _work = Channel.CreateUnbounded<Work>(new UnboundedChannelOptions { SingleReader = true });
 
     /// <summary>
@@ -75,7 +75,8 @@ internal sealed class WatchStream(
                 case WatchCommand.Progress when TryAskForProgress(request.Id):
                     break;
                 case WatchCommand.StreamProgress:
-                    // Read no further requests until this is answered: the reported revision might not hold for a new watch.
+                    // Read no further requests until the progress request is answered. A watch created in the meantime might not have
+                    // reached the reported revision.
                     TaskCompletionSource answered = new(TaskCreationOptions.RunContinuationsAsynchronously);
                     _work.Writer.TryWrite(new Work(null, null, answered));
                     await answered.Task.WaitAsync(cancellationToken);
@@ -90,7 +91,7 @@ internal sealed class WatchStream(
         _work.Writer.TryWrite(new Work(null, null, EndsRequests: true));
     }
 
-    /// <summary>Visits all watches whenever the signal is raised.</summary>
+    /// <summary>Calls <c>visit</c> for every started watch each time the signal is raised. Runs until cancelled.</summary>
     private async Task OnEachChangeAsync(Signal signal, Action<OpenWatch> visit, CancellationToken cancellationToken)
     {
         while (true)
@@ -106,7 +107,8 @@ internal sealed class WatchStream(
     }
 
     /// <summary>
-    /// Checks a watch against the current access rules. If it is now forbidden, the client gets only its final error message.
+    /// Checks a watch against the current access rules. If the client has lost access, the watch sends no more events and ends with an
+    /// error.
     /// </summary>
     private void Reauthorize(OpenWatch watch)
     {
@@ -138,8 +140,8 @@ internal sealed class WatchStream(
         await AnswerAsync(
             new WatchMessage.Created(watch.Id, before, watch.Table.Incarnation, watch.HasHashes ? watch.Start.Chain : null),
             cancellationToken);
-        // Set HasBegun first, and then check access again, so that no change is missed. OnEachChangeAsync applies changes of access rules
-        // and rings only to watches that have begun.
+        // OnEachChangeAsync skips this watch until HasBegun is set. Check access again after setting it, in case the rules have changed
+        // since the watch was opened.
         watch.HasBegun = true;
         Reauthorize(watch);
         watch.Watch.Start();
@@ -190,7 +192,7 @@ internal sealed class WatchStream(
                 return;
         }
 
-        // The loop only ends if reading requests has failed: throw its error.
+        // We get here only if the task that reads requests has failed. Await it to rethrow its exception.
         await reading;
     }
 
@@ -199,7 +201,8 @@ internal sealed class WatchStream(
         OpenWatch[] watches;
         lock (_gate)
             watches = [.. _open.Values];
-        // Progress needs all watches on the same ring table. Wake those that still have to switch, and requeue the request after them.
+        // A progress notification requires all watches to read from the same table. Wake the watches that still have to move to a ring
+        // table, and requeue the progress request after them.
         if (watches.Where(static watch => watch.IsLeaving).ToList() is [_, ..] leaving)
         {
             leaving.ForEach(static watch => watch.Wake());
@@ -213,7 +216,8 @@ internal sealed class WatchStream(
             answered.SetResult();
     }
 
-    /// <param name="last">The watch that has just had its turn.</param>
+    /// <summary>Sends the pending progress notification if all watches have reached its revision.</summary>
+    /// <param name="last">The watch that the sending loop has just processed, if any.</param>
     private async Task ContinueProgressAsync(OpenWatch? last, CancellationToken cancellationToken)
     {
         (ProgressBarrier barrier, TaskCompletionSource answered) = _progress!.Value;
@@ -229,7 +233,7 @@ internal sealed class WatchStream(
 
     private async ValueTask WriteNextAsync(OpenWatch watch, CancellationToken cancellationToken)
     {
-        // Reserve memory only before reading the changelog. Events from the watch's in-memory queue are small.
+        // Reserve memory only if the watch will read from the changelog. Otherwise (IsFed), its events come from a small in-memory queue.
         if (!watch.Watch.IsFed)
             await _memory.TakeToReadAsync(cancellationToken);
         WatchMessage? message;

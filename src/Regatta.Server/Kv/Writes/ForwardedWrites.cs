@@ -8,9 +8,9 @@ using Regatta.Server.Sites.Routing;
 namespace Regatta.Server.Kv.Writes;
 
 /// <summary>
-/// At a follower site: forwards a write to the leader site, and answers when this node has applied it, so that the client reads its own
-/// writes here. Writes are not queued: without the leader site a write fails at once. If the outcome of a write is unknown, the error says
-/// so, and the write is not repeated. Thread-safe.
+/// Forwards writes from a follower site to the leader site. Replies only after this node has applied the write, so that the client can read
+/// its own writes here. Writes are not queued: if the leader site is unreachable, they fail at once. If the outcome of a write is unknown,
+/// the error says so, and the write is not retried. Thread-safe.
 /// </summary>
 internal sealed class ForwardedWrites(
     Router router, IForwarder leaderSite, Sessions sessions, ServedTables tables, GoWrites go, CatchUp catchUp)

@@ -40,7 +40,7 @@ internal sealed class LocalWrites(
             SortedReads.ThrowIfLost(txn, reader);
         }
 
-        // Once the write is applied its reply must be sent, so the memory for that is reserved now.
+        // Reserve memory for the reply before proposing the write. Once the write is applied, it is too late to refuse it.
         long replyBytes = PreviousRecords.Measure(reader, command, (int)options.PageBytes, deadline);
         if (replyBytes > IReplyMemory.Small && !call.Memory.TryTakeReply(replyBytes))
             await call.Memory.TakeReplyAsync(replyBytes, call.Cancellation);
@@ -62,7 +62,8 @@ internal sealed class LocalWrites(
     }
 
     /// <summary>
-    /// Fills in an applied transaction's reads of past revisions. If they fail, the error tells the client that the write was applied.
+    /// Runs an applied transaction's reads of past revisions, and adds their responses to its result. If a read fails, the error tells the
+    /// client that the transaction was still applied.
     /// </summary>
     private async ValueTask<TxnResult> CompleteAsync(ServedTable table, TxnCommand txn, TxnResult answer, CallDeadline deadline)
     {

@@ -11,7 +11,7 @@ namespace Regatta.Server.Kv.Writes;
 /// </summary>
 internal sealed class WriteOrigins(Authorizer access, ServerOptions options, TimeProvider time)
 {
-    // Store trace contexts only if tracing is configured. Otherwise any client could enlarge log entries with a header.
+    // Store trace contexts only if tracing is configured. Otherwise any client could enlarge Raft log entries by sending a trace header.
     private bool MayTrace => options.TelemetryEndpoint is not null;
 
     public TableCommand Sign(TableCommand command, Call call)

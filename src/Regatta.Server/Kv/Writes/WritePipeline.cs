@@ -13,7 +13,7 @@ namespace Regatta.Server.Kv.Writes;
 internal sealed class WritePipeline(
     Authorizer access, HotKeys hotKeys, Traffic traffic, Sessions sessions, Router router, LocalWrites local, ForwardedWrites forwarded)
 {
-    /// <summary>Completes when the write is durable at the leader site and applied on this node.</summary>
+    /// <summary>Executes a write, and waits until it is durable at the leader site and applied on this node.</summary>
     /// <exception cref="ServerException">The write failed. <see cref="ServerException.Outcome"/> says whether it was applied.</exception>
     public async ValueTask<WriteResult> ExecuteAsync(Call call, ByteString table, TableCommand command)
     {

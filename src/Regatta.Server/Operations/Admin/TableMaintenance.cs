@@ -30,7 +30,7 @@ internal sealed class TableMaintenance(
 {
     private const int WritesPerPage = 1000;
 
-    // How often to resend the request to adopt the leader site's copy of a table. The request is lost if the table's Raft leader changes.
+    // How often to resend a request to replace a table with the leader site's copy. The request is lost if the table's Raft leader changes.
     private static readonly TimeSpan OrderInterval = TimeSpan.FromMilliseconds(200);
 
     // Serializes reads of quarantined (discarded) table data, which only one reader can open at a time.
@@ -61,7 +61,9 @@ internal sealed class TableMaintenance(
         return new TableHealth(alias.Newest(table), status.CommitIndex, status.Applied.Index, status.StoreBytes, status.Fault);
     }
 
-    /// <summary>This node's chain hash at a revision. It covers the whole history, and is the same on all nodes of all sites.</summary>
+    /// <summary>
+    /// Returns this node's hash of the table's whole history up to a revision. The hash is the same on all nodes of all sites.
+    /// </summary>
     /// <param name="revision">The revision to hash, or 0 or less for the newest.</param>
     public async Task<(ReplyHeader Header, ChainRead Chain)> ChainAsync(Call call, ByteString name, long revision)
     {

@@ -98,8 +98,8 @@ internal sealed partial class BackupSchedule(
         if (last is null || await backups.NewestOfNodesAsync((ulong)catalogue.Group.Reader.Epoch.Number, token) is not { } newest)
             return (_lastOwn > _start ? _lastOwn + _options.Interval : _start + rank * turn) - time.GetUtcNow();
         Newest = newest;
-        // Only an up-to-date node schedules by the age of the backed-up data. A stale node's backups always hold old data, so it would back
-        // up continuously.
+        // An up-to-date node measures the interval from when the backed-up data was current. A stale node measures it from when the last
+        // backup was made. Otherwise it would back up continuously, because its backups always hold old data.
         bool isFresh = tables.IsFresherThan(_options.Interval);
         BackupManifest counted = (isFresh ? newest : last).Manifest;
         DateTimeOffset since = counted.Node == tables.Node

@@ -12,8 +12,8 @@ internal sealed class CopyLimit
     private readonly Lock _gate = new();
     private readonly List<string> _clients = [];
 
-    /// <summary>Runs <paramref name="copy"/> within the limits.</summary>
-    /// <exception cref="ServerException">A limit is reached.</exception>
+    /// <summary>Runs <paramref name="copy"/>, and counts it as one of the client's running backups until it completes.</summary>
+    /// <exception cref="ServerException">The client or this node already has the maximum number of backups running.</exception>
     public async Task RunAsync(string client, Func<Task> copy)
     {
         lock (_gate)

@@ -54,7 +54,9 @@ internal sealed class NodeTables(
         Quotas = QuotaRecords.Read(view) is { IsEmpty: false } quotas ? quotas.ToMessage() : null,
     };
 
-    /// <summary>Copies a table, and records its staleness. Call it after a read barrier.</summary>
+    /// <summary>
+    /// Takes a snapshot of a table, and returns it with a description of its files and staleness. Call this after a read barrier.
+    /// </summary>
     public async Task<(ITableFiles Copy, TableFiles Files)> OpenAsync(ServedTable table, CancellationToken cancellationToken)
     {
         // Read the staleness before the revision, so that the copy is at least as fresh as reported.
@@ -66,8 +68,8 @@ internal sealed class NodeTables(
         long purged = groups.Purges.PurgedThrough(table.Group.GroupId) ?? 0;
         ITableFiles copy = await groups.CopyAsync(table.Group.GroupId, revision, cancellationToken);
         TableFiles files = CopyMessages.Write(copy.Manifest, epoch);
-        // Never claim that more has been purged from the copy than really has, so take the lower of the values from before and after
-        // copying. In between, a purge might have finished, or a snapshot might have brought purged data back.
+        // PurgedThrough promises that the copy contains no history up to that revision, so use the lower of the values from before and
+        // after copying. In between, a purge might have finished, or installing a snapshot might have brought purged history back.
         files.PurgedThrough = (ulong)Math.Min(purged, groups.Purges.PurgedThrough(table.Group.GroupId) ?? 0);
         if (freshness.IsKnown)
             files.StalenessMs = staleness is { } known ? (ulong)Freshness.Milliseconds(known) : BackedUpTable.UnknownStaleness;

@@ -11,8 +11,8 @@ using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 namespace Regatta.Server.Operations.Health;
 
 /// <summary>
-/// Answers <c>regatta status</c> for any authenticated caller. Checks that the caller has no right to see are reported as unchecked.
-/// Thread-safe.
+/// Answers <c>regatta status</c> for any authenticated caller. If the caller lacks the rights for a check, the reply says that the check
+/// was skipped. Thread-safe.
 /// </summary>
 internal sealed class HealthCheck(
     Authorizer access, SiteCheck check, SiteReports reports, LatestReports latest, NodeStatus status, ServedTables served,

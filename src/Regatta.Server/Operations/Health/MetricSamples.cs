@@ -48,7 +48,8 @@ internal sealed class MetricSamples(Traffic traffic, TimeProvider time)
     }
 
     /// <summary>
-    /// Returns a site's staleness as of the time of its report. Including the report's age would turn the graph into a sawtooth.
+    /// Returns a site's staleness at the time of its report, by subtracting the report's age. Otherwise the graph would rise between
+    /// reports and drop with each new one.
     /// </summary>
     private static SiteStaleness AsReported(SiteReport site) =>
         new() { Name = site.Name, StalenessMs = site.StalenessMs - Math.Min(site.AgeMs, site.StalenessMs) };

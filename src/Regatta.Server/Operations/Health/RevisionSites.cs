@@ -61,7 +61,10 @@ internal sealed class RevisionSites(
             : null;
     }
 
-    /// <summary>Decides whether another site has a revision that this node has.</summary>
+    /// <summary>
+    /// Determines from another site's report whether that site has the given revision. This node must have the revision too, because its
+    /// history is used for comparison.
+    /// </summary>
     public static RevisionAtSite Judge(SiteReport site, string table, long incarnation, ITableReader ours, ulong revision)
     {
         (Presence presence, string reason) = site.Positions.FirstOrDefault(position => position.Table == table) switch
@@ -77,11 +80,12 @@ internal sealed class RevisionSites(
     }
 
     /// <summary>
-    /// Confirms that the leader site still holds its leadership lease, now that the other sites have reported the revision. A new freshness
-    /// watermark serves as the proof.
+    /// Confirms that the leader site still holds its lease from the witnesses, by waiting for a new staleness measurement. Call this after
+    /// the other sites have reported that they have the revision.
     /// </summary>
     /// <remarks>
-    /// A forced promotion collects data from the other sites only after that lease has ended, so it will find the revision there.
+    /// A forced promotion collects data from the other sites only after the lease has ended. If they had the revision while the lease was
+    /// still valid, the promotion will find it there.
     /// </remarks>
     private async Task<RevisionSitesResponse> ConfirmLeaseAsync(Call call, RevisionSitesRequest request, ulong revision)
     {
@@ -101,7 +105,9 @@ internal sealed class RevisionSites(
         return await LookAsync(request, revision, call.Cancellation);
     }
 
-    /// <summary>Returns which sites have the revision now, without waiting for the others. Does not check authorization.</summary>
+    /// <summary>
+    /// Returns which sites have the revision now, without waiting for lagging sites to catch up. Does not check authorization.
+    /// </summary>
     public async Task<RevisionSitesResponse> LookAsync(RevisionSitesRequest request, ulong revision, CancellationToken cancellationToken)
     {
         ServedTable named = served.Get(request.Table);

@@ -23,7 +23,8 @@ internal sealed class SiteReporter(
     private static readonly TimeSpan ReportInterval = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan RelayInterval = TimeSpan.FromSeconds(1);
 
-    // The shorter interval that applies while a client is waiting for sites to reach a revision.
+    // How often to check for reports to send while a client is waiting for sites to reach a revision. Replaces RelayInterval during that
+    // time.
     private static readonly TimeSpan WantedInterval = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan ShortestDelay = TimeSpan.FromMilliseconds(10);
 
@@ -32,7 +33,7 @@ internal sealed class SiteReporter(
     private Guid _upstream;
     private TimeSpan _due;
 
-    // The earliest time for the next unscheduled report. Changes trigger such a report, but at most once per RelayInterval.
+    // The earliest time at which a change in this site's state can trigger an extra report. Limits such reports to one per RelayInterval.
     private TimeSpan _newsDue;
 
     private bool MakesReports => catalogue.Group.LeaderNodeId == options.RaftNodeId;

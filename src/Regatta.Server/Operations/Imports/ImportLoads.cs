@@ -16,8 +16,8 @@ using Regatta.Tables.Snapshots;
 namespace Regatta.Server.Operations.Imports;
 
 /// <summary>
-/// Begins an import from another store, such as etcd, by creating the table with that store's keys at one revision. Unlike a restore, it
-/// does not jump to a higher revision, because revisions must match the source's. Thread-safe.
+/// Begins an import from another store, such as etcd, by creating a table from a snapshot of that store's keys. The table starts at the
+/// snapshot's revision, so that revision numbers match the source's. Thread-safe.
 /// </summary>
 internal sealed partial class ImportLoads(
     TableImports imports, HiddenTables hidden, TableCatalogue catalogue, IGroupHost groups, CallDeadlines deadlines,
@@ -88,8 +88,8 @@ internal sealed partial class ImportLoads(
     {
         SiteEpoch epoch = catalogue.Epoch;
         Incarnation incarnation = new(catalogue.History, restore.Number);
-        // If the source was never compacted, the import can start at revision 1 and replay the whole history. In that case, create revision
-        // 1 with a command instead of a snapshot, so that watches can start from it.
+        // If the source was never compacted, the import can start with an empty table at revision 1 and replay the whole history. Reach
+        // revision 1 by applying a command rather than installing a snapshot, so that watches can start from that revision.
         TableCommand fill = restore.First == 1
             ? new ReplicatedBatch(incarnation, 0, [epoch == default ? new DummyCommand() : new EpochCommand(epoch, incarnation)])
             : await StageAsync();

@@ -52,7 +52,7 @@ internal static class ImportedKeys
         return new ReplicatedBatch(incarnation, first - 1, [.. revisions.Select(static one => new TxnCommand([], one.ToImmutable(), []))]);
     }
 
-    /// <summary>Whether a lease can have this time to live.</summary>
+    /// <summary>Whether the number of seconds is a valid TTL for a lease.</summary>
     public static bool IsTtl(long seconds) => seconds is > 0 and <= LeaseOperations.LongestTtl;
 
     private static KeyValue Checked(ImportedKey key, Limits limits) => key.Kv switch

@@ -23,7 +23,8 @@ internal sealed partial class TableImports(
     IGroupHost groups, CallDeadlines deadlines, ServerOptions options, TimeProvider time, ILogger<TableImports> logger)
 {
     /// <summary>
-    /// The maximum size of a batch. Each revision is replicated in a single message, and follower sites accept up to 64 MiB by default.
+    /// The maximum size of a batch of imported changes. This also keeps each revision small enough for one replication message, which
+    /// follower sites limit to 64 MiB by default.
     /// </summary>
     private const int MostBatchBytes = 32 << 20;
 
@@ -77,8 +78,8 @@ internal sealed partial class TableImports(
         // Apply the batch only if the import is still running and the table is at exactly the revision that precedes the batch.
         if (status.FinishedRevision > 0 || status.Revision != batch.Before)
             return status;
-        // Check for low disk space explicitly. The import is proposed as a replication batch, and those are allowed to use the disk's
-        // reserve because follower sites cannot refuse them.
+        // Check for low disk space here, because the proposal will not. It is a replication batch, and those are allowed to use the
+        // reserved disk space because follower sites cannot refuse them.
         if (groups.DiskShortage is { } shortage)
             throw new ServerException(ErrorKind.DiskFull, $"the import cannot continue until disk space is freed: {shortage}");
         ProposalOutcome outcome = await leadership.ConfirmAsync(table.Group.ProposeAsync(batch, deadline.Token), deadline);

@@ -27,8 +27,9 @@ internal sealed partial class NodeRemnants(
     /// <summary>Lists the backups in the background whenever <see cref="Report"/> needs a fresh listing. Runs until cancelled.</summary>
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(ListAsync, [_wanted], time, logger, stopping);
 
+    /// <summary>Reports where this node still holds history that should be purged.</summary>
     /// <returns>
-    /// Null if no purge was ever requested, or if this node's set of open tables has not caught up with the latest purge request yet.
+    /// Null if no purge was ever requested, or if this node has not yet processed the catalogue up to the latest purge request.
     /// </returns>
     public PurgeReport? Report()
     {

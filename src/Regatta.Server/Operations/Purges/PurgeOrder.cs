@@ -7,13 +7,14 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Operations.Purges;
 
 /// <summary>
-/// A request for all nodes to purge a table's history, stored in the catalogue at <c>purge/TABLE</c>. It is never deleted, because a node
-/// can be offline for arbitrarily long.
+/// A request for all nodes to purge a table's history, stored in the catalogue at <c>purge/TABLE</c>. The request is never deleted, so that
+/// a node still finds it after being offline for any length of time.
 /// </summary>
 /// <param name="Incarnation">The table's incarnation number, or 0 if the table has been deleted.</param>
 /// <param name="Through">The last revision to purge. Never decreases within an incarnation.</param>
 /// <param name="Id">
-/// A new id for each run of the purge command. A report that echoes this id must have been made after that run began.
+/// A new id for each run of the purge command. Nodes echo it in their progress reports, to prove that a report was made after that run
+/// began.
 /// </param>
 internal sealed record PurgeOrder(string Table, long Incarnation, long Through, Guid Id)
 {
@@ -41,7 +42,7 @@ internal sealed record PurgeOrder(string Table, long Incarnation, long Through, 
     public bool Concerns(string name) => name == Table || StagedName.TableOf(name) == Table;
 
     /// <summary>
-    /// Builds the transaction that stores this purge order, provided that <paramref name="former"/> is still the table's current order.
+    /// Builds a compare-and-swap transaction that replaces the table's previous purge request, <paramref name="former"/>, with this one.
     /// </summary>
     public TxnCommand Replacing(PurgeOrder? former)
     {

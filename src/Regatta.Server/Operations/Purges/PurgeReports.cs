@@ -10,7 +10,8 @@ namespace Regatta.Server.Operations.Purges;
 /// </summary>
 internal static class PurgeReports
 {
-    /// <param name="own">The purge report of this node, which assembles the site's report.</param>
+    /// <summary>Merges the nodes' purge reports into one report for the site.</summary>
+    /// <param name="own">This node's report. If null, the result is null too.</param>
     /// <param name="nodes">All nodes of the site with their reports. The report is null if the node did not provide one.</param>
     public static PurgeReport? OfSite(PurgeReport? own, IEnumerable<(long Id, PurgeReport? Report)> nodes) => own is null ? null : new()
     {

@@ -7,8 +7,8 @@ using Regatta.Tables.Hosting;
 namespace Regatta.Server.Operations.Purges;
 
 /// <summary>
-/// Removes purged history, deleted tables and tables that this site is no longer allowed to have from this node's disk. Each pass compares
-/// the disk with the catalogue, so it also finishes work that a crash or an outage interrupted. Thread-safe.
+/// Erases data that must not stay on this node's disk: purged history, deleted tables, and tables that this site is no longer allowed to
+/// store. Each pass compares the disk with the catalogue, so it also finishes work that a crash or an outage interrupted. Thread-safe.
 /// </summary>
 internal sealed partial class TablePurger(
     IGroupHost host, TableCatalogue catalogue, ServedTables served, TableReconciler reconciler, SiteLeadership leadership,
@@ -70,8 +70,8 @@ internal sealed partial class TablePurger(
                 obstacles[table.Group.GroupId] = obstacle;
         }
 
-        // Take the deleted groups from the reconciler rather than the catalogue: the reconciler might still be opening a group that was
-        // just deleted.
+        // Purge only the Raft groups that the reconciler knows to be deleted. The catalogue can be ahead of it, and list a group as deleted
+        // while the reconciler is still opening that group.
         if (reconciler.Reached > 0 && reconciler.Dropped is var dropped)
         {
             string? obstacle = await host.Purges.PurgeDeletedAsync(dropped.Except(host.OnDisk), stopping);

@@ -2,15 +2,15 @@ using System.Collections.Immutable;
 
 namespace Regatta.Server.Operations.Recovery;
 
-/// <summary>What the data directory of a stopped node holds, including the entries of its log that it had not applied yet.</summary>
+/// <summary>Describes a stopped node's data directory, as it would be after applying the rest of the node's Raft log.</summary>
 /// <param name="Leads">Whether the node's site was the leader site, as far as the node knew.</param>
 /// <param name="Tables">All tables in the node's catalogue, sorted by name.</param>
-/// <param name="OtherSites">Replication URLs of the nodes of other sites, as far as the catalogue has them.</param>
+/// <param name="OtherSites">The replication URLs that the catalogue lists for the nodes of other sites.</param>
 public sealed record DiskContents(long NodeId, bool Leads, ImmutableArray<DiskTable> Tables, ImmutableArray<string> OtherSites);
 
 /// <summary>One table in the data directory of a stopped node.</summary>
-/// <param name="Revision">The last revision that the disk has.</param>
-/// <param name="Problem">The reason why the disk has no complete copy of the table, or null if it has one.</param>
+/// <param name="Revision">The table's latest revision on this disk.</param>
+/// <param name="Problem">Why the table is missing or incomplete on this disk, or null if it is complete.</param>
 public sealed record DiskTable(string Name, long Revision, string? Problem)
 {
     /// <summary>

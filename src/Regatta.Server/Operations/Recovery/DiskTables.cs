@@ -5,8 +5,8 @@ using Regatta.Tables.Snapshots;
 
 namespace Regatta.Server.Operations.Recovery;
 
-/// <summary>The tables in a stopped node's data directory as the source of a backup. Their staleness is unknown.</summary>
-/// <param name="checkpoint">Copies a table's files to a directory that outlives the backup.</param>
+/// <summary>Lets a backup read tables from a stopped node's data directory. Reports their staleness as unknown.</summary>
+/// <param name="checkpoint">Copies a table's files to a directory, which must exist until the backup has finished.</param>
 internal sealed class DiskTables(
     DiskContents disk, CatalogueCopy catalogue, Func<string, CancellationToken, (string Directory, SnapshotManifest Manifest)> checkpoint)
     : ITableSource

@@ -88,7 +88,7 @@ public sealed class StoppedNode : IDisposable
     /// <summary>
     /// Opens the tables and access rules as a backup source. The source is valid until this object is disposed or a recovery begins.
     /// </summary>
-    /// <exception cref="StorageRefusedException">The node had not finished fetching the catalogue (the list of tables).</exception>
+    /// <exception cref="StorageRefusedException">The node had not finished fetching the catalogue.</exception>
     public ITableSource OpenTables()
     {
         OfflineGroups groups = _cloned ?? throw new InvalidOperationException("The tables cannot be read after a recovery.");
@@ -174,8 +174,8 @@ public sealed class StoppedNode : IDisposable
             : found;
 
     /// <summary>
-    /// All Raft groups that the node might open. Includes deleted tables, because a node can keep serving one until it has fetched the
-    /// replacement.
+    /// Returns the Raft groups of all tables that the node might open. This includes deleted tables: when a table is replaced, a node can
+    /// keep serving the old one until it has fetched the new one.
     /// </summary>
     private IEnumerable<GroupSpec> Groups() => _catalogue.Groups.Select(table => SpecOf(table.GroupId, table.Name))
         .Concat(_catalogue.Dropped.Select(groupId => SpecOf(groupId, "deleted")));

@@ -22,7 +22,8 @@ internal sealed class BoundedSchema
     private const int BaseSteps = 10_000;
     private const int StepsPerByte = 2;
 
-    // Mismatches in larger values are not explained, because JsonSchema.Net would keep a result for every part of the value.
+    // For values above this size, do not report where they violate the schema. To find the location, JsonSchema.Net would keep a result in
+    // memory for every part of the value.
     private const int MostExplainedBytes = 256 << 10;
 
     private static readonly TimeSpan PatternTimeout = TimeSpan.FromSeconds(1);
@@ -94,7 +95,8 @@ internal sealed class BoundedSchema
         }
     }
 
-    // JsonSchema.Net does not wrap the exceptions from parsing numbers, URIs, pointers and patterns, so treat almost any as bad input.
+    // Treat almost any exception as bad input, because JsonSchema.Net passes on whatever the parsers for numbers, URIs, JSON pointers and
+    // regular expressions throw.
     private static bool IsBadInput(Exception e) => e is not (OperationCanceledException or OutOfMemoryException);
 
     private static BuildOptions Isolated(Dialect dialect) => new() { Dialect = dialect, SchemaRegistry = new(), DialectRegistry = new() };
@@ -171,7 +173,10 @@ internal sealed class BoundedSchema
         }
     }
 
-    /// <summary>Evaluates the keyword in <see cref="KeywordData.Value"/>, unless a limit has been reached.</summary>
+    /// <summary>
+    /// Wraps a schema keyword to limit its work. Throws if the step or depth limit is exceeded, and otherwise evaluates the wrapped
+    /// keyword, which is stored in <see cref="KeywordData.Value"/>.
+    /// </summary>
     private sealed class Checkpoint : IKeywordHandler
     {
         public string Name => "checkpoint";

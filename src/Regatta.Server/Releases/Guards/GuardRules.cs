@@ -6,8 +6,8 @@ using static Regatta.Server.Releases.Guards.Excerpt;
 namespace Regatta.Server.Releases.Guards;
 
 /// <summary>
-/// Checks the content of a release or hotfix against the guards of a plan, which must be valid. Each violation is returned as a message,
-/// which can quote values from the table.
+/// Checks a release or hotfix against the release plan's guards: limits on deletions and growth, and JSON schemas for values. The plan must
+/// already be validated. Each violation is returned as a message, which can quote values from the table.
 /// </summary>
 internal static class GuardRules
 {
@@ -15,8 +15,8 @@ internal static class GuardRules
     private const int FreeValueGrowth = 64;
     private const int FreeTableGrowth = 4 << 10;
 
-    // Lists of violations must be short. They are sent in the headers of error responses, and they are stored with a release that is
-    // started in spite of them.
+    // Keep lists of violations short. They are sent in the headers of error responses, and are stored with the release if the user
+    // overrides the guards.
     private const int MostViolations = 20;
     private const int MostInAnError = 3;
     private const int ViolationLength = 250;
@@ -29,12 +29,12 @@ internal static class GuardRules
         : Deletions(guards, changes, table.Keys).Concat(Growth(guards, changes, table.Bytes))
             .Concat(Mismatches(guards, changes, cancellationToken));
 
-    /// <summary>The first violations, followed by a note if there are more.</summary>
+    /// <summary>Truncates the list to <c>MostViolations</c> messages, and appends "and more" if any were dropped.</summary>
     public static string[] Limited(IEnumerable<string> violations) => Limited(violations, MostViolations);
 
     /// <summary>
-    /// Builds the error for a refused release or hotfix. Violations can quote values, so they start on the second line: the audit log
-    /// records only the first.
+    /// Builds the error for a refused release or hotfix. The audit log records only an error's first line, so the violations start on the
+    /// second line to keep the values that they quote out of that log.
     /// </summary>
     public static ServerException Refusal(string summary, IEnumerable<string> violations) =>
         ServerError.Precondition(string.Join("\n  ", Limited(violations, MostInAnError).Prepend(summary))).ToException();

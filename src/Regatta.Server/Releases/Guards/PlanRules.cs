@@ -8,8 +8,8 @@ namespace Regatta.Server.Releases.Guards;
 /// <summary>Validates release plans. Each problem reads "line N: what is wrong; what to do". Pure.</summary>
 internal static class PlanRules
 {
-    // Each ring takes its revision numbers from its own slot, and there are 31 slots. A plan can use only half of them, because the old and
-    // new rings coexist while the plan is being replaced.
+    // Each ring needs its own set of revision numbers, and only 31 such sets exist. A plan can use at most half of them, because the old
+    // and new rings coexist while the plan is being replaced.
     private const int MostRings = 15;
 
     // The plan's size is limited because it is stored again with every step of a release.
@@ -100,7 +100,8 @@ internal static class PlanRules
 
         return null;
 
-        // Patterns are names or prefixes, so one covers another if it matches the other's text: "eu-*" matches "eu-west-*".
+        // Whether `pattern` matches every site that `other` does, as "eu-*" does for "eu-west-*". Patterns are only names or prefixes, so
+        // it is enough to match `other` as if it were a site name.
         static bool Covers(string pattern, string other) => ReleaseMessages.Matches(pattern, other);
     }
 

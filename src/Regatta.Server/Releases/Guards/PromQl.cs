@@ -43,7 +43,7 @@ internal static partial class PromQl
         return level.Compares;
     }
 
-    // A string, a comment, a word or an operator. <= and >= are two tokens each.
+    // Matches one token: a string, a comment, a word or an operator. The operators <= and >= are each split into two tokens.
     [GeneratedRegex("""
         "(?:\\.|[^"\\])*"?|'(?:\\.|[^'\\])*'?|`[^`]*`?|#.*|[\w:]+|[=!]=|\S
         """)]

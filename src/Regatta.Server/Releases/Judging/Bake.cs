@@ -5,7 +5,9 @@ using Regatta.Server.Releases.Steps;
 
 namespace Regatta.Server.Releases.Judging;
 
-/// <summary>What the release controller does next: nothing, store its verdict, pass the current ring, or abort the release.</summary>
+/// <summary>
+/// What the release controller does next: nothing, store the health verdict, advance the release past its current ring, or abort it.
+/// </summary>
 internal enum BakeStep
 {
     None,
@@ -34,12 +36,13 @@ internal sealed record Bake(Judgement Judgement, KeptEvidence Kept, BakeStep Ste
         .Select(static one => $"ring '{one.Ring}'{(one.Verdict == ReleaseVerdict.Fail ? " failed" : "")}: {one.Detail}")
         .FirstOrDefault() ?? "";
 
-    /// <param name="last">The previous result; null for a new controller.</param>
+    /// <summary>Updates the bake timer with the latest health assessment, and chooses the release controller's next step.</summary>
+    /// <param name="last">The result of the previous call, or null on the first call.</param>
     /// <param name="clock">The wall-clock time. Used for display, not to measure the bake time.</param>
     public static Bake Next(Bake? last, Decision decision, Assessment found, TimeSpan now, DateTimeOffset clock)
     {
-        // Restart the bake timer unless the verdict is still the one stored in the release state. The stored verdict is cleared when the
-        // release enters a ring or is resumed.
+        // Keep the bake timer running only if the health verdict is unchanged and is still stored in the release state. Entering a ring or
+        // resuming the release clears the stored verdict, and so restarts the timer.
         bool continues = last is not null && decision.Judgement is { } recorded && recorded.SinceMs == last.Judgement.SinceMs
             && recorded.Verdict == found.Verdict && last.Judgement.Verdict == found.Verdict;
         Judgement judgement = new()

@@ -7,14 +7,14 @@ namespace Regatta.Server.Releases.Judging;
 /// <summary>Handles the credentials in the URLs of checks and webhooks. Pure.</summary>
 internal static partial class CheckUrls
 {
-    /// <summary>Hides the user information and the query string.</summary>
+    /// <summary>Replaces the URL's user name, password and query string with asterisks.</summary>
     public static string Redact(string url) => Credentials().Replace(url, "***");
 
     /// <summary>Hides everything but the scheme, host and port, because the path of a webhook URL is often a secret too.</summary>
     public static string RedactWithPath(string url) =>
         new Uri(url).GetComponents(UriComponents.SchemeAndServer, UriFormat.UriEscaped) + "/***";
 
-    /// <returns>Null if the URL has no user information.</returns>
+    /// <summary>Returns a Basic authentication header for the URL's user name and password, or null if the URL contains neither.</summary>
     public static AuthenticationHeaderValue? Authorization(Uri url) => url.UserInfo.Length == 0
         ? null
         : new("Basic", Convert.ToBase64String(Encoding.UTF8.GetBytes(Uri.UnescapeDataString(url.UserInfo))));

@@ -10,7 +10,8 @@ internal sealed class FailureStreaks
     private long _release;
 
     /// <summary>
-    /// Counts one check result. A failure within the allowed number does not restart the bake time, but keeps the release from moving on.
+    /// Updates a health check's count of consecutive failures, and returns the result as evidence. A failure within the plan's limit is
+    /// returned as pending: the bake timer keeps running, but the release cannot advance.
     /// </summary>
     /// <param name="check">The index of the check in the release plan.</param>
     public DatedEvidence Count(Decision decision, int check, Evidence result, TimeSpan now)
@@ -19,7 +20,8 @@ internal sealed class FailureStreaks
             _failures.Clear();
         _release = decision.Release;
 
-        // Only a pass ends a streak: a dying service alternates between errors and timeouts.
+        // Reset the failure count only when the check passes. A timeout must not reset it, because a dying service alternates between
+        // errors and timeouts.
         if (result.Verdict == ReleaseVerdict.Pass)
             _failures.Remove((result.Ring, check));
         uint allowed = decision.Plan.Checks[check].AllowedFailures;

@@ -6,7 +6,7 @@ using Regatta.Server.Kv.Readers;
 
 namespace Regatta.Server.Releases.Judging;
 
-/// <summary>Runs the HTTP and Prometheus checks of plans. Thread-safe.</summary>
+/// <summary>Runs the HTTP and Prometheus health checks that a release plan defines. Thread-safe.</summary>
 internal sealed class ReleaseChecks(HttpClient http, TimeProvider time)
 {
     private const int MostBodyBytes = 1 << 20;

@@ -8,15 +8,19 @@ using Kind = Regatta.Protocol.V1Ext.Evidence.Types.Kind;
 
 namespace Regatta.Server.Releases.Judging;
 
-/// <summary>Turns the reports of one ring's sites into evidence about the release in progress.</summary>
-/// <param name="kept">The stored evidence, to which this class adds the ring's new rejections and reader counts.</param>
+/// <summary>Evaluates the reports from one ring's sites, and produces evidence of whether the release in progress is healthy.</summary>
+/// <param name="kept">
+/// The evidence that is stored with the release. This class adds new rejections by applications, and the numbers of clients that read the
+/// changed keys.
+/// </param>
 internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteReport[] sites, KeptEvidence kept, TimeSpan now)
 {
     private const uint DefaultMinSites = 90;
     private const uint DefaultMaxLostWatchers = 20;
     private const uint DefaultMinReaders = 1;
 
-    // Assume a crash loop only if at least this many new readers disconnect early. A single one could be a person inspecting a key.
+    // Assume that an application is in a crash loop only if at least this many new readers disconnect within the bake time. A single one
+    // could be a person inspecting a key.
     private const uint ShortestCrashLoop = 2;
 
     private readonly ReleaseThresholds _limits = decision.Plan.Thresholds ?? new ReleaseThresholds();
@@ -40,7 +44,8 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
 
         KeepReaders();
         TableFeedback current = FeedbackOf(_heard);
-        // Defer the verdict on readers if a node has not reported: readers that seem to be missing might be connected to it.
+        // Do not judge whether the release has lost readers until every node has reported. Clients that seem to be gone might be connected
+        // to the node that did not answer.
         yield return current.IsPartial ? Open(Kind.Readers, "waiting for a node that did not answer") : OfReaders(current);
         if (decision.Plan.Checks.Count == 0 && !HasPassed && !IsLast && !current.IsPartial)
             yield return OfProof(current.Proof);
@@ -56,13 +61,14 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
     }
 
     /// <summary>
-    /// Returns the evidence about a release that a recovery has interrupted. Only rejections by applications count, because the recovery
-    /// itself disturbs sites, readers and checks.
+    /// Returns the health evidence for a release that was interrupted by a restore or promotion. Only rejections by applications count,
+    /// because the interruption itself can disconnect sites and clients and make health checks fail.
     /// </summary>
     public IEnumerable<DatedEvidence> OfInterrupted() => [OfApplications(ifRejected: Fail, ifDenied: Unknown)];
 
     /// <summary>
-    /// Returns the evidence about a rollback. A rejection counts only if the application was healthy before the rollback.
+    /// Returns the health evidence for a rollback. It considers only whether applications that were healthy before the rollback have
+    /// rejected it.
     /// </summary>
     public IEnumerable<DatedEvidence> OfRollback() => [OfApplications(ifRejected: HasPassed ? Pass : Unknown, ifDenied: Pass)];
 
@@ -100,7 +106,8 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
     }
 
     /// <summary>
-    /// Returns the evidence from applications. A rejection still counts after the application's site has stopped reporting.
+    /// Returns a verdict based on how many applications have rejected the release. A rejection still counts after the application's site
+    /// has stopped reporting.
     /// </summary>
     private DatedEvidence OfApplications(ReleaseVerdict ifRejected, ReleaseVerdict ifDenied)
     {
@@ -126,8 +133,8 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
     }
 
     /// <summary>
-    /// Stores the highest reader counts seen, because a node forgets its readers when it restarts. Counts are per site, except in the last
-    /// ring, which can have thousands of sites and stores only the total.
+    /// Remembers the highest number of clients seen reading the changed keys, because nodes lose these counts when they restart. Counts are
+    /// kept per site. For the last ring, which can contain thousands of sites, only the total is kept.
     /// </summary>
     private void KeepReaders()
     {
@@ -146,7 +153,8 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
 
     private DatedEvidence OfReaders(TableFeedback current)
     {
-        // For a site that has stopped reporting, assume that its last reader counts still hold. OfSites limits the number of such sites.
+        // If a site has stopped reporting, assume that its readers are still connected. OfSites holds the release back if too many sites
+        // have stopped reporting.
         Dictionary<uint, ReaderGroup> heard = current.Groups.ToDictionary(static one => one.Id);
         Dictionary<uint, ReaderGroup> silent = FeedbackOf(sites.Where(Diagnosis.IsSilent)).Groups.ToDictionary(static one => one.Id);
         (string? lost, string? missing, string? unproven) = (null, null, null);
@@ -175,7 +183,10 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
             : Dated(Kind.Readers, Pass, $"{heard.Values.Sum(static one => one.Present)} reading changed keys");
     }
 
-    /// <returns>A description of the loss, or null if the plan tolerates losing that many readers.</returns>
+    /// <summary>
+    /// Checks whether losing <c>count</c> readers exceeds the percentage that the release plan tolerates. Returns a description of the loss
+    /// if so, or null otherwise.
+    /// </summary>
     private string? Excess(long count, long of) =>
         count * 100 > of * (_limits.HasMaxLostWatchersPercent ? _limits.MaxLostWatchersPercent : DefaultMaxLostWatchers)
             ? $"{count} of {of} readers of a changed key"

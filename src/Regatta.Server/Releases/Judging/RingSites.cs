@@ -9,10 +9,10 @@ namespace Regatta.Server.Releases.Judging;
 internal static class RingSites
 {
     /// <summary>
-    /// Returns the reports of a ring's sites, sorted by name. A site that the plan names but that has never reported gets an empty report,
-    /// so that it counts as silent.
+    /// Returns the reports of a ring's sites, sorted by site name. If the plan names a site that has never reported, adds an empty report
+    /// so that the site counts as unresponsive.
     /// </summary>
-    /// <param name="hasTable">Returns whether the named site is allowed to have the table. If not, the site is left out.</param>
+    /// <param name="hasTable">Returns whether the named site is allowed to store the table. If not, the site is left out.</param>
     public static SiteReport[] Of(ReleasePlan plan, string ring, IReadOnlyList<SiteReport> reports, Func<string, bool> hasTable)
     {
         IEnumerable<SiteReport> missing = plan.Rings.SelectMany(static one => one.Sites).Where(static name => !name.EndsWith('*'))
@@ -29,7 +29,10 @@ internal static class RingSites
             Sites = { Of(decision.Plan, ring.Name, all, hasTable).Select(site => Describe(site, decision, ring)) },
         };
 
-    /// <summary>Whether every node in the site's report serves the ring's target release, and does so from that ring's table.</summary>
+    /// <summary>
+    /// Whether the site has received the release assigned to its ring. Every node in the report must be serving that release from the
+    /// ring's copy of the table.
+    /// </summary>
     public static bool HasRelease(SiteReport site, string table, RingTarget ring) => ServedBy(site, table) is { Length: > 0 } served
         && served.All(one => one.Release == ring.Release && one.Source == StagedName.RingOf(table, ring.Name));
 

@@ -11,10 +11,13 @@ namespace Regatta.Server.Releases.Judging;
 /// </param>
 internal sealed record DatedEvidence(Evidence Evidence, TimeSpan Made);
 
-/// <summary>A verdict on the release in progress.</summary>
+/// <summary>A verdict on the health of the release in progress.</summary>
 /// <param name="ProvenUntil">The time of the oldest observation on which the verdict is based.</param>
 /// <param name="Kept">The part of the evidence to store in the table's release state.</param>
-/// <param name="IsHeld">Whether missing readers or a rejected rollback hold the release back; see <see cref="Judgement.IsHeld"/>.</param>
+/// <param name="IsHeld">
+/// Whether the release is on hold, because readers of the changed keys have disappeared or because it is a rollback that applications have
+/// rejected. See <see cref="Judgement.IsHeld"/>.
+/// </param>
 internal sealed record Assessment(
     ReleaseVerdict Verdict, IReadOnlyList<Evidence> Evidence, TimeSpan ProvenUntil, KeptEvidence Kept, bool IsHeld);
 
@@ -48,7 +51,8 @@ internal static class Verdicts
             .Select(static one => new Evidence(one.Evidence) { IsPending = one.Made == Never })
             .Where(one => one.Ring == decision.Ring || one.Verdict != ReleaseVerdict.Pass || one.IsPending)];
 
-        // A rollback always passes the last ring: there is no later ring to protect.
+        // In the last ring, let a rollback pass even if applications reject it. Holding it back would only protect later rings, and there
+        // are none.
         if (isRollback && decision.IsInLastRing())
             return new Assessment(ReleaseVerdict.Pass, shown, now, kept, IsHeld: false);
         ReleaseVerdict verdict = shown.Any(static one => one.Verdict == ReleaseVerdict.Fail) ? ReleaseVerdict.Fail

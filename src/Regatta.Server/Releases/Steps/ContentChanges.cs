@@ -36,7 +36,7 @@ internal static class ContentChanges
             .Where(static change => change.OldValue() != change.NewValue())]);
     }
 
-    /// <returns>The id of the release to return to. This is the current stable release if there is nothing to undo.</returns>
+    /// <returns>The id of the release to roll back to. If there is nothing to undo, the id of the last completed release.</returns>
     private static long RollbackTarget(Decision decision, long to)
     {
         if (to == 0 && decision.IsRollingBack())

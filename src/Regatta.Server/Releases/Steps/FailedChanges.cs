@@ -7,15 +7,15 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Releases.Steps;
 
 /// <summary>
-/// Describes which proposed changes were already part of a release that was aborted or rolled back. The descriptions can quote values from
-/// the table.
+/// The result of comparing a new release with earlier releases that failed, that is, were aborted or rolled back. Its messages can quote
+/// values from the table.
 /// </summary>
 /// <param name="Keys">The keys that would get the same value as in a failed release.</param>
-/// <param name="ReadThen">The key ranges that clients in the first ring were reading when the overlapping releases started.</param>
-/// <param name="Overlapped">Describes the latest failed release that shares a change with the proposal, or null if there is none.</param>
-/// <param name="Repeated">
-/// Describes the latest failed release whose changes are all repeated in the proposal, or null if there is none.
+/// <param name="ReadThen">The key ranges that clients in the first ring were reading when those failed releases started.</param>
+/// <param name="Overlapped">
+/// A message about the latest failed release that shares a change with the new one, or null if there is none.
 /// </param>
+/// <param name="Repeated">A message about the latest failed release that the new one repeats in full, or null if there is none.</param>
 internal sealed record FailedChanges(IReadOnlySet<ByteString> Keys, IReadOnlyList<ReadRange> ReadThen, string? Overlapped, string? Repeated)
 {
     public static ChangeHashes Hash(IEnumerable<ValueChange> changes)
@@ -31,7 +31,8 @@ internal sealed record FailedChanges(IReadOnlySet<ByteString> Keys, IReadOnlyLis
     {
         ILookup<(ulong, ulong), ByteString> proposed =
             changes.ToLookup(static change => (Hash(change.Key), Hash(change.NewValue())), static change => change.Key);
-        // Ignore hotfixed keys: releases leave them out, and a retry of a failed release must still be recognized without them.
+        // Leave hotfixed keys out of the comparison. A new release cannot change them, so otherwise a retry of a failed release would not
+        // be recognized as a full repeat.
         HashSet<ulong> hotfixed = [.. decision.HotfixedKeys().Select(Hash)];
         HashSet<ByteString> keys = [];
         List<ReadRange> readThen = [];

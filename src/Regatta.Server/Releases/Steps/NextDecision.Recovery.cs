@@ -10,7 +10,8 @@ namespace Regatta.Server.Releases.Steps;
 internal sealed partial class NextDecision
 {
     /// <summary>
-    /// Whether the table was restored or the leader site has changed. If so, <see cref="Recover"/> is the only step allowed.
+    /// Whether a restore or a promotion might have left the release state out of date. If so, call <see cref="Recover"/> before any other
+    /// step.
     /// </summary>
     public bool NeedsRecovery => Decision.NeedsRecovery(Table.Break, Table.Epoch);
 
@@ -26,25 +27,28 @@ internal sealed partial class NextDecision
     public void Recover(IReadOnlyDictionary<string, StagedView> rings, IEnumerable<long> aborted, long above)
     {
         Dictionary<string, RingState> states = rings.ToDictionary(static ring => ring.Key, static ring => ring.Value.ReadRingState());
-        // Give this decision a higher revision (Mark) than any that a ring has applied, because rings ignore older decisions. A ring can be
-        // ahead if the lost leader site's clock was ahead, since revisions jump to a clock-based value.
+        // Commit the recovered state at a revision (Mark) above any that the ring tables have seen, or they would ignore it as outdated.
+        // The history break does not guarantee this: it jumps to a revision based on the clock, and the old leader site's clock might have
+        // been ahead of ours.
         Decision.Mark = Math.Max(Decision.Mark, Table.Staging.After(states.Values.Select(static state => state.Mark).Append(above).Max()));
         MarkAborted(
             [.. states.Values.SelectMany(static state => state.Aborted).Union(aborted).Where(id => id > Decision.Stable)],
             "the reason was lost in a restore or a promotion");
 
-        // Recover only hotfixes newer than the stable release. An older one that is missing here was superseded by a release.
+        // Recover only hotfixes made after the last completed release. If the staged table lacks an older hotfix, that is because a release
+        // has superseded it.
         foreach (Hotfix fix in states.Values.SelectMany(static state => state.Hotfixes).Where(fix => fix.Id > Decision.Stable))
         {
             if (!Decision.Hotfixes.Any(known => known.Key == fix.Key && known.Id >= fix.Id))
                 Override(fix);
         }
 
-        // Commit the recovered hotfixes first, because Adopt reconstructs lost releases by comparing the rings with the table's keys.
+        // If any hotfixes were recovered, return so that the caller commits them first. Adopt, below, rebuilds a lost release from the
+        // differences between a ring table and the staged table, and those differences must not include hotfixes.
         if (_writes.Count > 0)
             return;
-        // After a history break, derive each ring's target from the release that it actually holds. A planned promotion loses nothing, so
-        // it leaves the targets unchanged.
+        // After a history break, decide which release each ring should serve based on the one that its table actually contains. Skip this
+        // after a planned promotion, which loses nothing.
         foreach (RingTarget ring in Decision.Rings.Where(ring => rings.ContainsKey(ring.Name) && Decision.HistoryBreak != Table.Break))
             ring.Release = Adopt(states[ring.Name].Release, rings[ring.Name]);
 
@@ -57,7 +61,10 @@ internal sealed partial class NextDecision
         }
     }
 
-    /// <returns>The release that the ring should hold.</returns>
+    /// <summary>
+    /// Returns the release that a ring should serve after recovery. The ring keeps its current release if that is unfinished, and otherwise
+    /// gets the last completed one. If the staged table has lost the unfinished release, rebuilds it from the ring's content.
+    /// </summary>
     private long Adopt(Release held, StagedView ring)
     {
         if (held.Id <= Decision.Stable || Decision.Aborted.Contains(held.Id))

@@ -5,7 +5,7 @@ using EventKind = Regatta.Protocol.V1Ext.ReleaseEvent.Types.Kind;
 
 namespace Regatta.Server.Releases.Steps;
 
-// Moves a release from ring to ring. Invariant: a release in progress has a deadline unless it is interrupted.
+// Moves a release from ring to ring. Invariant: every release in progress has a deadline, unless a restore or promotion has interrupted it.
 internal sealed partial class NextDecision
 {
     private static readonly TimeSpan TimeForEvidence = TimeSpan.FromMinutes(10);
@@ -18,7 +18,8 @@ internal sealed partial class NextDecision
     public void Judge(Judgement judgement, KeptEvidence kept)
     {
         RequireRelease();
-        // Do not log Held twice in a row, so that readers that come and go cannot fill the release log.
+        // Log that the release is on hold, unless the last entry already says so. Otherwise clients that keep disconnecting and
+        // reconnecting could flood the release log.
         if (judgement.IsHeld && Decision.Judgement is not { IsHeld: true } && Decision.Log[^1].Kind != EventKind.Held)
             Log(EventKind.Held);
         (Decision.Judgement, Decision.Kept) = (judgement, kept);
@@ -41,7 +42,7 @@ internal sealed partial class NextDecision
         Advance();
     }
 
-    /// <summary>Allows the release into the next ring. The current ring still has to pass.</summary>
+    /// <summary>Approves the release for the next ring. It moves there only after it has also passed its current ring.</summary>
     public void Approve()
     {
         RequireRunning();

@@ -36,8 +36,8 @@ internal sealed partial class NextDecision
         if (changes.Count == 0)
             return;
         Begin(rollback, changes);
-        // Send the rollback immediately to the rings that had the release just aborted. Otherwise they would revert to the stable release,
-        // which is the bad content being rolled back.
+        // Rings that were serving the release aborted above get the rollback immediately. Otherwise they would fall back to the last
+        // completed release, which is the very release being rolled back.
         foreach (RingTarget ring in reached)
             ring.Release = Decision.Release;
     }
@@ -46,6 +46,7 @@ internal sealed partial class NextDecision
         + (person is { Length: > 0 } ? $" by {person}" : "")
         + (reason.Length > 0 ? $": {string.Concat(reason.EnumerateRunes().Take(MostReasonCharacters))}" : "");
 
+    /// <summary>Records the releases that a rollback undoes as failed, so that an attempt to repeat them can be detected.</summary>
     /// <param name="changes">The changes of the rollback that is being completed.</param>
     private void RememberRolledBack(ValueChange[] changes)
     {
@@ -54,8 +55,8 @@ internal sealed partial class NextDecision
         foreach (Release release in Decision.Completed().Where(one => !one.IsRolledBack && ContentOf(one) > rollback.RollbackTo))
         {
             release.IsRolledBack = true;
-            // Record only the changes that the rollback really undoes. A later attempt at the same release is recognized only if it repeats
-            // every recorded change, and it would not include a value that the table already has.
+            // Record only the changes that the rollback really undoes. The others stay in the table, so a retry of this release would not
+            // contain them, and a retry is detected only if it repeats every recorded change.
             IEnumerable<ValueChange> undone = Table.ReadChanges(release.Id).Where(change => change.NewValue() != Restored(change.Key));
             Remember(release, undone, Ending("rolled back", rollback.Author, rollback.Message));
         }
@@ -75,8 +76,8 @@ internal sealed partial class NextDecision
     }
 
     /// <summary>
-    /// Clears the given changes from the records of failed releases, because they have now passed every ring. The other changes of those
-    /// releases remain suspect.
+    /// Stops treating the given changes as failed, because they have now been released to every ring successfully. Other changes from the
+    /// same failed releases stay on record.
     /// </summary>
     private void ForgetFailures(ValueChange[] changes)
     {

@@ -72,11 +72,12 @@ internal sealed partial class NextDecision
         Decision.Phase = ReleasePhase.Removing;
     }
 
-    /// <param name="source">
-    /// A template for the release that says where its content comes from. This method fills in the other fields.
-    /// </param>
+    /// <summary>Starts a release. Refuses to repeat a failed release unless the user insists.</summary>
+    /// <param name="source">The release to start. This method fills in its id, author, message and start time.</param>
     /// <param name="changes">The release's changes relative to <see cref="Table"/>, in key order.</param>
-    /// <param name="known">The baseline from the sites' reports at the start: which sites are silent, and which keys have readers.</param>
+    /// <param name="known">
+    /// The baseline for judging the release's health: which sites have already stopped reporting, and which keys clients are reading.
+    /// </param>
     public void Start(Release source, IReadOnlyList<ValueChange> changes, KeptEvidence known)
     {
         RequireIdle();
@@ -95,7 +96,8 @@ internal sealed partial class NextDecision
 
     public void Abort() => Abort(_actor.Message);
 
-    /// <param name="draftRevision">The draft's revision at which the hotfix was written to it.</param>
+    /// <summary>Applies a hotfix, which changes keys in all rings without going through a release.</summary>
+    /// <param name="draftRevision">The revision at which the same change was written to the draft.</param>
     public void Hotfix(IEnumerable<Hotfix> keys, long draftRevision)
     {
         foreach (Hotfix key in keys)
@@ -103,7 +105,9 @@ internal sealed partial class NextDecision
         Log(EventKind.Hotfixed);
     }
 
-    /// <summary>Lets later releases change hotfixed keys. Changes no value.</summary>
+    /// <summary>
+    /// Lifts the hotfixes on the given keys, so that later releases can change those keys again. The keys keep their current values.
+    /// </summary>
     public void Lift(IEnumerable<ByteString> keys)
     {
         Hotfix?[] found = [.. keys.Select(key => Decision.Hotfixes.FirstOrDefault(fix => fix.Key == key))];
@@ -160,7 +164,8 @@ internal sealed partial class NextDecision
     {
         RequireRelease();
         Log(EventKind.Aborted, reason);
-        // Abort all unfinished releases: after a recovery, different rings can hold different ones.
+        // Abort every unfinished release. There can be several, because a restore or promotion can leave different rings with different
+        // releases.
         MarkAborted([.. Decision.Releases.Where(static one => one.State == State.InProgress).Select(static one => one.Id)], reason);
         Decision.Kept = null;
         End();
@@ -232,7 +237,8 @@ internal sealed partial class NextDecision
         long oldest = Decision.Completed().TakeLast(KeptCompleted).First().Id;
         Release[] surplus = [.. Decision.Releases.Where(static release => release.State == State.Aborted).SkipLast(KeptAborted)];
         Forget(release => release.Id < oldest || surplus.Contains(release));
-        // Drop lifted hotfixes that are older than all kept releases: every possible rollback target already includes them.
+        // Forget a hotfix once it no longer pins its key (IsLifted) and is older than every retained release. No rollback can undo it then,
+        // because all those releases already include it.
         RemoveAll(Decision.Hotfixes, fix => fix.IsLifted && fix.Id < oldest);
     }
 

@@ -22,7 +22,7 @@ internal sealed record ReleaseProgress(Decision Decision, string? LateRing, Date
     public bool WasJustAborted => Decision.Releases[^1].State == Release.Types.State.Aborted
         && Decision.Log.Any(entry => entry.Kind == ReleaseEvent.Types.Kind.Aborted && Since(entry.TimeMs) < AbortNotice);
 
-    /// <returns>Null unless the release is stuck.</returns>
+    /// <summary>Returns a health finding that explains why the release is stuck, or null if it is not stuck.</summary>
     public HealthFinding? Finding()
     {
         string? problem = IsInterrupted ? $"release {Decision.Release} was interrupted by a recovery; resume or abort it"

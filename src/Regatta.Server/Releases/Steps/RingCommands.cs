@@ -7,18 +7,19 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Releases.Steps;
 
 /// <summary>
-/// Builds the commands that update a ring table to match the staged table's release state (its decision). Any node can safely propose them
-/// at any time, even if they were built from outdated state. No side effects.
+/// Builds the commands that update a ring table, which is one ring's copy of a staged table, to match the release state (<c>Decision</c>).
+/// Any node can safely propose these commands at any time, even if they were built from outdated state. No side effects.
 /// </summary>
 internal static class RingCommands
 {
     /// <summary>
-    /// Whether a ring table is up to date with this release state or a later one. The ring table must also have recorded all aborted
-    /// releases. Otherwise a delayed update could still install one of them.
+    /// Whether a ring table already reflects the given release state or a later one. Holding the right release is not enough: the table
+    /// must also know which releases were aborted, or a delayed update could still install one of them.
     /// </summary>
     public static bool Agrees(RingState ring, Decision decision, RingTarget target) => ring.Mark >= decision.Mark
         || (ring.Release.Id == target.Release && ring.Aborted.Equals(decision.Aborted) && ring.Hotfixes.Equals(decision.Hotfixes));
 
+    /// <summary>Builds the command that brings a ring table up to date with the release state.</summary>
     /// <param name="decision">The release state that was read from <paramref name="table"/>.</param>
     /// <returns>Null if the ring table is already up to date, or if a promotion or a recovery has to finish first.</returns>
     public static ReleaseCommand? Update(StagedView table, Decision decision, RingTarget target, StagedView ring, DateTimeOffset now)
@@ -34,27 +35,30 @@ internal static class RingCommands
         {
             Operations = [.. Writes(table, decision, target.Release, ring, held)
                 .OrderBy(static one => one.Key.Memory, KeyComparer.Instance).Select(static one => StagedView.Write(one.Key, one.Value))],
-            // Hide the outgoing release from watches if it was aborted, or if the ring is moving back to an older release. A recovery can
-            // move a ring back before the release is aborted, and by the time of the abort it would be too late to hide it.
+            // Keep watches from replaying the ring's current release if it was aborted. Do the same whenever the ring returns to an older
+            // release: after a recovery, the abort can come later, when it is too late to hide the release.
             Retracts = decision.Aborted.Contains(held.Release.Id) || held.Release.Id > target.Release,
             Origin = CauseOf(decision, target, held, now).Origin,
         };
     }
 
     /// <summary>
-    /// Builds the first command of a ring table, which starts as a copy of the staged table and so holds the stable release.
+    /// Builds the command that turns a new copy of the staged table into a ring table. The ring starts with the stable release, which is
+    /// the latest one that passed all rings.
     /// </summary>
     public static ReleaseCommand Fork(StagedView copy, int slot)
     {
         Decision decision = copy.ReadDecision()!;
         Staging staging = copy.Staging with { Slot = slot, Fork = copy.Keys.Revision };
-        // A ring table accepts only updates with a higher Mark than its own. Start at Mark - 1, so that it accepts the current decision but
-        // no earlier one.
+        // Mark is the version of the release state, and a ring table accepts only versions newer than its own. Start at Mark - 1, so that
+        // it accepts the current state but no earlier one.
         RingState state = StateOf(decision, decision.Stable, decision.Mark - 1);
         return copy.Command(staging.After(copy.Keys.Revision), staging, [StagedView.RecordOf(state), .. DeleteChanges(decision)]);
     }
 
-    /// <summary>Turns a staged table, or a copy of it or of a ring, into an ordinary table.</summary>
+    /// <summary>
+    /// Builds the command that turns a staged table into an ordinary one. Also works on a copy of a staged table or ring table.
+    /// </summary>
     public static ReleaseCommand Unstage(StagedView table) => table.Command(
         table.Staging.After(table.Keys.Revision), default, [StagedView.RecordOf(null), .. DeleteChanges(table.ReadDecision())]);
 
@@ -73,8 +77,8 @@ internal static class RingCommands
         Lazy<Dictionary<ByteString, ValueChange>> released =
             new(() => target == decision.Stable ? [] : table.ReadChanges(target).ToDictionary(static change => change.Key));
 
-        // Avoid key lookups, because each can cost a block read. The three common cases (only hotfixes changed, a release arrives, a
-        // release is undone) look up only hotfixed keys, and take other values from the release's recorded changes.
+        // Each key lookup can cost a block read, so there are fast paths for three common cases: only hotfixes changed, a release arrives,
+        // or a release is undone. They look up only hotfixed keys, and take all other values from the release's stored list of changes.
         if (held.Release.Id == target)
             return LookUp(hotfixed.Except(held.Hotfixes.Intersect(decision.Hotfixes).Select(static fix => fix.Key)));
         if (held.Release.Id == decision.Stable)
@@ -114,8 +118,8 @@ internal static class RingCommands
             ? (ReleaseEvent.Types.Kind.Hotfixed, "hotfix")
             : (ReleaseEvent.Types.Kind.Aborted, $"abort of release {held.Release.Id}");
         ReleaseEvent? cause = decision.Log.LastOrDefault(entry => entry.Kind == kind);
-        // Omit the reason for an automatic step. It can quote any value, and a client that can read just one key would see it in the
-        // history.
+        // Include the message only if a user wrote it. An automatic step's message can quote any value in the table, and the history would
+        // reveal that value to clients that are allowed to read only one key.
         return new Actor(cause?.Author, Titled(title, cause is { HasAuthor: true } ? cause.Message : ""), now);
 
         static string Titled(string title, string message) => message.Length == 0 ? title : $"{title}: {message}";

@@ -10,8 +10,8 @@ namespace Regatta.Server.Releases.Steps;
 internal static class WebhookQueue
 {
     /// <summary>
-    /// Appends an event to the release log. Delivery to a newly added webhook starts with this event. A webhook that was only changed keeps
-    /// its undelivered events.
+    /// Appends an event to the release log. If a webhook was just added to the plan, this is the first event that it receives. If an
+    /// existing webhook was reconfigured, its undelivered events stay queued.
     /// </summary>
     public static void Append(Decision decision, ReleaseEvent entry)
     {
@@ -25,11 +25,11 @@ internal static class WebhookQueue
     public static IEnumerable<ReleaseEvent> Pending(Decision decision) =>
         decision.Log.Where(entry => entry.Sequence > decision.Webhook?.Done);
 
-    /// <summary>The cursor after an event was delivered.</summary>
+    /// <summary>Returns the delivery cursor, advanced past an event that has been delivered.</summary>
     public static WebhookCursor After(WebhookCursor cursor, ReleaseEvent entry) =>
         new() { Done = entry.Sequence, Dropped = DroppedBefore(cursor, entry) };
 
-    /// <returns>Null if the plan has no webhook.</returns>
+    /// <summary>Returns the webhook's delivery status, or null if the release plan has no webhook.</summary>
     public static WebhookStatus? StatusOf(Decision decision) => decision.Webhook is { } cursor
         ? new() { Pending = Pending(decision).Count(), Dropped = DroppedBefore(cursor, decision.Log[0]), Problem = cursor.Problem }
         : null;

@@ -34,7 +34,7 @@ internal sealed partial class WebhookClient(HttpClient http, ServerOptions optio
         return cursor;
     }
 
-    /// <returns>The problem; null if the receiver has accepted the message.</returns>
+    /// <returns>Null if the receiver accepted the message, otherwise a description of the failure.</returns>
     private async Task<string?> PostAsync(Decision decision, WebhookMessage message, CancellationToken cancellationToken)
     {
         using TimeLimit limit = new(Timeout, time, cancellationToken);
@@ -62,8 +62,8 @@ internal sealed partial class WebhookClient(HttpClient http, ServerOptions optio
         }
         catch (Exception e) when (!cancellationToken.IsCancellationRequested)
         {
-            // Catch everything, because an exception would restart the controller and with it the bake time. Do not report the exception's
-            // message, which can quote the URL or the response.
+            // Catch everything, because an exception would restart the release controller, and the bake time would start over. Do not
+            // report the exception's message, which can reveal the URL or the response.
             return $"the receiver cannot be reached: {CauseOf(e)}";
         }
     }

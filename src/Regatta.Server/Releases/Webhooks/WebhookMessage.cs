@@ -37,7 +37,7 @@ internal sealed record WebhookMessage(string Id, string Body)
         static string? ReleaseId(long id) => id == 0 ? null : Invariant($"{id}");
     }
 
-    /// <summary>The header <c>webhook-signature</c>, with one signature for each secret.</summary>
+    /// <summary>Returns the value of the <c>webhook-signature</c> header, which contains one signature per secret.</summary>
     /// <param name="timestamp">The time of this delivery attempt, in Unix seconds.</param>
     public string Sign(IEnumerable<byte[]> secrets, long timestamp)
     {

@@ -4,8 +4,8 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Releases.Webhooks;
 
 /// <summary>
-/// Reads a table's webhook signing secrets from a file on this node. The file is named after the table, and a release plan does not refer
-/// to it. A plan can therefore neither reveal a secret nor use another table's.
+/// Reads a table's webhook signing secrets from a local file named after the table. A release plan contains neither the secrets nor the
+/// file's name, so it cannot leak a secret or use the secrets of another table.
 /// </summary>
 internal static class WebhookSecrets
 {

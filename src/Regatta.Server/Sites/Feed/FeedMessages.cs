@@ -51,8 +51,10 @@ internal static class FeedMessages
         ? CommandMessages.Read(epoch)
         : throw ServerError.Invalid("invalid epoch: its ids must be 16 bytes").ToException();
 
-    /// <summary>Builds the response for a feed item, leaving out the item's commands.</summary>
-    /// <param name="hasHistory">False if the follower runs Go Regatta.</param>
+    /// <summary>
+    /// Builds the part of a replication response that reports the table's state and any error. The changes are encoded separately.
+    /// </summary>
+    /// <param name="hasHistory">Whether to include the table's history id and incarnation. False if the follower runs Go Regatta.</param>
     public static ReplicateResponse State(PulledItem pulled, bool hasHistory)
     {
         ReplicateResponse message = new()

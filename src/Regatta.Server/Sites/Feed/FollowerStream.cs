@@ -15,7 +15,8 @@ internal sealed class FollowerStream(Call call, Authorizer access, AccessControl
     private const int MostSubscriptions = 1 << 16;
 
     /// <summary>
-    /// Subscriptions allowed in addition to one per table, to cover the catalogue and subscriptions that are about to end.
+    /// A stream can have one subscription per table, plus this many. The extra ones allow for the catalogue and for subscriptions that are
+    /// about to end.
     /// </summary>
     private const int SpareSubscriptions = 64;
 
@@ -36,7 +37,10 @@ internal sealed class FollowerStream(Call call, Authorizer access, AccessControl
 
     public bool HasDueTables => _due.Count > 0;
 
-    /// <summary>Applies a request's subscriptions, credits and cancellations. Its watermark probe is handled separately.</summary>
+    /// <summary>
+    /// Processes a follower's request: adds and removes subscriptions, and adds flow-control credit. If the request also asks for freshness
+    /// watermarks, the caller handles that part.
+    /// </summary>
     public void Take(FollowRequest request)
     {
         if (request.MaxMessageBytes > 0)
@@ -70,7 +74,9 @@ internal sealed class FollowerStream(Call call, Authorizer access, AccessControl
     public ValueTask<bool> WaitForWorkAsync(CancellationToken ending) =>
         HasDueTables ? ValueTask.FromResult(true) : _work.Reader.ReadAsync(ending);
 
-    /// <returns>Null if the follower has no unanswered request for watermarks.</returns>
+    /// <summary>
+    /// Builds the reply to the follower's pending request for freshness watermarks. Returns null if no request is pending.
+    /// </summary>
     /// <exception cref="ServerException">The follower site has lost the right to follow.</exception>
     public Watermarks? NextWatermarks()
     {
@@ -88,7 +94,7 @@ internal sealed class FollowerStream(Call call, Authorizer access, AccessControl
         return _sent.Reselect(probe, access.TablesOf(call));
     }
 
-    /// <summary>Adds at most one update of each table that is due, until the message is full.</summary>
+    /// <summary>Adds pending table updates to the message, at most one per table. Stops when the message is full.</summary>
     public void AddUpdates(FollowResponse message)
     {
         int bytes = message.CalculateSize();

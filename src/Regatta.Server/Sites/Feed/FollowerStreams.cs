@@ -22,7 +22,7 @@ internal sealed class FollowerStreams(
     /// </summary>
     private readonly SemaphoreSlim _turns = new(Math.Max(2, Environment.ProcessorCount / 2));
 
-    /// <summary>Serves a stream until its requests end.</summary>
+    /// <summary>Serves one follower node's replication stream until the follower closes it.</summary>
     public async Task ServeAsync(
         Call call, IAsyncEnumerable<FollowRequest> requests, Func<FollowResponse, CancellationToken, Task> send,
         CancellationToken cancellationToken)
@@ -57,8 +57,8 @@ internal sealed class FollowerStreams(
             stream.Take(request);
             if (request.Probe == 0)
                 continue;
-            // Do not answer the first probe with cached watermarks. A new follower node starts serving its tables as soon as they reach the
-            // revisions in this answer.
+            // The stream's first request for freshness watermarks must get current ones, not cached ones. A new follower node uses their
+            // revisions to decide when it has caught up enough to serve its tables.
             stream.Answer(new ReceivedProbe(request.Probe, rounds.Microseconds(received) + 1, await rounds.CurrentAsync(isFirstProbe)));
             isFirstProbe = false;
         }

@@ -7,7 +7,7 @@ namespace Regatta.Server.Sites.Feed;
 /// <summary>
 /// An encoded batch of changes from a changelog, which can be sent to any follower that is at the batch's start position.
 /// </summary>
-/// <param name="Item">The feed item, with its commands removed because they are stored in encoded form.</param>
+/// <param name="Item">The result of reading the changelog, without the changes themselves. Those are encoded in <c>Commands</c>.</param>
 /// <param name="Next">The next revision to read. Together with <paramref name="Chain"/>, it is the position after these changes.</param>
 internal sealed record EncodedChanges(FeedItem Item, ByteString Commands, long Next, ChainHash? Chain);
 

@@ -8,9 +8,13 @@ namespace Regatta.Server.Sites.Feed;
 internal sealed record ReceivedProbe(ulong Number, long ReceivedUs, WatermarkRound Round);
 
 /// <summary>
-/// Tracks the watermarks sent on one stream, so that only changes need to be sent. Invariant: for the tables in <c>_tables</c>, the
-/// follower has exactly the watermarks of round <c>_round</c>. Not thread-safe.
+/// Remembers which freshness watermarks were sent to a follower, so that later replies need to contain only the differences. Not
+/// thread-safe.
 /// </summary>
+/// <remarks>
+/// Watermarks are collected in numbered rounds. For each table in <c>_tables</c>, the follower holds the watermark from round
+/// <c>_round</c>.
+/// </remarks>
 internal sealed class SentWatermarks
 {
     private HashSet<ulong> _tables = [];
@@ -34,8 +38,8 @@ internal sealed class SentWatermarks
     }
 
     /// <summary>
-    /// Selects the follower's tables again, and returns the changed, added and withdrawn watermarks. Use this when the node's tables or the
-    /// follower's rights might have changed.
+    /// Recomputes which tables the follower gets watermarks for, and returns the watermarks that were changed, added or removed. Use this
+    /// when this node's tables or the follower's rights might have changed.
     /// </summary>
     public Watermarks Reselect(ReceivedProbe probe, Func<string, bool> mayHave)
     {

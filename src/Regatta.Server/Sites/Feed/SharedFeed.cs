@@ -53,7 +53,10 @@ internal sealed partial class SharedFeed(ServedTable table, RecentChanges recent
         }
     }
 
-    /// <summary>Detects changes that do not raise the revision: a compaction, or a snapshot with a lower revision.</summary>
+    /// <summary>
+    /// Checks for two events that waiting for the next revision would miss. If the changelog was compacted, wakes all subscriptions. If a
+    /// snapshot has lowered the table's revision, fails them.
+    /// </summary>
     public void Notice()
     {
         lock (_gate)
@@ -108,8 +111,8 @@ internal sealed partial class SharedFeed(ServedTable table, RecentChanges recent
         && table.Group.Reader.ReadChain(known.Next - 1) is { Found: true } here && here.Chain == known.Chain;
 
     /// <summary>
-    /// Starts new subscriptions after a read barrier, because a follower might be ahead of this node. All subscriptions that join during
-    /// one barrier share the next one.
+    /// Runs a read barrier and then starts the new subscriptions. Without the barrier, this node might lag behind the follower that it
+    /// serves. Subscriptions that arrive while a barrier is running share the next one.
     /// </summary>
     private async Task PassBarriersAsync()
     {
@@ -184,7 +187,10 @@ internal sealed partial class SharedFeed(ServedTable table, RecentChanges recent
     [LoggerMessage(LogLevel.Error, "Changelog of table {Table} cannot be read for a follower site. Check the disk")]
     private partial void LogUnreadable(Exception e, string table);
 
-    /// <summary>Identifies the task that waits for the revision after <see cref="Revision"/>.</summary>
+    /// <summary>
+    /// The state of the background task that waits for the table to advance past <see cref="Revision"/>. The task exits if this object is
+    /// no longer the current <c>_waiter</c>.
+    /// </summary>
     private sealed class Waiter
     {
         public long Revision { get; set; }

@@ -18,7 +18,10 @@ internal sealed class StreamAdmission(TimeProvider time) : IDisposable
 
     private readonly SemaphoreSlim _places = new(Places);
 
-    /// <summary>Limits the slots of each identity, so that a stolen key can neither take all of them nor fill the queue.</summary>
+    /// <summary>
+    /// Limits each site identity to half of the admission slots, so that an attacker with one site's key can neither take all slots nor
+    /// flood the queue for them.
+    /// </summary>
     private readonly ConcurrentDictionary<string, SemaphoreSlim> _shares = new();
 
     /// <summary>Waits for an admission slot, admits the stream, and completes when the slot has been released.</summary>

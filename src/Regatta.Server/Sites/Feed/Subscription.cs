@@ -17,8 +17,8 @@ internal sealed class Subscription(ulong id, long credit, Action<Subscription> m
     private long _credit = credit;
 
     /// <summary>
-    /// The flow-control credit, in bytes, after the latest grant. It caps the batch size, so that a follower with little memory gets small
-    /// batches.
+    /// The flow-control credit, in bytes, that was available just after the follower last added credit. It caps the batch size, so that a
+    /// follower with little memory gets small batches.
     /// </summary>
     private long _granted = credit;
     private long _toldCompacted = NotTold;

@@ -57,9 +57,12 @@ internal sealed class TableFeeds(
     }
 
     /// <summary>
-    /// Adds the table's current state to a feed item. Call this after reading the item, not before. If the item contains a release that
-    /// this node already knows was aborted, the follower then learns of the abort in the same message.
+    /// Attaches the table's current state, such as its latest and compacted revisions, to changes that were read from its changelog.
     /// </summary>
+    /// <remarks>
+    /// Read the changes first. Then, if they contain a release that this node knows was aborted, the attached state tells the follower so
+    /// in the same message.
+    /// </remarks>
     public static PulledItem WithState(FeedItem item, ServedTable table) => new(item, table.Group.Reader.Revision, table.Incarnation)
     {
         Compacted = table.Group.Reader.Compacted,
@@ -90,9 +93,12 @@ internal sealed class TableFeeds(
     }
 
     /// <summary>
-    /// Catches up with the catalogue if the caller has a newer incarnation of the table than this node. If this node was merely lagging,
-    /// the check returned by <see cref="Admit"/> then fails, and the caller is not wrongly told that it has diverged.
+    /// Brings this node's catalogue up to date if the follower asks for a newer incarnation of the table than this node knows.
     /// </summary>
+    /// <remarks>
+    /// A lagging node would otherwise wrongly tell the follower that it has diverged. After catching up, the check from <see cref="Admit"/>
+    /// fails the request instead.
+    /// </remarks>
     public async Task CatchUpAsync(Call call, ServedTable table, FeedPosition position)
     {
         if (leadership.Leads && position.Incarnation?.Number > table.Incarnation.Number)
@@ -109,7 +115,7 @@ internal sealed class TableFeeds(
         : gate.Refusal(table, followed) is { } refusal ? gate.Explain(refusal, table.Name)
         : null;
 
-    /// <summary>Sends a table's whole content from one view, in the format of Go Regatta.</summary>
+    /// <summary>Sends a consistent snapshot of a table, in Go Regatta's format.</summary>
     public async Task SnapshotAsync(
         Call call, ByteString name, Func<ReadOnlyMemory<byte>, CancellationToken, Task> send, CancellationToken cancellationToken)
     {
@@ -132,7 +138,7 @@ internal sealed class TableFeeds(
     }
 
     /// <summary>
-    /// The access needed to replicate a table. Every site gets the catalogue, but other tables must be allowed for the site.
+    /// Returns the rights that a site needs to replicate the given table. The catalogue requires none, because every site gets it.
     /// </summary>
     private static RequiredAccess[] Needed(ByteString name) => name == CatalogueName ? [] : [RequiredAccess.Replicate(name.ToStringUtf8())];
 
@@ -168,8 +174,8 @@ internal sealed class TableFeeds(
         }
     }
 
-    /// <summary>Answers one request of a follower site that fetches a table's files.</summary>
-    /// <param name="fetch">Identifies the transfer in all its requests.</param>
+    /// <summary>Handles one request from a follower site that is downloading a table's snapshot files.</summary>
+    /// <param name="fetch">The id of the download, which is the same in all its requests.</param>
     public async Task<ReadOnlyMemory<byte>> FilesAsync(
         Call call, ByteString name, Incarnation asked, Guid fetch, byte method, ReadOnlyMemory<byte> request, bool isForPromotion,
         SiteEpoch followed, CancellationToken cancellationToken)
@@ -192,14 +198,14 @@ internal sealed class TableFeeds(
         }
         catch (IOException e) when (!cancellationToken.IsCancellationRequested)
         {
-            // For example, no checkpoint can be created. Another node may have more disk space.
+            // This can happen if the disk is too full to create a checkpoint. Report Unavailable, because another node might succeed.
             throw ServerError.Unavailable($"this node cannot send the table's files: {e.Message}").ToException();
         }
     }
 
     /// <summary>
-    /// Releases the pin that kept the changelog after the given revision from being compacted. Call this once the follower that needed
-    /// those changes has caught up.
+    /// Allows the changelog to be compacted past the given revision again. It was pinned there for a follower that fetched a snapshot. Call
+    /// this once that follower has caught up.
     /// </summary>
     public void Unpin(ServedTable table, long revision) => groups.Pins.Release(table.Group.GroupId, revision);
 
@@ -218,8 +224,8 @@ internal sealed class TableFeeds(
         return (FindForPromotion(name), _ => reauthorize());
     }
 
-    // Any site can send its data to a site that is being promoted, even without a quorum. This is safe because a node applies only changes
-    // that the leader site has committed.
+    // Finds a table to send to a site that is being promoted. This works at any site, even one that has lost its quorum. That is safe
+    // because a node applies only changes that the leader site has committed.
     private ServedTable FindForPromotion(ByteString name) =>
         name == CatalogueName && tables.Closed is null ? Catalogue : tables.GetOpen(name);
 

@@ -5,28 +5,38 @@ using Regatta.Protocol.Replication;
 
 namespace Regatta.Server.Sites.Feed;
 
-/// <summary>A table's latest watermark, with its time in microseconds.</summary>
+/// <summary>
+/// A table's latest freshness watermark: <c>Revision</c> includes all writes committed before <c>TimeUs</c>, in microseconds.
+/// </summary>
 internal readonly record struct KnownWatermark(string Table, long Incarnation, long Revision, ChainHash Chain, long TimeUs);
 
-/// <param name="ChangedIn">The number of the round in which this table's watermark message last changed.</param>
+/// <summary>One table's freshness watermark, ready to be sent to followers.</summary>
+/// <param name="ChangedIn">The number of the collection round in which the watermark last changed.</param>
 internal sealed record WatermarkRow(string Table, TableWatermark Watermark, long ChangedIn);
 
 /// <summary>The freshness watermarks of all tables that this node can send, collected once for all follower streams. Immutable.</summary>
 internal sealed record WatermarkRound(ByteString History)
 {
     /// <summary>
-    /// Watermarks within this many microseconds of the median time are sent with one shared timestamp. Outliers get their own timestamp, so
-    /// that a stuck table does not make the others look stale.
+    /// Watermarks whose times are within this many microseconds of the median are sent with one shared timestamp. Outliers keep their own
+    /// timestamps, so that a stuck table does not make the others look stale.
     /// </summary>
-    /// <remarks>The times of healthy tables differ by up to one Raft heartbeat plus one watermark collection.</remarks>
+    /// <remarks>
+    /// Even among healthy tables, the times differ by up to one Raft heartbeat interval plus one cycle of collecting watermarks.
+    /// </remarks>
     private const long SpreadUs = 500_000;
 
     public long Number { get; private init; }
 
-    /// <summary>Increases whenever a row is added or removed, or the set of tables that this node can send changes.</summary>
+    /// <summary>
+    /// A counter that increases whenever a table's watermark is added or removed, or the set of tables that this node can send to followers
+    /// changes.
+    /// </summary>
     public long Generation { get; private init; }
 
-    /// <summary>The shared timestamp of all rows that do not carry their own. It is never later than their actual times.</summary>
+    /// <summary>
+    /// The timestamp, in microseconds, for all watermarks that are sent without their own. It is the earliest of their actual times.
+    /// </summary>
     public long TimeUs { get; private init; }
 
     /// <summary>One row per table, with the most recently changed first.</summary>
@@ -38,10 +48,11 @@ internal sealed record WatermarkRound(ByteString History)
     /// <summary>The reason why this node does not serve followers, or null if it serves them.</summary>
     public ServerError? Refusal { get; init; }
 
-    /// <summary>The rows' values, in table order. They are kept in one array, so that checking for changes touches little memory.</summary>
+    /// <summary>A copy of each watermark's fields, in table order. Keeping them in one array makes it cheap to check for changes.</summary>
     private (Content Content, WatermarkRow Row)[] Contents { get; init; } = [];
 
-    /// <param name="haveTablesChanged">Whether the set of tables that this node can send has changed since this round.</param>
+    /// <summary>Builds the next round from the tables' latest watermarks.</summary>
+    /// <param name="haveTablesChanged">Whether the set of tables that this node can send has changed since this round was built.</param>
     public WatermarkRound Next(List<KnownWatermark> known, bool haveTablesChanged)
     {
         long[] times = [.. known.Select(static one => one.TimeUs)];

@@ -6,9 +6,12 @@ using Regatta.Server.Sites.Staleness;
 namespace Regatta.Server.Sites.Feed;
 
 /// <summary>
-/// Gathers the freshness watermarks of all tables in one pass (a round) that all follower streams share. It creates no watermarks: a relay
-/// passes on those of the leader site, with their times unchanged. Thread-safe.
+/// Periodically gathers the freshness watermarks of all tables, and shares the result, called a round, among all follower streams.
+/// Thread-safe.
 /// </summary>
+/// <remarks>
+/// This class does not create watermarks. At a relay, it passes on the leader site's watermarks with their times unchanged.
+/// </remarks>
 internal sealed class WatermarkRounds(
     ServedTables tables, TableCatalogue catalogue, TableFeeds gate, SharedFeeds feeds, SiteLeadership leadership,
     WatermarkCollector collector, FreshnessProbes probes, TimeProvider time)
@@ -32,8 +35,8 @@ internal sealed class WatermarkRounds(
     private long? _asked;
 
     /// <summary>
-    /// Refreshes this node's watermarks until cancelled. Gathers them for the follower streams right after each refresh, which is cheaper
-    /// because the tables' state is still in the CPU cache.
+    /// Periodically refreshes this node's freshness watermarks until cancelled. Right after each refresh, while the tables' state is still
+    /// in the CPU cache, it also prepares the watermarks to send to followers.
     /// </summary>
     public Task RunAsync(CancellationToken cancellationToken) => probes.RunAsync(MakeIfWanted, cancellationToken);
 

@@ -35,7 +35,7 @@ internal sealed class CatalogueGate(
     private long _asked = long.MinValue;
 
     /// <summary>
-    /// If replication is paused and needs an operator's attention, the error to return for commands that depend on it. Otherwise null.
+    /// The error for commands that depend on replication. Null unless replication is paused for a reason that an operator must fix.
     /// </summary>
     public ServerError? Refusal => _last.Reason is { Length: > 0 } reason && !IsNeedless
         ? ServerError.Precondition($"{reason}; `regatta status` shows what to do")
@@ -43,8 +43,11 @@ internal sealed class CatalogueGate(
 
     private bool IsNeedless => leadership.Leads || catalogue.FollowsGoRegatta;
 
-    /// <summary>Returns the reason why a table must wait before applying new data, or null if it can proceed.</summary>
-    /// <param name="answered">The timestamp of the first response on the stream that delivered the data.</param>
+    /// <summary>Returns the reason why a table must wait before applying replicated data, or null if it can proceed.</summary>
+    /// <param name="answered">
+    /// The timestamp of the first response on the table's stream. The table waits until the catalogue has passed a check that began no
+    /// earlier than this.
+    /// </param>
     public PullHold? Hold(long answered)
     {
         if (_last.Admits(answered))
@@ -107,7 +110,8 @@ internal sealed class CatalogueGate(
             _changed.Raise();
     }
 
-    /// <param name="Reason">The reason to pause, or null if the check found that the catalogue is being replicated.</param>
+    /// <summary>The result of checking whether the catalogue is being replicated.</summary>
+    /// <param name="Reason">Why the replication of tables must pause, or null if it can continue.</param>
     /// <param name="Began">The timestamp at which the check started.</param>
     private sealed record Look(string? Reason, long Began)
     {

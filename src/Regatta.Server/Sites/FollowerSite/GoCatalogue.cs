@@ -49,7 +49,8 @@ internal sealed partial class GoCatalogue(
         },
         [], time, logger, cancellationToken);
 
-    /// <returns>Delay before the next listing.</returns>
+    /// <summary>Polls the leader site's list of tables once, and updates the local tables to match.</summary>
+    /// <returns>The delay before the next poll.</returns>
     private async Task<TimeSpan> AskAsync(CancellationToken cancellationToken)
     {
         try
@@ -96,7 +97,8 @@ internal sealed partial class GoCatalogue(
         return AskAgain;
     }
 
-    /// <returns>Null if this site now has the listed tables, otherwise the reason why not.</returns>
+    /// <summary>Creates, replaces and removes local tables to match the leader site's list.</summary>
+    /// <returns>Null on success, otherwise the reason for the failure.</returns>
     private async Task<string?> MatchAsync(IReadOnlyList<string> names, CancellationToken cancellationToken)
     {
         LeaveOut(names);
@@ -125,7 +127,8 @@ internal sealed partial class GoCatalogue(
         try
         {
             long shard = await leader.GoNode.ShardAsync(name, cancellationToken);
-            // Ignore a shard id lower than ours, which comes from a lagging Go Regatta node. The table's puller reports the mismatch.
+            // Go Regatta gives a recreated table a higher shard id, so only a higher id replaces our copy. A lower id comes from a lagging
+            // node, and is reported when the table's changes are pulled.
             if (catalogue.Find(name) is var present && present?.GoShard >= shard)
                 return null;
             if (await ChangeAsync(seen => catalogue.FollowShardAsync(seen, name, shard, cancellationToken)) is { } reason)

@@ -29,8 +29,8 @@ internal sealed class GoLeaderSite(
         string table, FeedPosition position, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
         (ServedTable here, IGoNode node) = (Find(table, position.Incarnation), sites.GoNode);
-        // Report a shard id mismatch only if the peer really runs Go Regatta. If it does not, open the stream anyway: the puller will
-        // notice that from the responses and stop replicating the table.
+        // A different shard id is an error only if the leader site really runs Go Regatta, which reports no history id. Otherwise open the
+        // stream anyway: the caller will see from the responses that this is not Go Regatta, and stop replicating the table.
         if (await FindOtherShardAsync(node, here, cancellationToken) is { } other && (await TablesAsync(cancellationToken)).History is null)
             throw other;
         await foreach (PulledItem item in node.ChangesAsync(table, position, cancellationToken))

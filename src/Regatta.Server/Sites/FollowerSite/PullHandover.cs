@@ -18,8 +18,8 @@ internal sealed partial class PullHandover(
 {
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
 
-    // How long a node must be cut off before it hands over leadership. This leaves its puller enough time to detect a failed node of the
-    // leader site and switch to another.
+    // How long this node must be unable to reach the leader site before it gives up a table's Raft leadership. If only one node of the
+    // leader site has failed, this is long enough to notice and switch to another.
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(3);
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(3);
     private static readonly TimeSpan MoveTimeout = TimeSpan.FromSeconds(5);
@@ -48,7 +48,8 @@ internal sealed partial class PullHandover(
     private bool IsCutOff(PullTarget target) => status(target.Group.GroupId)?.State == PullState.LeaderUnreachable;
 
     /// <summary>
-    /// Returns the tables whose pullers have been cut off for long enough to move their Raft leadership, and resets their timers.
+    /// Returns the tables whose Raft leadership should move, because their replication has been unable to reach the leader site for at
+    /// least <c>Patience</c>. The waiting period then starts over for those tables.
     /// </summary>
     private List<PullTarget> Due()
     {

@@ -9,13 +9,17 @@ using Regatta.Tables;
 
 namespace Regatta.Server.Sites.FollowerSite;
 
-/// <summary>Fetches snapshots from the leader site without losing this site's <see cref="Revocations"/>. Thread-safe.</summary>
+/// <summary>
+/// Fetches snapshots from the leader site, and keeps a catalogue snapshot from restoring tokens or rights that were revoked. See
+/// <see cref="Revocations"/>. Thread-safe.
+/// </summary>
 /// <remarks>
 /// <para>
-/// Before fetching a new leader site's catalogue, this class sends it the revocations to apply. As a result, a trusted site never again
-/// accepts a token that it knew was revoked. If the node crashes midway, it still has the old catalogue and sends them again.
+/// A new leader site might have missed revocations that this site knows of. This class sends them there before it fetches the catalogue,
+/// and the leader site applies them if it trusts this site. If the node crashes midway, it still has the old catalogue and sends them
+/// again.
 /// </para>
-/// <para>It also asks the leader site for history breaks, so that this site's revision numbers are not reused.</para>
+/// <para>This class also asks the leader site for history breaks, so that this site's revision numbers are not reused.</para>
 /// </remarks>
 internal sealed partial class RevokingSnapshots(
     LeaderSiteSnapshots snapshots, IRemoteSites sites, SiteLeadership leadership, ServedTables served, AccessControl access,
@@ -24,8 +28,8 @@ internal sealed partial class RevokingSnapshots(
     public async Task<InstallCommand> StageAsync(
         ITableGroup group, string table, Incarnation incarnation, long leastRevision, CancellationToken cancellationToken)
     {
-        // Revocations and history breaks matter only when fetching the catalogue of a new leader site. Also skip them if this site is
-        // taking over in a planned promotion: it discards nothing, and the former leader site no longer changes access rules.
+        // Just fetch the snapshot, unless it is the catalogue of a new leader site. The extra steps below are also unnecessary during this
+        // site's own planned promotion: it discards nothing, and the former leader site no longer changes access rules.
         if (group.GroupId != CatalogueKeys.CatalogueGroup || group.Reader.Epoch >= leadership.Latest
             || leadership.Latest.Site == leadership.Site)
             return await snapshots.StageAsync(group, table, incarnation, leastRevision, cancellationToken);
@@ -38,21 +42,24 @@ internal sealed partial class RevokingSnapshots(
             await AskForBreaksAsync(cancellationToken);
         InstallCommand install =
             await snapshots.StageAsync(group, table, incarnation, Math.Max(leastRevision, repeated), cancellationToken);
-        // Fail if the catalogue has changed: a node that has not heard of the new leader site might have accepted another revocation.
+        // Fail if the local catalogue changed during the fetch, because the snapshot could then undo a revocation. A node that has not
+        // heard of the new leader site might have accepted one in the meantime.
         return group.Reader.Revision == read ? install : throw new IOException("this site's catalogue has changed meanwhile");
     }
 
     /// <summary>
-    /// Asks the leader site to jump each table's revision past this site's (a history break). If only one of the two sites has restored or
-    /// recreated a table, replacing the catalogue drops the local copy. That copy might have reached higher revisions, which must not be
-    /// reused.
+    /// Asks the leader site for a history break in each table, so that it never reuses a revision number that this site has seen.
     /// </summary>
+    /// <remarks>
+    /// Call this before replacing the catalogue. If a table was restored or recreated at only one of the two sites, the new catalogue drops
+    /// the local copy, which might have the higher revisions.
+    /// </remarks>
     private async Task AskForBreaksAsync(CancellationToken cancellationToken)
     {
         foreach (ServedTable table in served.Snapshot.Tables.Where(static table => table.HasArrived))
         {
             long revision = table.Group.Reader.Revision;
-            // Skip tables that already follow the new leader site, and tables whose revisions have never jumped.
+            // Skip a table if it already follows the new leader site, or if it started at revision 0 and has never had a history break.
             if (leadership.IsCurrent(table) || table is { First: 0, Group.Reader.Break.Revision: 0 })
                 continue;
             try
@@ -61,13 +68,14 @@ internal sealed partial class RevokingSnapshots(
             }
             catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.NoTable)
             {
-                // Nothing to do. If the leader site creates the table later, its first revision is derived from the clock and so is higher
-                // than ours.
+                // The leader site has no such table, so no history break is needed. If it creates the table later, the first revision is
+                // derived from the clock and so is higher than ours.
             }
         }
     }
 
-    /// <returns>A revision of the leader site's catalogue that has the revocations.</returns>
+    /// <summary>Tells the leader site which tokens and rights were revoked in this site's catalogue.</summary>
+    /// <returns>A revision of the leader site's catalogue that includes those revocations, or 0 if no request was needed.</returns>
     private async Task<long> SendAsync(ITableReader catalogue, Guid history, CancellationToken cancellationToken)
     {
         RevokeRequest request = new() { HistoryId = CommandMessages.Id(history), Revocations = { Revocations.Of(catalogue) } };

@@ -14,8 +14,8 @@ using Regatta.Tables.Hosting;
 namespace Regatta.Server.Sites.FollowerSite;
 
 /// <summary>
-/// Runs this node's replication from its upstream: the pullers that fetch each table's changes. Idle while this site is the leader site.
-/// Thread-safe.
+/// Runs the tasks that pull each table's changes from this node's upstream, which is the leader site or a relay. Idle while this site is
+/// the leader site. Thread-safe.
 /// </summary>
 internal sealed class SiteFollower
 {
@@ -25,7 +25,7 @@ internal sealed class SiteFollower
     // How often to look for changed addresses of the leader site's nodes, if nothing signals a change.
     private static readonly TimeSpan AddressInterval = TimeSpan.FromSeconds(1);
 
-    /// <summary>Raised when <see cref="Targets"/> or their leaders may have changed.</summary>
+    /// <summary>Raised when the tables to pull (<see cref="Targets"/>) or their Raft leaders might have changed.</summary>
     private readonly Signal _targetsChanged = new();
     private readonly TableCatalogue _catalogue;
     private readonly TableReconciler _reconciler;
@@ -41,7 +41,7 @@ internal sealed class SiteFollower
     private readonly TimeProvider _time;
     private readonly ILogger _logger;
 
-    /// <summary>The epoch in which this node can pull changes, or null if the node has no upstream.</summary>
+    /// <summary>The epoch whose leader site this node follows, or null if the node has no upstream to pull changes from.</summary>
     private volatile StrongBox<SiteEpoch?> _followed = new();
 
     private ImmutableArray<Uri> _upstream;
@@ -60,7 +60,7 @@ internal sealed class SiteFollower
         _puller = new SitePuller(
             () => catalogue.FollowsGoRegatta ? [] : Targets(), options.RaftNodeId, comparesHistory: true, sites, pulling, Random.Shared,
             time, logger, snapshots);
-        // Go Regatta has no catalogue to pull: GoCatalogue lists its tables.
+        // Leave out the catalogue, because Go Regatta has none. GoCatalogue polls the list of tables instead.
         _goPuller = new SitePuller(
             () => catalogue.FollowsGoRegatta ? Targets().Where(static target => target.Name != LeaderSiteTables.Catalogue) : [],
             options.RaftNodeId, comparesHistory: false, go, pulling, Random.Shared, time, logger, go);
@@ -96,7 +96,9 @@ internal sealed class SiteFollower
         }
     }
 
-    /// <summary>Runs until it is cancelled. Call it after the catalogue has applied its log, and before calls are served.</summary>
+    /// <summary>
+    /// Runs replication until cancelled. Start it after the catalogue has applied its Raft log, and before the node serves requests.
+    /// </summary>
     public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAllAsync(
         [
             token => WorkLoop.RunAsync(
@@ -132,7 +134,9 @@ internal sealed class SiteFollower
         return puller.Adopt() is { } obstacle ? new ServerError(ErrorKind.FailedPrecondition, obstacle) : null;
     }
 
-    /// <summary>Whether this node could continue to pull a table from the leader site.</summary>
+    /// <summary>
+    /// Tests whether this node could take over a table's replication, by requesting the table's next changes from the upstream.
+    /// </summary>
     public async Task<bool> ReachesAsync(string table, CancellationToken cancellationToken)
     {
         if (Targets().FirstOrDefault(target => target.Name == table) is not { } target)

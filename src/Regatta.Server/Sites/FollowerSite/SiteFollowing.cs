@@ -64,9 +64,12 @@ internal sealed class SiteFollowing(
         return reply;
     }
 
-    /// <summary>Makes the node that pulls a table adopt the leader site's state, see <see cref="TablePuller.Adopt"/>.</summary>
-    /// <remarks>Waits while the table's leader changes.</remarks>
-    /// <returns>Null if the adoption was started, otherwise the reason why not.</returns>
+    /// <summary>
+    /// Starts replacing a diverged table with the leader site's copy. The request goes to the table's Raft leader, which pulls its changes.
+    /// See <see cref="TablePuller.Adopt"/>.
+    /// </summary>
+    /// <remarks>If the Raft leader is changing, retries until the deadline.</remarks>
+    /// <returns>Null if the replacement has started, otherwise the error.</returns>
     public async Task<ServerError?> AdoptAsync(ServedTable table, CancellationToken deadline)
     {
         while (true)
@@ -105,8 +108,9 @@ internal sealed class SiteFollowing(
             + "replaces a follower site's copy of a table, so run it at that site")
         : follower.Adopt(table.Group.GroupId);
 
+    /// <summary>Asks the table's Raft leader, once, to replace the table with the leader site's copy.</summary>
     /// <returns>
-    /// Null if the adoption has started, otherwise the error. <see cref="ErrorKind.Unavailable"/> means that no node can start it right
+    /// Null if the replacement has started, otherwise the error. <see cref="ErrorKind.Unavailable"/> means that no node can start it right
     /// now.
     /// </returns>
     private async Task<ServerError?> TryAdoptAsync(ServedTable table, CancellationToken deadline)

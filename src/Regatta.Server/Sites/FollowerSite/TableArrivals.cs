@@ -7,11 +7,12 @@ using Regatta.Server.Sites.Members;
 namespace Regatta.Server.Sites.FollowerSite;
 
 /// <summary>
-/// Decides when the initial fetch of a table or of the catalogue is complete, by choosing the revision that it must reach (see
+/// Determines the revision that a newly replicated table, or the catalogue, must reach before this node serves it (see
 /// <see cref="Arrival"/>). Thread-safe.
 /// </summary>
 /// <remarks>
-/// Any revision that the leader site has reported will do, and so will a revision at which another node can serve the table.
+/// The target can be any revision that the leader site has reported as current, or one at which another node of this site can serve the
+/// table.
 /// </remarks>
 internal sealed class TableArrivals(
     ArrivalStore store, ServedTables served, TableCatalogue catalogue, SiteFollower follower, SiteLeadership leadership, SiteRpc rpc,
@@ -33,7 +34,7 @@ internal sealed class TableArrivals(
     public IEnumerable<ServedTable> Missing => served.Snapshot.Tables.Where(static table => !table.HasArrived);
 
     /// <summary>
-    /// Returns the reasons why a new node is not ready yet. Once the node has fetched all tables, tables created later do not count.
+    /// Returns what a new node must still fetch before it is ready. Once the node is ready, a new table does not make it unready again.
     /// Otherwise, creating one large table would take every site out of its load balancer.
     /// </summary>
     public IReadOnlyList<string> Waiting()
@@ -89,8 +90,8 @@ internal sealed class TableArrivals(
             || (!served.HasCatalogue && time.GetElapsedTime(_started) < Grace);
         if (heard.Count > 0)
             return isAwaited ? GraceInterval : Interval;
-        // Keep polling unless this site leads and created all its tables. Installing an older snapshot can make a fetched table incomplete
-        // again, and no signal is raised when that happens.
+        // Keep polling even though all tables are complete: installing an older snapshot can make a fetched table incomplete again, without
+        // raising a signal. Only a leader site that created all its tables itself can stop polling.
         bool hasCreatedAll = leadership.Leads && served.Snapshot.Tables.All(static table => table.Arrival.Revision == 0);
         return hasCreatedAll ? Timeout.InfiniteTimeSpan : NextChange.Unsignalled;
     }
@@ -108,7 +109,8 @@ internal sealed class TableArrivals(
             : Pulled(CatalogueKeys.CatalogueGroup);
 
     /// <summary>
-    /// The last revision that the leader site reported to this node's puller of the table, even if that site is now unreachable.
+    /// Returns the table's revision at the leader site, as this node last learned it through replication, or <c>Arrival.Unknown</c>. The
+    /// revision is returned even if the leader site has since become unreachable.
     /// </summary>
     private long Pulled(long groupId) =>
         follower.Status(groupId) is { } status && (status.State == PullState.Following || status.LeaderSiteRevision > 0)

@@ -5,9 +5,9 @@ using Regatta.Server.Options;
 
 namespace Regatta.Server.Sites.FollowerSite;
 
-/// <summary>An upstream that this node could use: one node of a relay, or the leader site.</summary>
+/// <summary>A source that this node could pull changes from: either the leader site or one node of a relay.</summary>
 /// <param name="Relay">The relay site, or null for a direct route to the leader site.</param>
-/// <param name="Rank">The position of the site's first address in <c>replication.leader-address</c>.</param>
+/// <param name="Rank">The index of the site's first address in the <c>replication.leader-address</c> list.</param>
 internal sealed record UpstreamRoute(NamedSite? Relay, ImmutableArray<Uri> Addresses, int Rank);
 
 /// <summary>
@@ -53,7 +53,10 @@ internal sealed class UpstreamRoutes(
         }
     }
 
-    /// <summary>The leader site's position among the configured upstream addresses. It ranks last if none of them belongs to it.</summary>
+    /// <summary>
+    /// The index of the first configured upstream address that is known to belong to the leader site. If there is none, this is the number
+    /// of addresses, so that the leader site ranks last.
+    /// </summary>
     public int LeaderSiteRank => _configured.TakeWhile(address => !_known.ContainsKey(address) || RelayAt(address) is not null).Count();
 
     /// <summary>
@@ -68,8 +71,8 @@ internal sealed class UpstreamRoutes(
     }
 
     /// <summary>
-    /// Returns a few trusted nodes that can be asked for the original leader site's id (<see cref="Founder"/>). Asking the relays is not
-    /// enough, because they might be down, or have lost the id in a restart.
+    /// Picks a few trusted nodes to ask for the id of the original leader site (<see cref="Founder"/>). The configured relays normally
+    /// report this id, but they might be down or have forgotten it in a restart.
     /// </summary>
     /// <returns>An empty list if there is no need to ask, or if no configured address belongs to a known site.</returns>
     public IEnumerable<Uri> Informants() => Founder is null && leadership.Latest.Number == 0 && MayUseRelays
@@ -78,7 +81,8 @@ internal sealed class UpstreamRoutes(
         : [];
 
     /// <summary>
-    /// The addresses of the leader site's nodes, or those of the former leader site if it handed over to this site. Empty if unknown.
+    /// Returns the addresses of the leader site's nodes, or an empty array if they are unknown. After this site's own planned promotion,
+    /// returns the addresses of the former leader site instead.
     /// </summary>
     public ImmutableArray<Uri> LeaderAddresses()
     {
@@ -94,7 +98,9 @@ internal sealed class UpstreamRoutes(
             : [.. _configured.Where(address => RelayAt(address) is null)];
     }
 
-    /// <summary>Notes what the node at an address has said about itself.</summary>
+    /// <summary>
+    /// Records which site the node at an address belongs to, and the id of the original leader site, as reported by that node.
+    /// </summary>
     /// <param name="site">
     /// The node's site. Null if that site was started as the leader site, or runs a version without relay support.
     /// </param>
@@ -137,8 +143,8 @@ internal sealed class UpstreamRoutes(
         {
             SiteState state = leadership.Current;
             SiteEpoch latest = state.Latest;
-            // Keep using a configured upstream as a relay after it has handed over the leadership. This cannot create a cycle, because it
-            // now follows the new leader site.
+            // If our configured upstream was the leader site and has handed that role over, keep pulling from it as a relay. This cannot
+            // create a replication cycle, because it now follows the new leader site.
             if (state.HasUpstreamHandedOver && MayUseRelays && Relays().FirstOrDefault(route => route.Relay!.Id == latest.By) is { } former)
                 Point(former);
             ImmutableArray<Uri> leader = state.Source == state.Site ? [] : LeaderAddresses();
@@ -147,8 +153,8 @@ internal sealed class UpstreamRoutes(
                 sites.RedirectLeaderSite(leader);
             if (isNew)
                 leadership.ReachDoubted.Raise();
-            // This event can drop the relay, so report it only after the redirect above. Until then, calls to the leader site might need
-            // the relay.
+            // The Follow event can make this node stop using its relay, so report it only after RedirectLeaderSite above. Before the
+            // redirect, calls to the leader site might still have to go through the relay.
             leadership.Report(new SiteEvent.Follow(latest, KnowsLeaderSite: !leader.IsEmpty, MayUseRelays));
             // Without the leader site's addresses, this node can still pull in two cases. Either it uses a relay, or its site is taking
             // over in a planned handover and is already connected to the former leader site.

@@ -22,8 +22,8 @@ internal sealed record GossipPartners(
         [.. Pick(Upstream, 2).Union(Pick(Peers, 4)).Union(Pick(Near, 5)).Union(Pick(Promotable, 3)).Union(Pick(Others, 2))];
 
     /// <summary>
-    /// Picks the nodes that a leader site asks before it resumes writes: those from <see cref="Many"/>, plus up to 16 more. In a small
-    /// deployment, that is every node.
+    /// Picks the nodes that a leader site contacts before it resumes writes, to find out whether it was replaced. Returns those from
+    /// <see cref="Many"/> plus up to 16 more, which is every node in a small deployment.
     /// </summary>
     public Uri[] Most() => [.. Many().Union(Promotable.Shuffle().Union(Others.Shuffle()).Take(16))];
 

@@ -18,7 +18,7 @@ internal sealed class GossipRounds(
     LatestReports reports, EpochGossip gossip, SiteLeadership leadership, TableCatalogue catalogue, IRemoteSites sites,
     PromotionRights rights, ServerOptions options, TimeProvider time, ILogger<GossipRounds> logger)
 {
-    // Without news, a node contacts other sites only once in this many rounds.
+    // While there is no sign of a new leader site, a node gossips only once in this many one-second rounds.
     private const int QuietInterval = 10;
 
     // After a change of the leader site, a node spreads the news for this many rounds.
@@ -56,7 +56,8 @@ internal sealed class GossipRounds(
     }
 
     /// <summary>
-    /// Repeats the announcement of a forced promotion to all promotable sites, except those that already report that they are followers.
+    /// If the current epoch began with a forced promotion, announces it again to the sites that have the right to be promoted. Skips sites
+    /// whose health reports show that they are already followers.
     /// </summary>
     /// <inheritdoc cref="EpochGossip.AnnounceAsync"/>
     public async Task<IEnumerable<string>> AnnounceAgainAsync(CancellationToken cancellationToken)

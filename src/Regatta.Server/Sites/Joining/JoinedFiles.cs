@@ -42,7 +42,7 @@ internal sealed class JoinedFiles(string dataDirectory, JoinToken token)
 
     public IEnumerable<Uri> Upstream => File.ReadAllLines(UpstreamPath).Select(static line => new Uri(line));
 
-    /// <summary>Replication URLs of the nodes that could renew the certificate, as last stored.</summary>
+    /// <summary>Gets or sets the stored replication URLs of the nodes that can be asked to renew this node's certificate.</summary>
     public Uri[] Issuers
     {
         get => File.Exists(IssuersPath) ? [.. File.ReadAllLines(IssuersPath).Select(static line => new Uri(line))] : [];

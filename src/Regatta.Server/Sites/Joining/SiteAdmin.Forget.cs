@@ -11,8 +11,8 @@ using AccessRule = Regatta.Server.Access.AccessRule;
 
 namespace Regatta.Server.Sites.Joining;
 
-// Removes a site that is gone for good. The site keeps an empty list of allowed tables. Without that list, its certificate could still get
-// access through a rule for a wider group.
+// Implements `regatta site forget`, which removes a site that is gone for good. It leaves a limit in the catalogue that allows the site no
+// tables. Otherwise the site's certificate could still get access through a rule for a group that it belongs to.
 internal sealed partial class SiteAdmin
 {
     /// <param name="name">The site's name, or its id.</param>

@@ -110,7 +110,9 @@ internal sealed partial class SiteAdmin(
         string[] Covered(Placement? limit) => limit is null ? tables : [.. tables.Where(limit.Covers)];
     }
 
-    /// <summary>Warns of patterns that match nothing, and of limits that cannot be enforced.</summary>
+    /// <summary>
+    /// Returns warnings about a new <c>site-tables</c> limit if its patterns match no site or table, or if it cannot be enforced.
+    /// </summary>
     private IEnumerable<string> Warnings(Placement wanted, AccessPolicy policy, SiteReport[] sites)
     {
         CatalogueState state = catalogue.Read();

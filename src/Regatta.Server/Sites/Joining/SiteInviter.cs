@@ -106,7 +106,9 @@ internal sealed class SiteInviter(
             : null;
     }
 
-    /// <summary>The names and groups whose rights a new site must not inherit.</summary>
+    /// <summary>
+    /// Lists the identity and group names that are already in use. A new site must not take one, or it would inherit that name's rights.
+    /// </summary>
     private IEnumerable<string?> Identities(AccessPolicy policy) =>
     [
         .. policy.Rules.Select(static rule => rule.Who.Replace(AccessRule.GroupPrefix, "", StringComparison.Ordinal)),

@@ -7,12 +7,17 @@ using Regatta.Storage.DataDirectory;
 
 namespace Regatta.Server.Sites.Joining;
 
-/// <summary>Sends the request to one node, whose certificate must come from a CA in <paramref name="trusted"/>.</summary>
+/// <summary>
+/// Asks one node to exchange a join token for a certificate. That node's own certificate must come from a CA in <paramref name="trusted"/>.
+/// </summary>
 /// <exception cref="ServerException">The node refuses, or does not answer.</exception>
 internal delegate Task<RedeemResponse> Redeem(
     Uri node, RedeemRequest request, CertificateStore trusted, CancellationToken cancellationToken);
 
-/// <summary>At the node of a new site: redeems its join token before the node starts, and renews its certificate while it runs.</summary>
+/// <summary>
+/// Obtains the certificate for a node of a new site. Redeems the join token before the node starts, and renews the certificate while it
+/// runs.
+/// </summary>
 internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, TimeProvider time, ILogger<SiteJoin> logger)
 {
     private const int MostIssuers = 32;
@@ -133,7 +138,8 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
         }
     }
 
-    /// <param name="preferred">Nodes to ask before those that the token names.</param>
+    /// <summary>Asks one node after another to redeem the join token, and stores the first valid reply.</summary>
+    /// <param name="preferred">The nodes to try first. The nodes listed in the token are tried after them.</param>
     private async Task RedeemAsync(JoinedFiles files, IEnumerable<Uri> preferred, CancellationToken cancellationToken)
     {
         // Do not trust the CA that signs the certificates of joined sites. Otherwise such a site could pose as the issuer, receive the

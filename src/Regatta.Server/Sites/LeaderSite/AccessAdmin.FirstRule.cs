@@ -22,7 +22,10 @@ internal sealed partial class AccessAdmin
                 + "and to a follower site that you fully trust";
     }
 
-    /// <summary>The rules that the known sites need if these changes add the first rule; otherwise none.</summary>
+    /// <summary>
+    /// If the changes add the first access rule, returns extra rules that let the known follower sites keep replicating. Otherwise returns
+    /// an empty array.
+    /// </summary>
     private AccessRule[] RulesForFollowers(AccessPolicy before, TxnOp[] changes)
     {
         if (!before.IsOpen || changes.Aggregate(before, AccessRecords.Apply) is not { IsOpen: false } after)

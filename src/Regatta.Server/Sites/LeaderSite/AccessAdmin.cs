@@ -45,7 +45,8 @@ internal sealed partial class AccessAdmin(
             {
                 ThrowIfLockedOut([.. policy.Rules.Where(other => !IsSame(other, rule)), rule], call);
                 notes = [.. NotesOn(RulesForFollowers(policy, [AccessRecords.Put(rule)]))];
-                // The first rule also deletes the existing tokens, because until now anybody could create a token for any name.
+                // When adding the first rule, delete the existing tokens. While there were no rules, anybody could create a token for any
+                // name.
                 return [AccessRecords.Put(rule), .. policy.IsOpen ? Deletions(policy, static _ => true, call) : []];
             },
             call);
@@ -66,7 +67,7 @@ internal sealed partial class AccessAdmin(
             call);
     }
 
-    /// <returns>The rules, and the names that have tokens; both sorted.</returns>
+    /// <returns>The access rules and the names of all token owners, both sorted.</returns>
     public async Task<(IEnumerable<AccessRule> Rules, IEnumerable<string> TokenOwners)> ListAsync(Call call)
     {
         access.Authorize(call, RequiredAccess.SiteAdmin);
@@ -102,8 +103,9 @@ internal sealed partial class AccessAdmin(
     }
 
     /// <summary>
-    /// Applies the access revocations that were made at another trusted site, so that they survive when that site discards its own
-    /// catalogue changes. See <see cref="Revocations"/>.
+    /// Revokes the tokens and rights that the calling site had already revoked, provided that the site is trusted. After a forced
+    /// promotion, that site must discard its own catalogue changes, which would otherwise undo these revocations. See
+    /// <see cref="Revocations"/>.
     /// </summary>
     public async Task<RevokeResponse> RevokeAgainAsync(Call call, IReadOnlyCollection<Revocation> revocations)
     {
@@ -129,8 +131,8 @@ internal sealed partial class AccessAdmin(
     }
 
     /// <summary>
-    /// Refuses a change that would make the former leader site erase tables during a handover. Until the handover ends, that site has the
-    /// only copy of some writes.
+    /// During a planned promotion, refuses to restrict which tables the former leader site is allowed to store. That site would erase the
+    /// other tables, and it might still hold the only copy of their last writes.
     /// </summary>
     private void ThrowIfHandoverIsAtRisk(AccessPolicy before, TxnOp[] changes)
     {

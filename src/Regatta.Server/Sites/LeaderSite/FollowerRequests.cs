@@ -34,10 +34,12 @@ internal sealed class FollowerRequests(
     /// </summary>
     public const string GossipMethod = "Metadata.Meet";
 
-    /// <summary>Authorizes any forwarded call, and checks that the forwarding site has the same history of the table.</summary>
+    /// <summary>
+    /// Checks that the site that forwarded a call is allowed to replicate the table, and that its copy has the same history as ours.
+    /// </summary>
     public async Task AdmitAsync(Call call, ByteString table)
     {
-        // Authorize first: the check of the session token reveals the table's history.
+        // Authorize first, because checking the session token could reveal the table's history to an unauthorized caller.
         access.Authorize(call, RequiredAccess.Replicate(table.ToStringUtf8()));
         await sessions.BeginAsync(call, table);
     }
@@ -86,7 +88,8 @@ internal sealed class FollowerRequests(
 
             access.AdmitSite(call);
 
-            // A caller that is not entitled to the node identity it claims still learns which site leads, but is not registered.
+            // If the caller is not allowed to act as the node named in its request, do not register that node. Still tell the caller which
+            // site leads.
             if (request.Node is { } node && !placements.MayClaim(call, node))
                 request.Node = null;
             return gossip.AnswerAsync(request, call.Sites, call.Cancellation);
@@ -136,8 +139,8 @@ internal sealed class FollowerRequests(
         return await ReadableAsync(async () =>
         {
             ThrowUnlessOwnHistory(request.HistoryId);
-            // After a handover this site cannot write, but it must still confirm that a history break exists. The new leader site has no
-            // other site to ask.
+            // Skip the write check if this site has handed over its leadership. It can no longer create a history break, but it must still
+            // confirm an existing one, because the new leader site has no other site to ask.
             ServedTable table = served.Get(request.Table);
             if (leadership.Role != SiteRole.HandedOver)
                 _ = leadership.Writable(table);

@@ -146,7 +146,7 @@ internal sealed partial class HiddenTables(
         }
         catch
         {
-            // No effect if the restore has completed.
+            // Cancel the restore. This has no effect if the restore completed despite the error.
             await GiveUpAsync(restore);
             throw;
         }
@@ -210,7 +210,7 @@ internal sealed partial class HiddenTables(
                 {
                     await retirement.AnnounceAsync(present, cancellationToken);
                     announced = present.Number;
-                    // The catalogue might have changed during the call above, so repeat the checks.
+                    // The catalogue might have changed while we announced the old table's retirement, so repeat the checks.
                     continue;
                 }
 

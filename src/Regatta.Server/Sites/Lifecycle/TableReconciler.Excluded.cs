@@ -13,7 +13,8 @@ internal sealed partial class TableReconciler
     private CatalogueState Read()
     {
         (CatalogueState state, _placement) = catalogue.Read(view => (CatalogueState.Read(view), placements.OwnIn(view)));
-        // Reopen a table that is allowed here again as if it were new, so that its old fetch status and watermarks are forgotten.
+        // If an excluded table is now allowed at this site, forget it so that it is reopened. This resets its outdated fetch status and
+        // staleness.
         foreach (ServedTable gained in served.Snapshot.Excluded.Where(table => !IsExcluded(table)))
             _running.Remove(gained.Group.GroupId);
         return state;
@@ -22,8 +23,8 @@ internal sealed partial class TableReconciler
     private bool IsExcluded(ServedTable table) => _placement?.Covers(table.Name) == false;
 
     /// <summary>
-    /// Marks excluded tables as not fetched, so that their leftover data is never mistaken for a full copy, even by <c>regatta site
-    /// recover</c>.
+    /// Marks tables that this site is not allowed to store as not yet fetched. This keeps their leftover data from being mistaken for a
+    /// full copy, even by <c>regatta site recover</c>.
     /// </summary>
     private void Exclude(ServedTable[] tables)
     {

@@ -6,7 +6,7 @@ namespace Regatta.Server.Sites.Lifecycle;
 // When a restore replaces a table, the node keeps serving the old table until it has fully fetched the new one.
 internal sealed partial class TableReconciler
 {
-    /// <summary>The tables that are still being fetched, and whose predecessors are served in the meantime.</summary>
+    /// <summary>The restored tables that are still being fetched while the node serves the old tables that they replace.</summary>
     private IEnumerable<ServedTable> Replacing => _running.Values.Where(static table => table.Replaced is not null);
 
     /// <summary>
@@ -60,9 +60,9 @@ internal sealed partial class TableReconciler
     }
 
     /// <summary>
-    /// Waits for a change of the catalogue. In the meantime, deletes each replaced table once its replacement is fully fetched.
+    /// Waits for the catalogue to change. In the meantime, deletes each replaced table once its replacement is fully fetched.
     /// </summary>
-    /// <returns>As <see cref="TableCatalogue.WaitForChangeAsync"/>.</returns>
+    /// <returns>True if the catalogue only advanced. False if its revision went back or its epoch changed.</returns>
     private async Task<bool> WaitForChangeAsync(CancellationToken cancellationToken)
     {
         Task<bool> changed = catalogue.WaitForChangeAsync(_seen, cancellationToken);

@@ -29,7 +29,7 @@ internal sealed partial class TableReconciler(
     // Tables are opened in parallel, because opening one mostly waits for disk I/O.
     private const int StartedAtOnce = 8;
 
-    // Table names per log message.
+    // The maximum number of table names to list in one log message.
     private const int MostNames = 10;
 
     private readonly Dictionary<long, ServedTable> _running = [];
@@ -43,7 +43,7 @@ internal sealed partial class TableReconciler(
 
     private readonly TableLimit _limit = new(options.RaftNodeId, options.OpenFiles);
 
-    /// <summary>The catalogue revision of the last pass.</summary>
+    /// <summary>The catalogue revision that the last reconciliation pass processed.</summary>
     public long Reached => _reconciled.Reached;
 
     /// <summary>
@@ -52,13 +52,13 @@ internal sealed partial class TableReconciler(
     /// </summary>
     public bool IsCurrent => _done.Value == catalogue.Place;
 
-    /// <summary>The groups of deleted tables, as of the last pass.</summary>
+    /// <summary>The Raft group ids of deleted tables, as of the last reconciliation pass.</summary>
     public ImmutableHashSet<long> Dropped => Volatile.Read(ref _dropped);
 
     /// <summary>Raised after each pass.</summary>
     public Signal Passed => _reconciled.Changed;
 
-    /// <summary>Completes after a pass that saw this catalogue revision.</summary>
+    /// <summary>Waits until a reconciliation pass has processed the given catalogue revision or a later one.</summary>
     /// <exception cref="TableClosedException">The node is stopping, so no such pass will happen.</exception>
     public Task WaitAsync(long revision, CancellationToken cancellationToken) => _reconciled.WaitAsync(revision, cancellationToken);
 
@@ -97,7 +97,9 @@ internal sealed partial class TableReconciler(
             && served.Snapshot.Fault(name.Span) is null;
     }
 
-    /// <summary>Runs passes until cancelled. The first pass must have been done by <see cref="PassAsync"/>.</summary>
+    /// <summary>
+    /// Runs a reconciliation pass after every catalogue change, until cancelled. Call <see cref="PassAsync"/> once before this.
+    /// </summary>
     public async Task RunAsync(CancellationToken cancellationToken)
     {
         try
@@ -122,8 +124,8 @@ internal sealed partial class TableReconciler(
     }
 
     /// <summary>
-    /// Runs one pass. Call it only after a read barrier on the catalogue: groups that the catalogue does not know are quarantined. Calls
-    /// must not overlap.
+    /// Runs one reconciliation pass. Call it only after a read barrier on the catalogue, because it quarantines every Raft group that the
+    /// local catalogue does not list. Calls must not overlap.
     /// </summary>
     public async Task PassAsync(CancellationToken cancellationToken)
     {
@@ -135,7 +137,7 @@ internal sealed partial class TableReconciler(
         foreach (long groupId in gone)
             _running.Remove(groupId);
         await KeepReplacedAsync(state, before, cancellationToken);
-        // First unpublish a deleted table, then stop its group.
+        // Stop serving deleted tables before stopping their Raft groups.
         Publish(state, withheld: []);
         if (await DropAsync(state.Dropped, cancellationToken) && !_notOpened.IsEmpty)
         {
@@ -189,8 +191,8 @@ internal sealed partial class TableReconciler(
     }
 
     /// <summary>
-    /// Forgets open tables whose group id now has a different name. This can happen if a snapshot with another history has replaced the
-    /// catalogue.
+    /// Forgets each open table whose Raft group the catalogue now lists under a different name. This can happen after the catalogue was
+    /// replaced by a snapshot with a different history.
     /// </summary>
     private void ForgetRenamed(CatalogueState state)
     {
@@ -327,7 +329,7 @@ internal sealed partial class TableReconciler(
             }
             catch (Exception e) when (e is not OperationCanceledException)
             {
-                // The tombstone is kept, so the next start tries again.
+                // The catalogue still marks the table as deleted, so the node tries again at its next startup.
                 LogDropFailed(e, groupId);
             }
         }

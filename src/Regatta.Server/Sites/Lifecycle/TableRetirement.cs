@@ -18,7 +18,7 @@ internal sealed class TableRetirement(
 {
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(30);
 
-    // Limits the wait for a table to open. A table whose data a majority of nodes has lost never opens, but must still be deletable.
+    // How long to wait for a table to open. If most nodes have lost a table's data, it never opens, but deleting it must still work.
     private static readonly TimeSpan OpenTimeout = TimeSpan.FromSeconds(2);
 
     /// <summary>

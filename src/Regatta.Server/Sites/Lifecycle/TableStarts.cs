@@ -32,7 +32,7 @@ internal sealed class TableStarts : IAsyncDisposable
     /// </summary>
     public CancellationToken Token => _over.Token;
 
-    /// <summary>Cancelled when the table is deleted.</summary>
+    /// <summary>Returns a token that is cancelled when the given table is deleted.</summary>
     public CancellationToken Deleted(CatalogueTable table) => _deleted[table.GroupId].Token;
 
     /// <summary>

@@ -5,8 +5,8 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Sites.Members;
 
 /// <summary>
-/// Administrative requests to any node of the site, including this one: table hashes, addresses, limits and leadership transfer. Expected
-/// failures are results, not exceptions. All members are thread-safe.
+/// Sends administrative requests to any node of the site, including this one. The requests cover table hashes, addresses, limits and
+/// leadership transfer. Expected failures are returned, not thrown. All members are thread-safe.
 /// </summary>
 internal interface ISiteCalls
 {
@@ -14,11 +14,11 @@ internal interface ISiteCalls
     ImmutableArray<long> Members { get; }
 
     /// <summary>
-    /// A node's hashes of a table, see <see cref="TableHashing.HashAsync"/>. If the node cannot be reached, the result is a failure.
-    /// Cancelling also stops the work on the other node.
+    /// Asks a node to hash its copy of a table (see <see cref="TableHashing.HashAsync"/>). Returns a failure if the node cannot be reached.
+    /// Cancelling the call also stops the hashing on that node.
     /// </summary>
     /// <param name="nodeId">One of <see cref="Members"/>.</param>
-    /// <param name="revision">The revision, at least 1; 0 for an empty table.</param>
+    /// <param name="revision">The revision at which to hash. Use 0 only for an empty table.</param>
     Task<NodeHashes> HashAsync(long nodeId, ServedTable table, long revision, CancellationToken deadline);
 
     /// <summary>
@@ -37,8 +37,9 @@ internal interface ISiteCalls
     Task<int> MostTablesAsync(long nodeId, CancellationToken deadline);
 
     /// <summary>
-    /// Returns the last revision of a table that a node certainly had at the given time, or 0 if the node does not know or does not answer
-    /// quickly. A node that was down at that time reports too low a revision, so use the highest answer of all nodes.
+    /// Asks a node for the highest revision that the table is known to have reached by the given time. Returns 0 if the node does not know
+    /// or does not answer quickly. A node that was down at that time reports too low a revision, so ask all nodes and use the highest
+    /// answer.
     /// </summary>
     /// <param name="nodeId">One of <see cref="Members"/>.</param>
     Task<long> RevisionAtAsync(long nodeId, ServedTable table, DateTimeOffset time, CancellationToken deadline);

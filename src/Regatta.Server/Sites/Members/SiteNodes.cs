@@ -18,7 +18,7 @@ namespace Regatta.Server.Sites.Members;
 internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions options, NodeAddresses addresses, TableHashing hashing)
     : ISiteCalls
 {
-    // Limits how long a member list waits for a node that is down.
+    // How long to wait for another node's answer, so that a node that is down cannot stall calls such as listing the members.
     private static readonly TimeSpan DescribeTimeout = TimeSpan.FromSeconds(1);
 
     private readonly ConcurrentDictionary<(long Node, string Table), (string Name, string Url)> _etcdMembers = new();
@@ -50,7 +50,7 @@ internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions optio
         return silent;
     }
 
-    /// <summary>All nodes, as <see cref="DescribeAsync"/> returns them.</summary>
+    /// <summary>Asks all nodes of the site for their names and addresses, in parallel. See <see cref="DescribeAsync"/>.</summary>
     public Task<Member[]> DescribeAllAsync(CancellationToken deadline) =>
         Task.WhenAll(Members.Select(node => DescribeAsync(node, deadline)));
 
@@ -74,8 +74,9 @@ internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions optio
     }
 
     /// <summary>
-    /// Describes a node for etcd clients, with the URL at which it serves the table. If the node does not answer, uses its last known
-    /// description, or else its id as the name, because etcd clients take a nameless member for one that never started.
+    /// Returns a node's entry for the etcd member list, including the URL at which it serves the table. If the node does not answer, uses
+    /// its last known name and URL. If no name is known, uses the node id, because etcd clients assume that a nameless member has never
+    /// started.
     /// </summary>
     /// <param name="nodeId">One of <see cref="Members"/>.</param>
     public async Task<Member> LastKnownAsync(long nodeId, string table, CancellationToken deadline)
@@ -136,7 +137,7 @@ internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions optio
         }
     }
 
-    /// <summary>This node and its addresses.</summary>
+    /// <summary>Returns this node's id, name and addresses.</summary>
     public Member Self()
     {
         Member self = new() { Id = Text(options.RaftNodeId), Name = options.EffectiveNodeName };

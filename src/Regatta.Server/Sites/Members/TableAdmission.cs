@@ -11,7 +11,7 @@ internal sealed class TableAdmission(ISiteCalls site, ServedTables served)
     /// <summary>The number of tables that this node is currently creating.</summary>
     private int _creating;
 
-    /// <summary>Creates a table if there is room for it.</summary>
+    /// <summary>Runs <c>create</c> if every node of the site can open one more table.</summary>
     /// <exception cref="ServerException">There are too many tables.</exception>
     public async Task<T> RunAsync<T>(Func<Task<T>> create, CancellationToken cancellationToken)
     {

@@ -45,8 +45,8 @@ internal sealed class TableComparison(ISiteCalls site, TimeProvider time)
     }
 
     /// <summary>
-    /// Compares content and history at <paramref name="revision"/>, or at the end of the log entry that contains it. If a node has already
-    /// applied later revisions, compares only the history up to exactly <paramref name="revision"/>.
+    /// Has every node hash the table's content and history as of the Raft log entry that contains <paramref name="revision"/>. If a node is
+    /// already past that entry, the nodes hash only the history, up to exactly <paramref name="revision"/>.
     /// </summary>
     public async Task<NodeHashes[]> AtAsync(ServedTable table, long revision, CancellationToken deadline)
     {
@@ -61,7 +61,8 @@ internal sealed class TableComparison(ISiteCalls site, TimeProvider time)
     }
 
     /// <summary>
-    /// Asks all nodes. As soon as one reports that it is past the revision, cancels the others, whose work would be useless.
+    /// Asks all nodes to hash the table at the given revision. If one node is already past it, cancels the other requests, because the
+    /// hashes could not be compared.
     /// </summary>
     private async Task<(NodeHashes[] Nodes, bool IsLate)> AskAsync(
         ServedTable table, long revision, TimeSpan patience, CancellationToken deadline)

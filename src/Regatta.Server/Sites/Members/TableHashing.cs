@@ -19,7 +19,10 @@ internal sealed class TableHashing(ServerOptions options)
 
     private SemaphoreSlim Turn { get; } = new(1);
 
-    /// <summary>Waits for a revision, and hashes content and history at the end of the log entry that contains it.</summary>
+    /// <summary>
+    /// Waits until the table reaches the given revision, and then hashes its content and history. If one Raft log entry contains this
+    /// revision and later ones, the hashes include those too.
+    /// </summary>
     public async Task<NodeHashes> HashAsync(ServedTable table, long revision, CancellationToken deadline)
     {
         ExactView? exact;
@@ -38,7 +41,10 @@ internal sealed class TableHashing(ServerOptions options)
             return await ReadAsync(exact, deadline);
     }
 
-    /// <summary>Waits for a revision, and returns the chain hash at exactly that revision, without a hash of the content.</summary>
+    /// <summary>
+    /// Waits until the table reaches the given revision, and returns the hash of all changes up to exactly that revision. Does not hash the
+    /// table's content.
+    /// </summary>
     public async Task<NodeHashes> ChainAsync(ServedTable table, long revision, CancellationToken deadline)
     {
         try

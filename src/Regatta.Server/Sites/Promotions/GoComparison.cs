@@ -8,10 +8,13 @@ using Regatta.Server.Sites.FollowerSite;
 
 namespace Regatta.Server.Sites.Promotions;
 
-/// <summary>Compares all keys and values of a table with those at a leader site that runs Go Regatta, while both are written to.</summary>
+/// <summary>
+/// Compares this site's copy of a table with the copy at a leader site that runs Go Regatta. All keys and values are compared, and writes
+/// can continue meanwhile.
+/// </summary>
 /// <remarks>
-/// The leader site chooses the revision S of its snapshot. To get the local content at S, this class opens a read view before requesting
-/// the snapshot, and overlays the changes from the view's revision up to S.
+/// The leader site sends a snapshot at a revision S of its own choice. To get the local content at S, this class opens a read view before
+/// requesting the snapshot, and overlays the changes from the view's revision up to S.
 /// </remarks>
 internal sealed class GoComparison(GoLeaderSite leader, TimeProvider time)
 {
@@ -41,7 +44,7 @@ internal sealed class GoComparison(GoLeaderSite leader, TimeProvider time)
         $"table '{table.Name}' differs from the leader site's: {how}; this site was not promoted. "
             + "Start its nodes with empty data directories, so that they fetch all tables again").ToException();
 
-    /// <summary>The changes in <c>(after, last]</c>.</summary>
+    /// <summary>Reads the revisions in <c>(after, last]</c> from the changelog, and returns their combined effect.</summary>
     private async Task<Changes> ChangesAsync(ServedTable table, long after, long last, CancellationToken cancellationToken)
     {
         Changes changes = new();
@@ -62,7 +65,7 @@ internal sealed class GoComparison(GoLeaderSite leader, TimeProvider time)
             ErrorKind.Aborted, $"table '{table.Name}' was replaced by a snapshot during the comparison; repeat the command");
     }
 
-    /// <summary>The number of keys, and a hash of them and their values that does not depend on the order.</summary>
+    /// <summary>Summarizes a table's content as a key count and an order-independent hash of all key-value pairs.</summary>
     private readonly record struct Digest(ulong Keys, UInt128 Sum)
     {
         // Skip the empty key: a Go Regatta transaction can write it, but Go Regatta's reads and snapshots never return it.

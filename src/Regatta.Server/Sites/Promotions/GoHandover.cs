@@ -25,7 +25,7 @@ internal sealed class GoHandover(
     // them.
     private const int MostRounds = 3;
 
-    /// <summary>How long the leader site must have had no writes before the handover.</summary>
+    /// <summary>How long the leader site must stay free of writes before this site takes over.</summary>
     private static readonly TimeSpan Quiet = TimeSpan.FromSeconds(1);
 
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(3);
@@ -64,8 +64,8 @@ internal sealed class GoHandover(
         }
         catch
         {
-            // Release the held writes only on failure. After success, a node that has not applied the promotion yet would forward them to
-            // Go Regatta.
+            // Resume the paused writes here only if the promotion failed. If we did so after a success, a node that has not applied the
+            // promotion yet would forward them to Go Regatta.
             await HoldAsync(holds: false, CancellationToken.None);
             throw;
         }
@@ -87,7 +87,8 @@ internal sealed class GoHandover(
         }
     }
 
-    /// <returns>The revisions that both sites have.</returns>
+    /// <summary>Pauses this site's writes, catches up with the leader site, and checks that nobody else is writing there.</summary>
+    /// <returns>Each table's final revision, which both sites have reached.</returns>
     private async Task<Dictionary<ServedTable, long>> DrainAsync(IList<string> givenUp, CancellationToken deadline)
     {
         for (int round = 1; ; round++)
@@ -124,10 +125,8 @@ internal sealed class GoHandover(
         return tables.Zip(revisions).ToDictionary();
     }
 
-    /// <summary>
-    /// Checks that this site has the same tables as the leader site. Returns them, and the leader site's tables whose names are invalid
-    /// here.
-    /// </summary>
+    /// <summary>Checks that this site has the same tables as the leader site.</summary>
+    /// <returns>This site's tables, and the leader site's tables that cannot be replicated because their names are invalid here.</returns>
     private async Task<(ServedTable[] Tables, PlannedTable[] Missing)> TablesAsync(CancellationToken deadline)
     {
         LeaderSiteTables listed = await leader.TablesAsync(deadline);

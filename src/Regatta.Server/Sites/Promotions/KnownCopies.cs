@@ -5,8 +5,8 @@ using SiteEpoch = Regatta.Core.SiteEpoch;
 
 namespace Regatta.Server.Sites.Promotions;
 
-/// <summary>One node's state of a table, or of the catalogue.</summary>
-/// <param name="Node">The node that has the copy, or null for this node.</param>
+/// <summary>Describes one node's copy of a table or of the catalogue.</summary>
+/// <param name="Node">The node that holds the copy, or null for this node.</param>
 internal sealed record KnownCopy(AskedNode? Node, InventoryTable State)
 {
     /// <summary>

@@ -41,8 +41,8 @@ internal sealed partial class Promotion
 
         // Announce before replying, so that a reachable former leader site stops writing before the operator sees success.
         reply.UnconfirmedAddresses.AddRange(await gossip.AnnounceAsync(leading, deadline.Token));
-        // Remove the missing tables from the catalogue. A crash here is safe: these tables never enter the new epoch, so a retried
-        // promotion finds them missing again.
+        // Remove from the catalogue the tables for which no usable copy was found. A crash here is safe: these tables never enter the new
+        // epoch, so a retried promotion finds them missing again.
         foreach (PlannedTable missing in plan.Tables.Where(static table => table.Missing.Length > 0))
         {
             if (catalogue.Find(missing.Name) is { } table
@@ -82,7 +82,7 @@ internal sealed partial class Promotion
     /// <exception cref="ServerException">The bump is too high, or this site lacks the right to lead.</exception>
     private bool Renews(ulong bump)
     {
-        // Treat the same bump as last time as a retry of the previous command.
+        // If --bump-revision has the same value as in the last forced promotion, the command is a retry and needs no new epoch.
         if (bump == 0 || (catalogue.Epoch.IsForced && (ulong)catalogue.Bump == bump))
             return false;
         _ = breaks.Above(served.Snapshot.Tables.Select(static table => table.Group.Reader.Revision).DefaultIfEmpty().Max(), bump);

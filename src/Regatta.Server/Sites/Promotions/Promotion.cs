@@ -98,7 +98,7 @@ internal sealed partial class Promotion(
         return await RunAsync(request, isOrdered: true, deadline);
     }
 
-    /// <summary>The forced promotion with which a site completes <c>regatta site recover</c>.</summary>
+    /// <summary>Promotes this site by force, as the last step of <c>regatta site recover</c>.</summary>
     /// <exception cref="ServerException">The promotion was refused or has failed. It can be repeated.</exception>
     public async Task TakeOverAsync(CancellationToken stopping)
     {
@@ -143,14 +143,15 @@ internal sealed partial class Promotion(
     {
         Guid successor = CommandMessages.Id(node.Site);
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
-        // Wait until this site has all writes of its own predecessor, because the successor must get those too.
+        // Wait until this site has received all writes from the previous leader site, because it must pass them on to the next one.
         await NextChange.UntilAsync(next => LeadsAll(next) || !leadership.Leads, time, deadline.Token);
         if (!leadership.Leads)
             throw ServerError.NotLeaderSite.ToException();
         if (served.Snapshot.Faults.Values.FirstOrDefault() is { } fault)
             throw ServerError.Precondition(
                 $"the promotion was refused, because the leader site cannot serve all tables: {fault.Message}").ToException();
-        // Refuse if this site, as a follower, would have to erase tables whose last writes the successor still needs.
+        // Refuse if this site is restricted to certain tables once it becomes a follower. It would erase the others while the new leader
+        // site still needs their last writes.
         if (placements.OwnAsFollower is { } limit)
             throw ServerError.Precondition(
                 "the promotion was refused: the current leader site would have to erase tables once it becomes a follower, because "
@@ -239,7 +240,10 @@ internal sealed partial class Promotion(
         return await fromGo.RunAsync(request, () => BeginAsync(first, deadline, (long)request.BumpRevision), deadline.Token);
     }
 
-    /// <summary>This site's replication status. Waits briefly while tables lag, as they do just after another promotion.</summary>
+    /// <summary>
+    /// Returns this site's replication status. First waits briefly for lagging tables to catch up, since lag is normal just after another
+    /// promotion.
+    /// </summary>
     private async Task<FollowingResponse> SettledAsync(CancellationToken deadline)
     {
         long started = time.GetTimestamp();
@@ -277,11 +281,11 @@ internal sealed partial class Promotion(
     private void ThrowUnlessFit()
     {
         catchUp.ThrowIfLimited();
-        // A recovered site that never had followers needs no address for them.
+        // A leader site needs an address at which follower sites can reach it. The exception is a recovered site that never had followers.
         if (!gossip.HasAddress && !(leadership.Role == SiteRole.Recovered && catalogue.SiteNodes().IsEmpty))
             throw NoAddress.ToException();
-        // Do not require the 'promote' right of a leader site that was recovered or has suspended writes. Granting the right is itself a
-        // write, so the site would be stuck.
+        // Skip the check for the 'promote' right if this is a leader site that was recovered or has suspended writes. Granting the right
+        // requires a write, so the site would be stuck.
         if (leadership.Current is not ({ Role: SiteRole.Recovered } or { Leads: true, Doubt: not null }))
             gossip.ThrowUnlessMayLead();
     }
@@ -337,8 +341,8 @@ internal sealed partial class Promotion(
         {
             deadline.ThrowIfCancellationRequested();
             FollowedTable? row = before.Tables.FirstOrDefault(row => row.Name == table.Name);
-            // If this site was already leading, there is no row, so search from revision 0. Omit the table if the start of the epoch has
-            // been compacted out of the changelog.
+            // Search the changelog for the table's last revision before the promotion, and omit the table if that part was compacted. `row`
+            // is null if this site was already leading; the search then starts at revision 0.
             if (LastBefore(catalogue.Epoch, table, (long)(row?.Revision ?? 0)) is { } last)
                 reply.Tables.Add(new PromotedTable
                 {
@@ -350,7 +354,7 @@ internal sealed partial class Promotion(
     }
 
     /// <summary>
-    /// Returns the table's last revision before the given epoch started, or null if the changelog does not have that start.
+    /// Returns the table's last revision before the given epoch started, or null if the start of the epoch is not in the changelog.
     /// </summary>
     /// <param name="from">The revision after which to search. It must precede the start of the epoch.</param>
     private static long? LastBefore(SiteEpoch epoch, ServedTable table, long from)

@@ -28,7 +28,7 @@ internal sealed partial class PromotionCatchUp(
 
     private const string NotPromoted = "this site was not promoted";
 
-    // How long the site being copied from can stay unreachable before the promotion fails.
+    // The promotion fails if the site that we are copying from stays unreachable for this long.
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(10);
 
     /// <summary>
@@ -61,11 +61,11 @@ internal sealed partial class PromotionCatchUp(
         await reconciler.Passed.UntilAsync(() => reconciler.IsCurrent, time, deadline.Token);
         ThrowIfLimited();
         await Task.WhenAll(served.Snapshot.Tables.Select(table => ThrowWithoutMajorityAsync(table.Group, deadline)));
-        // Wait until this node can serve every table, because the promotion would count a temporarily withheld table as missing.
+        // Wait until this node can serve every table. Otherwise the promotion would treat a temporarily unavailable table as missing.
         await leaders.Changed.UntilAsync(() => served.Snapshot.Tables.All(static one => one.Group.Withheld is null), time, deadline.Token);
     }
 
-    /// <summary>What <see cref="RunAsync"/> would do. Changes nothing.</summary>
+    /// <summary>Returns the plan that <see cref="RunAsync"/> would carry out, without changing anything.</summary>
     public async Task<PromotionPlan> PlanAsync(PlanPromotionRequest request, CancellationToken deadline)
     {
         AskedNode[] others = await inventory.AskAsync(before: [], request.SkipSites, deadline);
@@ -123,8 +123,9 @@ internal sealed partial class PromotionCatchUp(
         Dictionary<string, PlannedTable> now = plan.Tables.ToDictionary(static table => table.Name);
         foreach (PlannedTable planned in request.Planned.Where(static table => table.Missing.Length == 0))
         {
-            // It is safe to skip a planned table that is no longer listed. Either it was deleted, or the catalogue is older than planned.
-            // This loop catches the second case, because the plan includes the catalogue's revision.
+            // Skip tables from the earlier plan that the catalogue no longer lists. Either the table was deleted, which is fine, or the
+            // catalogue is older than that plan expected. The second case still fails, because this loop checks the catalogue's revision
+            // too.
             if (now.TryGetValue(planned.Name, out PlannedTable? table)
                 && (table.BestRevision < planned.BestRevision || table.Missing.Length > 0))
             {

@@ -11,7 +11,9 @@ internal sealed partial class RecoveredSite(
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
-    /// <summary>Runs until it is cancelled.</summary>
+    /// <summary>
+    /// Promotes the recovered site, retrying on failure, and runs until cancelled. Returns at once if the site is not being recovered.
+    /// </summary>
     public Task RunAsync(CancellationToken cancellationToken) => leadership.Role == SiteRole.Recovered
         ? WorkLoop.RunAsync(TakeOverAsync, [leadership.Changed], time, logger, cancellationToken)
         : Task.CompletedTask;

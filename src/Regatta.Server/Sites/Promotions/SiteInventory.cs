@@ -26,7 +26,7 @@ internal sealed class SiteInventory(
     PromotionRights rights, Freshness freshness, SiteFollowing following, IRemoteSites sites, ServerOptions options,
     RoundTrips trips, TimeProvider time)
 {
-    // Kept short, because a promotion, and with it all writes, waits this long for a lost site to answer.
+    // How long a promotion waits for another site to answer. Kept short, because no writes are possible until the promotion ends.
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(3);
 
     public InventoryResponse Local() => Local(static _ => true);
@@ -46,8 +46,8 @@ internal sealed class SiteInventory(
     }
 
     /// <summary>
-    /// Lists this node's tables and revisions. Each entry also has the leader site's highest revision that any node of this site has heard
-    /// of.
+    /// Lists this node's tables and their revisions. Each entry also gives the last known revision at the leader site, which is the highest
+    /// that any node of this site reports.
     /// </summary>
     public async Task<InventoryResponse> OwnAsync(CancellationToken cancellationToken)
     {
@@ -118,7 +118,7 @@ internal sealed class SiteInventory(
         }
         catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.Refused)
         {
-            // An untrusted site must not be able to prevent a promotion.
+            // A refusal aborts the promotion only if it comes from a trusted site. An untrusted site must not be able to block a promotion.
             return trust.UntrustedName(address) is not null
                 ? new AskedNode(address, site, null, $"it refuses this site ({e.Message})")
                 : throw ServerError.Precondition(

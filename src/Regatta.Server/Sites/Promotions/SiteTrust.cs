@@ -23,8 +23,8 @@ internal sealed class SiteTrust(ITableView catalogue, bool hasTls, IReadOnlyColl
         [.. CatalogueState.Read(catalogue).Tables.Select(static table => (table.Name, table.Number))];
 
     /// <summary>
-    /// Returns the name of the untrusted site at an address. The name comes from the site's certificate, so the site cannot pose as
-    /// another.
+    /// Checks whether the site at an address is trusted, and returns its name if it is not. The name comes from the site's certificate, so
+    /// the site cannot pose as another.
     /// </summary>
     /// <returns>Null if the site at the address is trusted.</returns>
     public string? UntrustedName(Uri address)

@@ -51,7 +51,7 @@ internal sealed partial class StartCheck(
         .Select(static node => $"this site has started without an answer from site {node.Name}, which may have been promoted");
 
     /// <summary>
-    /// Ends the startup check at once if there is no site to ask. Call this when the node has its site's catalogue and tables.
+    /// Ends the startup check at once if there is no site to ask. Call this after the node has loaded the catalogue and the tables.
     /// </summary>
     public void EndIfNeedless()
     {
@@ -117,8 +117,8 @@ internal sealed partial class StartCheck(
 
         if (doubt is null)
         {
-            // If another site is ahead, this site has lost writes. Make history breaks, so that their revisions are not reused. This does
-            // not apply after `regatta site recover`, where the site fetches the lost writes instead.
+            // If another site is ahead, this site has lost writes. Create history breaks, so that the lost revision numbers are not reused.
+            // This does not apply after `regatta site recover`, where the site fetches the lost writes instead.
             if (leadership.Leads && answers.Values.Any(static answer => answer.IsAhead))
             {
                 LogOldDisks();
@@ -134,7 +134,8 @@ internal sealed partial class StartCheck(
     }
 
     /// <summary>
-    /// Asks the other nodes of this site. If one accepts writes, only this node has restarted, and the check is unnecessary.
+    /// Polls the other nodes of this site, and ends the startup check if one of them accepts writes. In that case only this node has
+    /// restarted, not the whole site.
     /// </summary>
     private async Task AskPeersAsync(CancellationToken ending)
     {
@@ -170,9 +171,8 @@ internal sealed partial class StartCheck(
         }
     }
 
-    /// <returns>
-    /// The node's objection to this site leading, or null if it accepts the call and knows no later epoch than this node.
-    /// </returns>
+    /// <summary>Asks a node of another site whether it still accepts this site as the leader site.</summary>
+    /// <returns>The node's objection if it refuses the call or knows of a later epoch, otherwise null.</returns>
     private async Task<string?> ObjectionAsync(Uri node, CancellationToken cancellationToken)
     {
         try
@@ -205,7 +205,8 @@ internal sealed partial class StartCheck(
             return false;
         }
 
-        // Skip the catalogue if it already records a recovery, because new tables then start above any lost revisions anyway.
+        // Compare the catalogue's revisions only if it has never recorded a recovery. After a recovery, new tables start above any lost
+        // revisions anyway.
         if (theirs.Catalogue is { } listed && catalogue.RecoveryRevision == 0 && await LacksAsync(catalogue.Group, listed))
             return true;
         foreach (InventoryTable row in theirs.Tables)

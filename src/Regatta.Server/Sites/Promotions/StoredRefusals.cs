@@ -6,8 +6,8 @@ using Regatta.Storage.Files;
 namespace Regatta.Server.Sites.Promotions;
 
 /// <summary>
-/// Stores which nodes have objected to this site leading. After a restart they still block writes, even if they no longer answer. Not
-/// thread-safe.
+/// Persists the addresses of the nodes that do not accept this site as the leader site. Their objections then keep blocking writes after
+/// this node restarts, even if those nodes no longer answer. Not thread-safe.
 /// </summary>
 internal sealed partial class StoredRefusals(NodeDirectory directory, ILogger<StoredRefusals> logger)
 {

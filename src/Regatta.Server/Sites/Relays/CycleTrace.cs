@@ -13,7 +13,8 @@ internal sealed class CycleTrace(
 {
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(1);
 
-    // Traces are timed separately from other calls, because a trace crosses several links and would distort the first link's latency.
+    // The round-trip times of trace requests. They are kept apart from those of other calls, because a trace crosses several sites and
+    // would inflate the latency measured for the first hop.
     private readonly RoundTrips _traces = new(time);
     private volatile Uri? _intent;
 
@@ -49,7 +50,8 @@ internal sealed class CycleTrace(
     public async Task<TraceResponse> AnswerAsync(TraceRequest request, CancellationToken cancellationToken)
     {
         SiteNode self = gossip.Self;
-        // The trace has been here before. Report the cycle only if the trace started here: other sites must break their own cycles.
+        // If the trace has already passed through this site, there is a cycle. Report it only if the trace also started here. Otherwise the
+        // requesting site is not part of the cycle, and the sites in it must break it themselves.
         if (request.Path.Any(passed => passed.Site == self.Site))
             return request.Path[0].Site == self.Site ? new TraceResponse { Cycle = { request.Path } } : new TraceResponse();
         TraceRequest onward = new(request) { Path = { self } };
@@ -57,7 +59,7 @@ internal sealed class CycleTrace(
             token => rpc.Others.Select(node => AskPeerAsync(node, onward, token)).Append(ContinueAsync(onward, token)), cancellationToken);
     }
 
-    /// <summary>Sends a trace to this node's relay, and to the one that it is about to use.</summary>
+    /// <summary>Forwards a cycle trace to the relay that this node follows, and to any relay that it is about to switch to.</summary>
     public Task<TraceResponse> ContinueAsync(TraceRequest request, CancellationToken cancellationToken)
     {
         // Read _intent before the current upstream. It is cleared only after a switch completes, so this order cannot miss the new upstream

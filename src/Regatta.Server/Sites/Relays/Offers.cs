@@ -31,7 +31,9 @@ internal sealed class Offers(
 
     private IEnumerable<ServedTable> All => served.Snapshot.Tables.Prepend(gate.Catalogue);
 
-    /// <summary>The tables that this node needs, with their staleness here.</summary>
+    /// <summary>
+    /// Returns the staleness of this node's own tables and catalogue, for comparison with the offers of possible upstreams.
+    /// </summary>
     public UpstreamOffer Own() => new(All.ToDictionary(static table => table.Group.GroupId, Staleness));
 
     /// <summary>Whether any table's replication on this node is interrupted because the upstream is unreachable or refuses it.</summary>
@@ -66,12 +68,14 @@ internal sealed class Offers(
         return reply;
     }
 
-    /// <summary>Finds out which site is at an address.</summary>
-    /// <returns>Whether a node with the same history id as this site answers at the address.</returns>
+    /// <summary>Asks the node at an address which site it belongs to, and records the answer.</summary>
+    /// <returns>True if the node answers and belongs to the same deployment as this site (their history ids match).</returns>
     public async Task<bool> IdentifyAsync(Uri node, TimeSpan timeout, CancellationToken cancellationToken) =>
         await AskAsync(node, new OfferRequest(), timeout, cancellationToken) is not null;
 
-    /// <summary>Asks all nodes of a possible upstream what they could send, and returns the freshest offer.</summary>
+    /// <summary>
+    /// Asks each node of a possible upstream which tables it can supply and how stale they are. Returns the freshest offer.
+    /// </summary>
     public async Task<UpstreamOffer> AskAsync(UpstreamRoute route, CancellationToken cancellationToken)
     {
         UpstreamOffer?[] answers = await Task.WhenAll(route.Addresses.Select(node =>
@@ -96,7 +100,8 @@ internal sealed class Offers(
             if (await sites.OfferAsync(node, request, token) is not { Node: { } other } reply)
                 return null;
 
-            // An offer's epoch is unsigned. If it differs from ours, gossip with the node to exchange signed announcements.
+            // The epoch in the reply is not signed, so we cannot trust it. If it differs from ours, exchange signed epoch announcements
+            // with the node.
             if (CommandMessages.Read(reply.Epoch) != leadership.Latest)
                 await gossip.ExchangeAsync([node], cancellationToken);
             routes.Learn(
@@ -108,13 +113,14 @@ internal sealed class Offers(
 
     /// <summary>
     /// Whether a table is healthy enough to offer to other sites. At a relay, the table must have a Raft leader. Without one it applies no
-    /// changes, even though it still receives freshness watermarks.
+    /// changes, even though it still receives freshness updates from the upstream.
     /// </summary>
     private bool Works(ServedTable table) =>
         table.Group is { Withheld: null, Fault: null } && (table.Group.LeaderNodeId != 0 || leadership.Leads);
 
     /// <summary>
-    /// Returns a table's staleness. The catalogue has no watermarks, so it uses the age of the newest watermark of any table.
+    /// Returns a table's staleness. The catalogue's staleness is not tracked, so for the catalogue this returns the age of the newest
+    /// freshness watermark of any table.
     /// </summary>
     private TimeSpan Staleness(ServedTable table)
     {

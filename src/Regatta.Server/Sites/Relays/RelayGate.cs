@@ -24,12 +24,14 @@ internal sealed class RelayGate(
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
 
     /// <summary>
-    /// The tables that a node of this site has found to diverge from the upstream. Maps each table's group id to its revision at that time.
-    /// Entries are kept even if the upstream becomes unreachable.
+    /// The tables that have diverged from the upstream, according to any node of this site. Maps each table's Raft group id to its revision
+    /// when the divergence was found. Entries are kept even if the upstream becomes unreachable.
     /// </summary>
     private volatile ImmutableDictionary<long, long> _fencedAt = ImmutableDictionary<long, long>.Empty;
 
-    /// <summary>The catalogue is replicated like a table, under a name that no table can have.</summary>
+    /// <summary>
+    /// The catalogue, wrapped as a table so that it can be replicated like one. It uses a name that no real table can have.
+    /// </summary>
     public ServedTable Catalogue { get; } = new(LeaderSiteTables.Catalogue, catalogue.Incarnation, catalogue.Group, options.RaftNodeId);
 
     /// <summary>Polls this site's nodes for fenced tables (those that have diverged from the upstream) until cancelled.</summary>
@@ -48,10 +50,12 @@ internal sealed class RelayGate(
         return RelayRules.Refusal(own, latest, followed, leadership.Role == SiteRole.HandedOver);
     }
 
-    /// <summary>Whether the answer would make the caller replace its table with an unverified snapshot from this relay.</summary>
+    /// <summary>
+    /// Whether sending <c>answer</c> would make the calling site replace its table with an unverified snapshot from this relay.
+    /// </summary>
     /// <remarks>
-    /// After a restart, the relay's copy is unverified until it matches a watermark from the leader site. The copy might have diverged
-    /// before the restart, and the caller cannot tell that from a snapshot.
+    /// The relay's copy might have diverged before a restart, and the calling site cannot detect that in a snapshot. So after a restart,
+    /// the copy counts as unverified until it matches a freshness watermark from the leader site.
     /// </remarks>
     public bool IsUnconfirmed(ServedTable table, FeedItem answer, FeedPosition caller) =>
         answer is FeedItem.UseSnapshot && caller.Next > 1 && table != Catalogue && leadership.Role != SiteRole.HandedOver

@@ -19,7 +19,7 @@ internal sealed class RelayedCalls(Authorizer access, SiteLeadership leadership,
     /// <exception cref="ServerException">The call is refused.</exception>
     public bool PassesOn(Call call, int relays, SiteEpoch followed, bool isOfClient)
     {
-        // The caller knows of a newer leader site than this node does, so forwarding would send the call to a replaced one.
+        // Refuse if the caller knows of a later promotion than this node does. We would otherwise forward the call to a former leader site.
         if (followed > leadership.Latest)
             throw ServerError.NotLeaderSite.ToException();
         if (leadership.Leads || catalogue.FollowsGoRegatta)

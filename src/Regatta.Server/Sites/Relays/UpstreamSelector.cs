@@ -6,8 +6,8 @@ using Regatta.Server.Sites.Staleness;
 namespace Regatta.Server.Sites.Relays;
 
 /// <summary>
-/// Chooses this node's upstream by the rules of <see cref="UpstreamChoice"/>. As long as the preferred upstream keeps the node's tables
-/// fresh, it contacts only the addresses whose site it has not identified yet.
+/// Chooses the site that this node replicates from (its upstream), using the rules of <see cref="UpstreamChoice"/>. While the preferred
+/// upstream keeps the tables fresh, other addresses are contacted only to find out which site they belong to.
 /// </summary>
 internal sealed partial class UpstreamSelector(
     SiteLeadership leadership, UpstreamRoutes routes, Offers offers, CycleTrace cycles, IRemoteSites sites, FreshnessProbes probes,
@@ -20,13 +20,15 @@ internal sealed partial class UpstreamSelector(
     private readonly UpstreamChoice _choice = new(offers.Margin);
     private readonly long _started = time.GetTimestamp();
 
-    // The staleness at which this node starts to ask other upstreams for offers. It is below the threshold for switching, so that the
-    // offers arrive in time.
+    // When its tables are staler than this, the node starts asking other possible upstreams how fresh they are. The value is below the
+    // threshold for switching upstreams, so that their answers arrive in time.
     private readonly TimeSpan _fresh = offers.Margin * 0.75;
 
     private TimeSpan Now => time.GetElapsedTime(_started);
 
-    /// <summary>Runs until it is cancelled, if there is anything to choose from. Call it once.</summary>
+    /// <summary>
+    /// Keeps choosing the best upstream until cancelled. Returns at once if no upstream is configured. Call it only once.
+    /// </summary>
     public async Task RunAsync(CancellationToken cancellationToken)
     {
         if (!routes.IsConfigured)
@@ -65,8 +67,8 @@ internal sealed partial class UpstreamSelector(
             : leadership.Upstream.Relay is null ? relays.Length
             : Array.FindIndex(relays, route => route.Addresses[0] == sites.UpstreamNode);
         UpstreamOffer own = offers.Own();
-        // Count > 1 requires at least one table besides the catalogue. The catalogue has no freshness watermarks, so it cannot show whether
-        // the upstream works.
+        // The upstream counts as healthy only if there is a table besides the catalogue (Count > 1). The catalogue's staleness is not
+        // tracked, so the catalogue alone cannot show whether the upstream works.
         bool isWell = current >= 0 && own.Staleness.Count > 1 && Worst(own, own) <= _fresh + probes.Slack && !offers.IsInterrupted();
         if (isWell && all.All(route => route.Rank >= all[current].Rank))
             return Rest(LookInterval);
@@ -111,7 +113,8 @@ internal sealed partial class UpstreamSelector(
             : suffices && route.Rank >= all[current].Rank ? UpstreamOffer.None
             : await offers.AskAsync(route, cancellationToken))));
         cancellationToken.ThrowIfCancellationRequested();
-        // The current upstream was just abandoned, because an answer revealed a different site at its address. Start over.
+        // Start over if the current upstream was dropped while we collected offers. That happens when a reply shows that its address now
+        // belongs to a different site.
         if (current >= 0 && routes.MustChoose)
             return;
 

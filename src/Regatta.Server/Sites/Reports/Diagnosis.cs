@@ -16,9 +16,9 @@ internal static class Diagnosis
     public static bool IsSilent(SiteReport site) => !site.HasAgeMs || site.AgeMs > SilentMilliseconds;
 
     /// <summary>Returns the overall health verdict, and each site with its current findings.</summary>
-    /// <param name="own">This site, checked just now.</param>
+    /// <param name="own">An up-to-date health report for this site.</param>
     /// <param name="patterns">Name patterns that select which other sites to include. See <see cref="SitePatterns"/>.</param>
-    /// <param name="isPartial">Whether the leader site's list could not be fetched.</param>
+    /// <param name="isPartial">True if the list of sites could not be fetched from the leader site.</param>
     /// <param name="uptime">This node's uptime. Missing reports are tolerated in the first seconds after startup.</param>
     public static HealthResponse Of(
         SiteReport own, IReadOnlyList<SiteReport> others, IList<string> patterns, bool isPartial, TimeSpan uptime, TimeSpan? sincePromotion)
@@ -72,7 +72,8 @@ internal static class Diagnosis
         _ => Verdict.Unknown,
     };
 
-    /// <param name="obstacle">Why this node could not receive the site's reports even if it sent them, or null if it could.</param>
+    /// <summary>Returns a finding that explains why no recent report has arrived from a site.</summary>
+    /// <param name="obstacle">A problem on our side that keeps the site's reports from arriving, or null if there is none.</param>
     private static HealthFinding Silence(
         SiteReport site, SiteReport? silentRelay, string? obstacle, TimeSpan uptime, TimeSpan? sincePromotion)
     {

@@ -32,14 +32,14 @@ internal sealed class DownstreamReports(
     public ReportReceipt Take(Call call, ReportBatch batch)
     {
         ReportDelta delta = batch.Delta ?? throw new InvalidDataException("the batch has no reports");
-        // Accept reports only for sites that the caller is allowed to represent. Staged releases depend on these reports: forging one could
-        // block a release, and falsely renewing one could let a release advance.
+        // Accept reports only for sites that the caller is allowed to represent, because staged releases depend on them. A forged report
+        // could block a release, and an old report passed off as current could let a release advance.
         Func<Guid, string, bool> isBelow = placements.SitesBelow(call);
         Retain(delta.Reports, report => report.CalculateSize() <= MostReportBytes && MayReplace(report.Id) && IsBelow(report));
         Retain(delta.Renewals, renewal => MayReplace(renewal.Site));
         Retain(delta.Reports, report => consents.Allows(call, report));
-        // A renewal only refreshes a stored report. Ignore it unless that report allows the caller to relay it. The caller then sends the
-        // full report, which might include the missing permission.
+        // A renewal says that a stored report is still current. Ignore it unless the stored report names the caller as a permitted relay.
+        // The caller then resends the full report, which might include that permission.
         HashSet<ByteString> unproven = [.. delta.Renewals.Select(static renewal => renewal.Site)
             .Where(site => latest.Find(site) is { } known && !consents.Allows(call, known.Report))];
         Retain(delta.Renewals, renewal => !unproven.Contains(renewal.Site));

@@ -33,7 +33,7 @@ internal sealed class LatestReports(TimeProvider time)
 
     public IEnumerable<DatedReport> Stored => _known.BySite.Select(static one => one.Value);
 
-    /// <summary>The reports that are recent enough for their sites not to count as silent.</summary>
+    /// <summary>The reports that are at most ten seconds old. A site whose report is older counts as silent.</summary>
     public IEnumerable<DatedReport> Recent => Stored.Where(IsRecent);
 
     /// <summary>
@@ -61,7 +61,7 @@ internal sealed class LatestReports(TimeProvider time)
         return path;
     }
 
-    /// <summary>Keeps a report that this node has made of its site.</summary>
+    /// <summary>Stores the health report that this node has created for its own site.</summary>
     public void AddOwn(SiteReport report, TimeSpan made) => Add(report, made, goesUp: true, isOwn: true);
 
     /// <summary>Stores the reports from a reply to this node's query, unless it already has newer ones.</summary>
@@ -85,7 +85,8 @@ internal sealed class LatestReports(TimeProvider time)
         goesUp: true);
 
     /// <summary>
-    /// Returns a copy of a report with at least the given age. Its staleness and backup age grow by the same amount as its age.
+    /// Returns a copy of a report with its age raised to the given value, if it was lower. The same increase is added to the report's
+    /// staleness and backup age.
     /// </summary>
     public static SiteReport WithAge(SiteReport report, TimeSpan age)
     {
@@ -118,12 +119,13 @@ internal sealed class LatestReports(TimeProvider time)
         return unknown;
     }
 
+    /// <summary>Converts a report's age to a creation time on this node's clock, and stores the report.</summary>
     /// <param name="asOf">A lower bound on the time at which the report's age was measured.</param>
     private void Add(SiteReport report, TimeSpan asOf, bool goesUp, bool isOwn = false)
     {
         Guid site = CommandMessages.Id(report.Id);
-        // Skip a report without an age, which only says that the site exists. Also skip an absurd age, which could overflow and fail the
-        // relay's whole batch.
+        // Skip a report without an age: it is only a placeholder for a site. Also skip one whose age is large enough to overflow below,
+        // because the exception would fail the whole batch of reports.
         if (!report.HasAgeMs || report.AgeMs > OldestMs)
             return;
         DatedReport dated = new(report, asOf - TimeSpan.FromMilliseconds(report.AgeMs), goesUp);

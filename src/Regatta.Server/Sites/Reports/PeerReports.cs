@@ -11,8 +11,8 @@ namespace Regatta.Server.Sites.Reports;
 internal sealed class PeerReports(
     LatestReports latest, TablePositions positions, SiteLeadership leadership, SiteRpc rpc, TimeProvider time, ILogger<PeerReports> logger)
 {
-    // The number of rounds between fetches of all recent reports from the other nodes. If a node fails, the copies must be fresh enough
-    // that the sites that reported to it can switch nodes before they count as silent.
+    // How often to copy all recent reports from the other nodes, in polling rounds. If a node fails, the sites that reported to it need
+    // time to switch to another node. Our copies of their reports must not expire before then.
     private const int RoundsPerCopy = 4;
 
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
@@ -26,7 +26,9 @@ internal sealed class PeerReports(
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(RoundAsync, Interval, time, logger, stopping);
 
     /// <summary>Fetches all reports that the other nodes have. Takes at most half a second.</summary>
-    /// <param name="wanted">Tables that a client is asking about.</param>
+    /// <param name="wanted">
+    /// Tables for which a client wants to know each site's revision. The names are passed on to the other nodes.
+    /// </param>
     public Task RefreshAsync(IEnumerable<string> wanted, CancellationToken cancellationToken) =>
         AskAsync(new() { WantedTables = { wanted } }, cancellationToken);
 

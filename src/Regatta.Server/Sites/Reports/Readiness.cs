@@ -15,12 +15,14 @@ internal sealed class Readiness(
 {
     private const int MostNames = 10;
 
-    /// <summary>The node stops serving and will not resume.</summary>
+    /// <summary>Whether this node has stopped serving requests for good.</summary>
     public bool IsStopping => served.Closed is not null;
 
-    /// <summary>Reasons why the node does not accept writes to every table; empty if it does.</summary>
+    /// <summary>
+    /// Returns the problems that prevent this node from accepting writes to one or more tables. Empty if all tables are writable.
+    /// </summary>
     /// <param name="withDisk">
-    /// Whether low disk space counts as a reason. A node that is low on space still serves reads and deletes.
+    /// Whether low disk space counts as a problem. A node that is low on space still serves reads and deletes.
     /// </param>
     public IReadOnlyList<string> Reasons(bool withDisk = true)
     {
@@ -48,11 +50,12 @@ internal sealed class Readiness(
     /// <summary>Number of other nodes of the site that this node has no connection with.</summary>
     public int UnreachableNodes => groups.Site.Unreachable.Length;
 
-    /// <summary>Warnings for the operator; writes are still accepted.</summary>
+    /// <summary>Returns warnings for the operator about problems that do not block writes.</summary>
     public IEnumerable<string> Warnings() => LowDisks().Concat(MissingTables()).Concat(follower.HasUpstream ? Cycles() : []);
 
     /// <summary>
-    /// Describes the replication cycle that was found, if any. A cycle makes the node unready only if it has no other upstream.
+    /// Returns a message if this node has found sites that would replicate from each other in a cycle. This makes the node unready only if
+    /// there is no other upstream site to pull from.
     /// </summary>
     public IEnumerable<string> Cycles() => leadership.Upstream.Cycle is { } cycle ? [cycle] : [];
 

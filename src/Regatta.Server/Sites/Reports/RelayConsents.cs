@@ -10,9 +10,11 @@ using Regatta.Server.Options;
 namespace Regatta.Server.Sites.Reports;
 
 /// <summary>
-/// Signs and verifies relay consents. In a consent, a site names the relays that are allowed to pass on its health reports. A relay can
-/// therefore report only for sites that have followed it, and that trust it with their data anyway. Thread-safe.
+/// Signs and verifies relay consents. A consent is a site's signed list of the relays that can pass on its health reports. Thread-safe.
 /// </summary>
+/// <remarks>
+/// Consents limit a relay to reporting for the sites that have replicated through it. Those sites already trust the relay with their data.
+/// </remarks>
 /// <param name="certificates">The certificates that this node uses for connections between sites.</param>
 internal sealed class RelayConsents(
     CertificateStore certificates, LatestReports latest, SiteLeadership leadership, SitePlacements placements, ServerOptions options)

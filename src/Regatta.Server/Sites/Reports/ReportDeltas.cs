@@ -28,8 +28,9 @@ internal static class ReportDeltas
 
     public static IEnumerable<ulong> Editions(this IEnumerable<DatedReport> reports) => reports.Select(static one => one.Report.Edition);
 
-    /// <param name="isKnown">Whether the receiver already has this version of the report, so that a short renewal is enough.</param>
-    /// <returns>The size of what was added, in bytes.</returns>
+    /// <summary>Adds a report to the delta, either in full or as a short update.</summary>
+    /// <param name="isKnown">Whether the receiver already has this version of the report, so that a short update is enough.</param>
+    /// <returns>The number of bytes added.</returns>
     public static int Add(this ReportDelta delta, DatedReport dated, bool isKnown, TimeSpan now)
     {
         if (isKnown && dated.Report.Edition != 0)
@@ -45,7 +46,10 @@ internal static class ReportDeltas
         return whole.CalculateSize();
     }
 
-    /// <summary>Whether two reports differ only in the fields that a renewal updates: age, staleness, backup age and lag.</summary>
+    /// <summary>
+    /// Whether the next report can be sent as a short update to the last one. It can if they differ only in age, staleness, backup age and
+    /// lag.
+    /// </summary>
     public static bool CanRenew(SiteReport last, SiteReport next) => Renewed(last, RenewalOf(next, TimeSpan.Zero)).Equals(next);
 
     public static SiteReport Renewed(SiteReport report, ReportRenewal renewal)

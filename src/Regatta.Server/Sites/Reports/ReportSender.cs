@@ -20,8 +20,8 @@ internal sealed class ReportSender(LatestReports latest, Func<ReportBatch, Cance
     private const int BatchBytes = 128 << 10;
     private const int MostBatches = 32;
 
-    // How often an unchanged report is resent in full. The receiver's copy is filtered by table permissions, so it becomes outdated when
-    // those permissions change.
+    // How often an unchanged report is resent in full. The receiver filters a report by table permissions before storing it, so it needs a
+    // new copy after those permissions change.
     private static readonly TimeSpan EditionLifetime = TimeSpan.FromMinutes(1);
 
     private readonly Dictionary<ByteString, DatedReport> _delivered = [];
@@ -57,7 +57,8 @@ internal sealed class ReportSender(LatestReports latest, Func<ReportBatch, Cance
         {
             ByteString? receiver = _clock.Reading?.Clock;
             receipt = await SendBatchAsync(pending, cancellationToken);
-            // Requeue if the receiver has changed or lacks reports, but at most twice: a load balancer might pick a new node every time.
+            // Rebuild the queue if a different upstream node answered, or if it needs some reports resent. Do this at most twice, because a
+            // load balancer might pick a new node for every call.
             if (batches < 2 && (receipt.UnknownSites.Count > 0 || _clock.Reading?.Clock != receiver))
                 pending = Pending();
         }

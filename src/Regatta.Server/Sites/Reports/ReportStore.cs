@@ -28,8 +28,8 @@ internal sealed class ReportStore
 
     public IReadOnlyDictionary<Guid, DatedReport> BySite => _bySite;
 
-    /// <summary>Keeps a report, unless the site has a newer one or there is no room.</summary>
-    /// <param name="isOwn">Whether this node made the report. Its own reports are exempt from the limits.</param>
+    /// <summary>Stores a site's report, unless a newer one is already stored or the store is full.</summary>
+    /// <param name="isOwn">Whether this node created the report. If so, it is stored even when the store is full.</param>
     public void Add(Guid site, DatedReport added, bool isOwn, TimeSpan now)
     {
         lock (_gate)

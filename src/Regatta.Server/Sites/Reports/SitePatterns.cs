@@ -6,7 +6,7 @@ namespace Regatta.Server.Sites.Reports;
 
 /// <summary>
 /// Selects sites by pattern. A pattern is a site name, or a prefix followed by <c>*</c>. An empty list selects all sites. A pattern that
-/// matches nothing is an error, because a check would otherwise pass without checking any site. All methods are pure.
+/// matches nothing is an error, so that a mistyped name cannot make a client's check succeed on zero sites. All methods are pure.
 /// </summary>
 internal static class SitePatterns
 {

@@ -44,7 +44,8 @@ internal sealed class SiteReports(
     }
 
     /// <summary>
-    /// Returns this node's site reports for clients, without table positions and release feedback, which could reveal stored values.
+    /// Returns the site reports stored on this node, in the form that clients see. Removes the tables' revisions and hashes, and the
+    /// feedback on releases, because they could reveal stored values.
     /// </summary>
     public SitesResponse Local()
     {
@@ -69,15 +70,19 @@ internal sealed class SiteReports(
         return Local();
     }
 
-    /// <summary>Fetches the reports that the other nodes of this site and the upstream have, if they answer in time.</summary>
+    /// <summary>
+    /// Fetches health reports from the upstream site and from this site's other nodes. Skips any node that does not answer in time.
+    /// </summary>
     public Task FetchAsync(CancellationToken cancellationToken) => FetchAsync(ClientPatience, cancellationToken);
 
-    /// <param name="patience">How long to wait for the upstream.</param>
+    /// <summary>Fetches health reports from the upstream site and from this site's other nodes.</summary>
+    /// <param name="patience">How long to wait for the upstream site.</param>
     public Task FetchAsync(TimeSpan patience, CancellationToken cancellationToken) =>
         Task.WhenAll(peers.RefreshAsync(positions.JustWanted(), cancellationToken), upstream.RefreshAsync(patience, cancellationToken));
 
     /// <summary>
-    /// Whether a silent site was superseded by another of the same name. A site that loses all its disks comes back with a new id.
+    /// Whether a site has stopped reporting, and a site with the same name has reported since. This happens when a site loses all its disks
+    /// and comes back with a new id.
     /// </summary>
     private static bool WasRebuilt(SiteReport site, IEnumerable<SiteReport> namesakes) =>
         Diagnosis.IsSilent(site) && site.Name != ServerOptions.DefaultClusterName && namesakes.Any(other => Age(other) < Age(site));

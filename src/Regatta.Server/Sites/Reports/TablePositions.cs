@@ -6,8 +6,8 @@ using Regatta.Tables;
 namespace Regatta.Server.Sites.Reports;
 
 /// <summary>
-/// Selects the tables whose positions (revision and chain hash) go into this site's report. Positions change with every write, so a
-/// report has only those of the tables that a client has recently asked about, at any site. Thread-safe.
+/// Provides the table positions (revision and chain hash) for this site's health report. Positions change with every write, so a table is
+/// included only if a client at some site has recently asked about it. Thread-safe.
 /// </summary>
 internal sealed class TablePositions(ServedTables served, LatestReports latest, TimeProvider time)
 {
@@ -63,6 +63,7 @@ internal sealed class TablePositions(ServedTables served, LatestReports latest, 
         .Where(one => one.Report.WantedTables.Count > 0 && latest.IsRecent(one))
         .OrderByDescending(static one => one.Report.Leads).SelectMany(static one => one.Report.WantedTables));
 
+    /// <summary>Returns the table's revision and chain hash on this node.</summary>
     /// <returns>Null if this node's copy of the table is faulty, and so does not represent the site.</returns>
     private TablePosition? PositionOf(string name)
     {

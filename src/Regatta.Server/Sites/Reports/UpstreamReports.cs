@@ -15,7 +15,7 @@ internal sealed class UpstreamReports(
 {
     private static readonly TimeSpan ShortestInterval = TimeSpan.FromMilliseconds(200);
 
-    // Longer than callers wait, so that a late answer over a slow link is still stored for the next caller.
+    // This timeout exceeds the time that callers wait, so that a late answer over a slow link is still stored for the next caller.
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan Validity = TimeSpan.FromSeconds(3);
 
@@ -25,8 +25,8 @@ internal sealed class UpstreamReports(
     private long _completeUntilTicks;
 
     /// <summary>
-    /// Whether the list of sites might be incomplete, because no full list has arrived from the leader site recently. Sites can then also
-    /// wrongly appear silent.
+    /// Whether the list of sites might be incomplete, because no full list has arrived from the leader site recently. In that case, healthy
+    /// sites can also appear to have stopped reporting.
     /// </summary>
     public bool IsPartial => !IsTop && latest.Now.Ticks >= Volatile.Read(ref _completeUntilTicks);
 

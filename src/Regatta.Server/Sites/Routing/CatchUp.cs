@@ -20,13 +20,14 @@ internal sealed class CatchUp(ServedTables tables, TableReconciler reconciler, T
     {
         try
         {
-            // The leader site's table may be newer than this node's catalogue.
+            // The table might be so new that this node's catalogue does not list it yet.
             await reconciler.WaitForTableAsync(name, CatalogueKeys.NumberIn(header.GroupId), cancellationToken);
             // If the table is missing now, or has a different group id, it was deleted in the meantime and there is nothing to wait for.
             if (tables.Find(name) is { } table && table.Group.GroupId == header.GroupId)
             {
                 await table.Group.WaitForRevisionAsync(header.Revision, cancellationToken);
-                // Also wait until the table is fully fetched, or the client's next read could get the table from before a restore.
+                // Also wait for the table's initial sync. If the table was just restored, reads can return its old contents until the sync
+                // ends.
                 await table.WaitForArrivalAsync(time, cancellationToken);
                 if (!table.HasArrived)
                     cancellationToken.ThrowIfCancellationRequested();

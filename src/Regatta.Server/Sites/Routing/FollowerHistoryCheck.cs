@@ -7,12 +7,12 @@ using Regatta.Server.Sites.Lifecycle;
 namespace Regatta.Server.Sites.Routing;
 
 /// <summary>
-/// Makes the leader site refuse a forwarded write if the follower site's copy of the table has diverged. This happens after the leader site
-/// is restored from an older backup.
+/// Makes the leader site refuse a forwarded write if the follower site's copy of the table has diverged. Copies diverge when the leader
+/// site is restored from an older backup.
 /// </summary>
 /// <remarks>
-/// The check is exact only if the changelog still has the follower site's revision. A site that lags further will catch up from a snapshot,
-/// so it receives the write in any case.
+/// The histories can be compared only while the changelog still contains the follower site's revision. If that revision has been compacted,
+/// the write is accepted. This is safe because the follower site will then catch up from a snapshot, and so will see the write.
 /// </remarks>
 internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler reconciler, SiteLeadership leadership)
 {
@@ -25,7 +25,8 @@ internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler 
     public async Task ThrowUnlessSharedAsync(ByteString name, FollowedState theirs, CallDeadline deadline)
     {
         ServedTable table = await FindAsync(name, theirs.Incarnation, deadline);
-        // The table was recreated here. Accept the write: the follower site will pick up the new table and wait for the write there.
+        // The table was recreated at this leader site. Accept the write: the follower site will replicate the new table, and wait until the
+        // write appears in it.
         if (table.Incarnation.Number > theirs.Incarnation)
             return;
         if (table.Incarnation.Number < theirs.Incarnation)

@@ -18,7 +18,9 @@ namespace Regatta.Server.Sites.Routing;
 internal sealed class GoWrites(
     IForwarder leaderSite, Sessions sessions, ServedTables tables, TableCatalogue catalogue, TableReconciler reconciler, TimeProvider time)
 {
-    /// <summary>A pause of writes expires after this time, in case the node that requested it has crashed.</summary>
+    /// <summary>
+    /// The longest time for which forwarding stays paused. It then resumes, in case the node that requested the pause has crashed.
+    /// </summary>
     private static readonly TimeSpan LongestHold = TimeSpan.FromSeconds(30);
 
     private long _heldSince;
@@ -28,6 +30,7 @@ internal sealed class GoWrites(
     /// </summary>
     public void Hold(bool holds) => Volatile.Write(ref _heldSince, holds ? time.GetTimestamp() : 0);
 
+    /// <summary>Forwards a write to Go Regatta, and waits until it has been replicated back to this node.</summary>
     /// <exception cref="ServerException">
     /// The write failed. If the error is <see cref="ErrorKind.NotLeaderSite"/>, the caller must route the write again.
     /// </exception>
@@ -73,7 +76,7 @@ internal sealed class GoWrites(
             reached = reconciler.Reached;
         }
 
-        // The table was deleted after the write, and created again.
+        // A higher shard id means that the table was deleted and recreated after the write, so there is nothing to wait for.
         if (table.GoShard > header.GroupId)
             return true;
         await table.Group.WaitForRevisionAsync(header.Revision, deadline);

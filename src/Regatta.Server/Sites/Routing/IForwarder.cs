@@ -17,7 +17,7 @@ namespace Regatta.Server.Sites.Routing;
 /// </param>
 internal sealed record ForwardedCall(Call Client, ByteString Table, Guid History, Caller Caller, FollowedState? State)
 {
-    /// <summary>The leader site runs Go Regatta.</summary>
+    /// <summary>Whether the leader site runs Go Regatta (jamf/regatta).</summary>
     public bool IsToGoRegatta { get; init; }
 
     /// <summary>
@@ -27,8 +27,8 @@ internal sealed record ForwardedCall(Call Client, ByteString Table, Guid History
     public bool IgnoresSession { get; init; }
 
     /// <summary>
-    /// The revision that the client's session has seen. Passed separately, because the session token has no entries for the ring tables of
-    /// staged releases.
+    /// The revision that the client's session has seen. Used when the session token has no entry for the table, as is the case for a ring's
+    /// copy of a staged table.
     /// </summary>
     public long SeenRevision { get; init; }
 
@@ -60,7 +60,7 @@ internal interface IForwarder
 {
     Task<WriteResult> WriteAsync(ForwardedCall call, TableCommand command, CallDeadline deadline);
 
-    /// <summary>A read with <see cref="ReadConsistency.Global"/>.</summary>
+    /// <summary>Forwards a read with <see cref="ReadConsistency.Global"/> consistency to the leader site.</summary>
     Task<ReadResult> ReadAsync(ForwardedCall call, Query query, long minRevision, CallDeadline deadline);
 
     /// <summary>Like <see cref="ReadAsync"/>, but streams every page of the result.</summary>

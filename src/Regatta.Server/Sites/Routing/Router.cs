@@ -17,13 +17,14 @@ internal sealed class Router(
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
 
-    /// <summary>Whether the call is to be forwarded.</summary>
+    /// <summary>Whether the call must be forwarded to the leader site.</summary>
     /// <exception cref="ServerException">
     /// Another site forwarded the call here, but this is not the leader site. The sender must look for the right one.
     /// </exception>
     public bool Forwards(Call call) => !leadership.Leads && (call.IsFromSite ? throw ServerError.NotLeaderSite.ToException() : true);
 
-    /// <param name="table">The table that the call waits for; empty if it only changes the catalogue.</param>
+    /// <summary>Runs a call locally if this is the leader site, and forwards it otherwise.</summary>
+    /// <param name="table">The table that must be ready before the call runs locally. Empty if the call only changes the catalogue.</param>
     /// <param name="here">Runs the call at this site.</param>
     /// <param name="there">Forwards the call to the leader site.</param>
     public async ValueTask<T> RunAsync<T>(
@@ -36,7 +37,8 @@ internal sealed class Router(
             {
                 if (Forwards(call))
                     return await there(deadline);
-                // Check for suspended writes before looking up the table: a table that is missing here might exist at a newer leader site.
+                // Writes are suspended while another site might have been promoted. Check that first, so that we do not report "not found"
+                // for a table that exists at the new leader site.
                 leadership.ThrowIfHeld();
                 if ((tables.Find(table) ?? await FindNewAsync(table, deadline)) is { HasArrived: false } coming)
                     await coming.WaitForArrivalAsync(time, deadline.Token);
@@ -74,7 +76,8 @@ internal sealed class Router(
         tables.ThrowIfExcluded(table);
         FollowedState? state = null;
         bool isToGo = catalogue.FollowsGoRegatta;
-        // Check the role again. If this site was promoted after the call was routed, forwarding could still send the call to Go Regatta.
+        // This site might have been promoted since the call was routed. Check again, or the call could still reach a former leader site
+        // that runs Go Regatta.
         if (leadership.Leads)
             throw ServerError.NotLeaderSite.ToException();
         if (comparesHistory && !isToGo && tables.Find(table) is { } here)
@@ -113,7 +116,8 @@ internal sealed class Router(
     {
         while (table.Group.Withheld is null)
         {
-            // Retry on null, which means that the changelog was compacted past the revision just after it was read.
+            // The result is null if the changelog was compacted between reading the revision and reading its chain hash. Retry in that
+            // case.
             if (FreshnessWatermark.Of(table.Group.Reader, timestamp: 0) is { } now)
                 return new FollowedState(table.Incarnation.Number, now.Revision, now.Chain);
         }

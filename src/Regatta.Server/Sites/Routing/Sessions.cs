@@ -23,7 +23,9 @@ internal sealed class Sessions(
 {
     private readonly Guid _history = catalogue.History;
 
-    /// <summary>Waits until this node has the table incarnation that the session token refers to.</summary>
+    /// <summary>
+    /// Starts a call in a session. If the session has seen a newly created or recreated table, waits until that table exists on this node.
+    /// </summary>
     /// <returns>The table's revision in the session token, or 0 if the token has none or the call has no session.</returns>
     public ValueTask<long> BeginAsync(Call call, ByteString name) => call.Session is { } session ? SeenAsync(call, session, name) : default;
 
@@ -66,7 +68,8 @@ internal sealed class Sessions(
     /// <summary>Returns the incarnation of the table that produced a reply, or null if the table has since been deleted.</summary>
     public Incarnation? IncarnationOf(ByteString name, in ReplyHeader header)
     {
-        // A reply from Go Regatta has its shard id instead of our group id, so take the incarnation from the local table in that case.
+        // The group id normally encodes the incarnation. Go Regatta sends its own shard id in that field, so for its replies use the local
+        // table's incarnation.
         ServedTable? table = tables.Find(name);
         bool isOfGo = catalogue.FollowsGoRegatta ? table?.Replaced?.Group.GroupId != header.GroupId : table?.GoShard == header.GroupId;
         long? number = isOfGo ? table?.Incarnation.Number : CatalogueKeys.NumberIn(header.GroupId);
@@ -74,12 +77,10 @@ internal sealed class Sessions(
     }
 
     /// <summary>
-    /// Checks that a recovery has not discarded a revision. Call this after waiting for a revision or for a leader site, because a recovery
-    /// might have happened during the wait.
+    /// Throws if the given revision might have been discarded in a recovery. Call this after waiting for a revision or for a leader site,
+    /// because a recovery might have happened during the wait.
     /// </summary>
-    /// <exception cref="ServerException">
-    /// The revision might have been discarded in a recovery, or belongs to another ring (rollout stage).
-    /// </exception>
+    /// <exception cref="ServerException">The revision might have been discarded in a recovery, or belongs to another ring.</exception>
     public void ThrowIfGivenUp(Call call, ByteString name, long revision)
     {
         if (revision > 0 && tables.Find(name) is { } table)
@@ -114,7 +115,8 @@ internal sealed class Sessions(
             call.Session = session = tables.Snapshot.Tables.Aggregate(session, WithoutNeedlessNote);
         if (!session.HasRoomFor(_history, name.Span))
         {
-            // Return no token if the merged one is too long for nodes to accept. The client then keeps its old tokens.
+            // Merging a client's tokens can produce one that is too long for any node to accept. Leave it out of the reply, so that the
+            // client keeps its old tokens.
             if (session.ToString().Length > SessionToken.MaxLength)
                 call.Session = null;
             throw ServerError.Precondition(
@@ -128,7 +130,7 @@ internal sealed class Sessions(
         {
             if (IsUndone(tables.Find(name), seen))
                 await AwaitRecoveryAsync(call, name, seen);
-            // If the table was deleted or cannot be served, the call itself reports that.
+            // Do not throw here if the table was deleted or cannot be served. The read or write that follows reports that error.
             if (await FindAsync(call, name, seen.Number) is not { } table)
                 return catalogue.IsAfterDeletion(name.ToStringUtf8(), seen.Revision) ? seen.Revision : 0;
             ThrowIfReplaced(call, name, table);
@@ -183,8 +185,8 @@ internal sealed class Sessions(
         table.Revision >= highest && table.Break is var latest && lowest >= (highest < latest.Revision ? latest.Earlier : latest.Revision);
 
     /// <summary>
-    /// Whether a recovery has brought back an older incarnation of the table. The sign is that the session has seen an older incarnation
-    /// than the local one, but at a higher revision.
+    /// Whether the session has seen a recovery that has not reached this node yet, and that undid the table's recreation. The session then
+    /// refers to an older incarnation of the table than this node's, but at a higher revision.
     /// </summary>
     private static bool IsUndone(ServedTable? table, in SeenTable seen) => table is { First: > 0 } && table.Incarnation.Number > seen.Number
         && seen.Revision > Math.Max(table.First, table.Group.Reader.Revision);
@@ -242,7 +244,8 @@ internal sealed class Sessions(
             : null;
         if (why is null)
             return;
-        // Reset the session only if the bad revision came from it. Otherwise min_revision is at fault, and the session stays valid.
+        // The rejected revision came either from the session token or from the request's min_revision. Reset the session only in the first
+        // case.
         throw Claimed(call, name) == revision
             ? Refused(call, name, table, why)
             : ServerError.Precondition($"{why}; read without min_revision").ToException();

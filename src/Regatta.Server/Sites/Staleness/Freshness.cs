@@ -29,7 +29,8 @@ internal sealed class Freshness(
     public bool IsKnown => isKnown();
 
     /// <summary>
-    /// Records that a read or another site needs recent watermarks, so that they are renewed at full rate. See <see cref="ProbePace"/>.
+    /// Records that a read or another site needs up-to-date staleness information. This keeps the node from polling its upstream less
+    /// often, as it does when idle. See <see cref="ProbePace"/>.
     /// </summary>
     public void NoteDemand()
     {
@@ -41,7 +42,10 @@ internal sealed class Freshness(
     /// <summary>Returns whether anything has needed recent watermarks since the last call, and resets the flag.</summary>
     public bool TakeDemand() => Interlocked.Exchange(ref _isInDemand, false);
 
-    /// <summary>Whether a read can be answered from the current state without any check.</summary>
+    /// <summary>
+    /// Whether a read can be answered immediately: it is a local read with no staleness limit, and the table has reached the requested
+    /// minimum revision.
+    /// </summary>
     public static bool NeedsNoWait(in Recency recency, ServedTable table) =>
         recency is { Consistency: ReadConsistency.Local, MaxStalenessMs: 0 }
             && (recency.MinRevision == 0 || recency.MinRevision <= table.Group.Reader.Revision);
@@ -57,9 +61,10 @@ internal sealed class Freshness(
     public TimeSpan? Staleness(ServedTable table) => Age(TimestampOf(table));
 
     /// <summary>
-    /// Returns an upper bound on the staleness of a read, given the watermark <paramref name="timestamp"/> taken before that read. Returns
-    /// null if the staleness is unknown, or if an older snapshot has since replaced the table.
+    /// Returns an upper bound on the staleness of a completed read. Null if it is unknown, or if the table has meanwhile been replaced by
+    /// an older snapshot.
     /// </summary>
+    /// <param name="timestamp">The table's freshness watermark before the read. The read saw all writes committed before this time.</param>
     public TimeSpan? StalenessSince(long timestamp, ServedTable table)
     {
         NoteDemand();
@@ -72,7 +77,7 @@ internal sealed class Freshness(
     /// </summary>
     public TimeSpan? StalenessAtBarrier(ServedTable table) => accepts(table) ? TimeSpan.Zero : Staleness(table);
 
-    /// <summary>Whether the table's current state meets a bound in milliseconds.</summary>
+    /// <summary>Whether the table's staleness is known and is at most <c>maxStaleness</c> milliseconds.</summary>
     public bool IsMet(ulong maxStaleness, ServedTable table)
     {
         NoteDemand();
@@ -106,13 +111,15 @@ internal sealed class Freshness(
         || (timestamp >= arrived && staleness is not null)
         || staleness?.TotalMilliseconds <= recency.MaxStalenessMs;
 
+    /// <summary>Waits until the table satisfies a read's consistency level, minimum revision and staleness limit.</summary>
     /// <returns>The table's watermark timestamp. From now on, reads see every write that was committed before that time.</returns>
     /// <exception cref="ServerException">The required freshness was not reached before the deadline.</exception>
     public async ValueTask<long> WaitAsync(Recency recency, ServedTable table, CallDeadline deadline)
     {
         if (recency.Consistency != ReadConsistency.Local)
             await SiteBarrierAsync(table, deadline);
-        // Check after the barrier, which might have applied an entry that hands the table over to another site.
+        // Only the leader site can serve a global read. Check this after the read barrier, because a handover to another site might have
+        // been applied during the wait.
         if (recency.Consistency == ReadConsistency.Global && !accepts(table))
             throw ServerError.NotLeaderSite.ToException();
         if (recency.MinRevision > table.Group.Reader.Revision)
@@ -135,7 +142,10 @@ internal sealed class Freshness(
 
     private TimeSpan? Age(long timestamp) => timestamp == TableFreshness.Unknown ? null : time.GetElapsedTime(timestamp);
 
-    /// <summary>Calls a read barrier. At the leader site this also updates the freshness watermark.</summary>
+    /// <summary>
+    /// Runs a read barrier, which waits until this node has applied everything that its site has committed. At the leader site, also
+    /// advances the table's freshness watermark.
+    /// </summary>
     private async ValueTask SiteBarrierAsync(ServedTable table, CallDeadline deadline)
     {
         long before = time.GetTimestamp();
@@ -180,16 +190,14 @@ internal sealed class Freshness(
             : new ServerException(ErrorKind.Unavailable, $"{missing}; {obstacle}; try again later, or allow more staleness");
     }
 
-    /// <summary>Waits until this node has a revision.</summary>
-    /// <exception cref="ServerException">
-    /// The revision belongs to another ring (rollout stage) of a staged table, or the deadline has passed.
-    /// </exception>
+    /// <summary>Waits until this node's copy of the table has reached the given revision.</summary>
+    /// <exception cref="ServerException">The revision belongs to another ring of a staged table, or the deadline has passed.</exception>
     public static async ValueTask RevisionAsync(long revision, ITableGroup group, CallDeadline deadline)
     {
         try
         {
-            // The table might become a staged table during the wait, and the awaited revision might then belong to one of its rings. So
-            // wait in steps, and check again at each revision where that could happen.
+            // A staged table and its rings share one sequence of revisions, and each uses only its own numbers. If the table becomes staged
+            // during the wait, the awaited revision might belong to a ring. So wait in steps, and check after each step.
             for (long step = 0; step < revision;)
             {
                 step = Math.Max(step, group.Reader.Revision);

@@ -23,7 +23,7 @@ internal sealed class FreshnessProbes(
     public TimeSpan Slack => _pace.Slack;
 
     /// <summary>Runs until it is cancelled. Call it once.</summary>
-    /// <param name="renewed">Called after each renewal.</param>
+    /// <param name="renewed">Called each time the tables' freshness watermarks have been refreshed.</param>
     public Task RunAsync(Action renewed, CancellationToken cancellationToken) => WorkLoop.RunAsync(
         async token =>
         {
@@ -52,8 +52,8 @@ internal sealed class FreshnessProbes(
     }
 
     /// <summary>
-    /// Whether to refresh the watermarks in this interval. A refresh visits every table, so it runs less often when there are many. A read
-    /// that needs a newer watermark gets one with a read barrier within the site.
+    /// Whether to refresh the freshness watermarks on this tick. A refresh visits every table, so ticks are skipped when there are many
+    /// tables. A read that needs a newer watermark in the meantime runs its own read barrier.
     /// </summary>
     private bool IsRefreshDue()
     {

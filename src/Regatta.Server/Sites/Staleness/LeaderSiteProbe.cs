@@ -19,7 +19,9 @@ internal sealed class LeaderSiteProbe(
 {
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(1);
 
-    /// <summary>Updates the watermarks of all tables.</summary>
+    /// <summary>
+    /// Fetches new freshness watermarks for all tables from the upstream site or, if that fails, from this site's other nodes.
+    /// </summary>
     public async Task ProbeAllAsync(CancellationToken cancellationToken)
     {
         Uri? node = sites.UpstreamAddresses.IsEmpty ? null : sites.UpstreamNode;

@@ -15,7 +15,7 @@ internal sealed class ProbeMessages(ServedTables tables, Guid history, TimeProvi
 {
     private const long MicrosecondsPerSecond = 1_000_000;
 
-    // Older watermarks are useless, and larger values could overflow.
+    // Watermarks older than a year are ignored. They are useless, and a very large age could overflow.
     private const ulong OldestMicroseconds = 365UL * 24 * 3600 * MicrosecondsPerSecond;
 
     private readonly ByteString _history = CommandMessages.Id(history);
@@ -27,7 +27,7 @@ internal sealed class ProbeMessages(ServedTables tables, Guid history, TimeProvi
     /// </param>
     public ProbeResponse Known(long received) => Known(received, static _ => true);
 
-    /// <summary>Returns the watermarks of those tables that the requester is allowed to have.</summary>
+    /// <summary>Returns the freshness watermarks of only those tables that the requesting site is allowed to store.</summary>
     public ProbeResponse Known(long received, Func<string, bool> mayHave)
     {
         List<(ServedTable, FreshnessWatermark)> known = [];
@@ -49,9 +49,11 @@ internal sealed class ProbeMessages(ServedTables tables, Guid history, TimeProvi
         return reply;
     }
 
-    /// <summary>Applies another node's answer; ignores tables that this node does not have.</summary>
-    /// <param name="asked">Timestamp before the request was sent.</param>
-    /// <exception cref="IOException">The answer is malformed, or belongs to another history.</exception>
+    /// <summary>
+    /// Updates the local tables' freshness watermarks from another node's reply. Ignores tables that do not exist on this node.
+    /// </summary>
+    /// <param name="asked">A timestamp taken before the request was sent.</param>
+    /// <exception cref="IOException">The reply is malformed, or comes from another deployment.</exception>
     public void Take(ProbeResponse reply, long asked)
     {
         if (reply.HistoryId != _history)

@@ -1,10 +1,10 @@
 namespace Regatta.Server.Sites.Staleness;
 
-/// <summary>
-/// Decides when a follower node probes (asks its upstream for freshness watermarks). Probes are most of the load that an idle site causes,
-/// so a node that has had no reads, changes or followers for a while slows down to one per second. Its staleness bound stays correct, but
-/// is less tight. Not thread-safe.
-/// </summary>
+/// <summary>Decides how often a node of a follower site probes its upstream to measure staleness. Not thread-safe.</summary>
+/// <remarks>
+/// Probes are most of the load that an idle site causes. A node therefore slows down to one probe per second after a period without reads,
+/// changes or downstream sites. The staleness that it reports is then higher, but is still a correct upper bound.
+/// </remarks>
 /// <param name="interval">How often <see cref="IsDue"/> is called.</param>
 internal sealed class ProbePace(TimeSpan interval)
 {
@@ -19,8 +19,9 @@ internal sealed class ProbePace(TimeSpan interval)
     /// <summary>The extra staleness caused by probing less often while the node is idle. Can be read from any thread.</summary>
     public TimeSpan Slack => _isIdle && interval < IdleInterval ? IdleInterval - interval : TimeSpan.Zero;
 
-    /// <param name="wasInDemand">Something has needed watermarks since the last call.</param>
-    /// <param name="revisions">The sum of all tables' revisions.</param>
+    /// <summary>Returns whether to send a probe now. Call this once per interval.</summary>
+    /// <param name="wasInDemand">Whether a read or another site has needed staleness information since the last call.</param>
+    /// <param name="revisions">The sum of all tables' revisions, used to detect changes.</param>
     public bool IsDue(bool wasInDemand, long revisions)
     {
         _unused = wasInDemand || revisions != _revisions ? TimeSpan.Zero : _unused + interval;

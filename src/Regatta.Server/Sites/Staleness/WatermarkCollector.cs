@@ -12,7 +12,7 @@ namespace Regatta.Server.Sites.Staleness;
 /// </summary>
 internal sealed class WatermarkCollector(ServedTables tables, SiteLeadership leadership, PeerProbe peers, TimeProvider time)
 {
-    /// <summary>Callers reuse a watermark collection that started within this time, instead of starting another.</summary>
+    /// <summary>For this long after a refresh starts, further callers share its result instead of starting another.</summary>
     private static readonly TimeSpan Shared = TimeSpan.FromMilliseconds(50);
 
     private static readonly TimeSpan AskTimeout = TimeSpan.FromMilliseconds(200);
@@ -30,7 +30,9 @@ internal sealed class WatermarkCollector(ServedTables tables, SiteLeadership lea
             return _began is not { } began || time.GetElapsedTime(began) > age;
     }
 
-    /// <summary>Updates the watermarks of all tables whose leaders answer.</summary>
+    /// <summary>
+    /// Refreshes each table's freshness watermark from the table's Raft leader. Skips a table if its leader does not answer.
+    /// </summary>
     public Task RefreshAsync()
     {
         lock (_gate)
@@ -42,7 +44,7 @@ internal sealed class WatermarkCollector(ServedTables tables, SiteLeadership lea
         }
     }
 
-    /// <summary>Updates and returns the watermarks of the tables whose groups this node leads.</summary>
+    /// <summary>Updates and returns the freshness watermarks of the tables for which this node is the Raft leader.</summary>
     public Task<IReadOnlyList<(ServedTable Table, FreshnessWatermark Watermark)>> LedAsync()
     {
         lock (_gate)
@@ -65,7 +67,8 @@ internal sealed class WatermarkCollector(ServedTables tables, SiteLeadership lea
         {
             try
             {
-                // Check Accepts last: a revision that was just applied may have handed the table over to another site.
+                // Check that this site still accepts writes only after reading the watermark. An entry that was just applied might have
+                // handed the table over to another site.
                 if (await table.Group.LastQuorumContactAsync(limit.Token) is { } timestamp
                     && FreshnessWatermark.Of(table.Group.Reader, timestamp) is { } own && leadership.Accepts(table))
                 {
@@ -75,8 +78,8 @@ internal sealed class WatermarkCollector(ServedTables tables, SiteLeadership lea
             }
             catch (Exception e) when (e is OperationCanceledException or TableClosedException or UnreachableException)
             {
-                // The table did not apply the revision in time, or is being deleted or replaced by a snapshot: its watermark stays as it
-                // is.
+                // Keep the old watermark. The table did not apply its committed entries in time, or is being deleted or replaced by a
+                // snapshot.
             }
         }
 

@@ -9,17 +9,17 @@ namespace Regatta.Server.Sites.Witnesses;
 
 /// <summary>Obtains the witnesses' votes for a forced promotion. Thread-safe.</summary>
 /// <remarks>
-/// First this site reserves the witnesses' lease, which stops the old leader site from writing. Then it catches up. Finally it asks the
-/// witnesses to promise that they will reject epochs older than its new one. Only that promise is durable, so the old leader site resumes
-/// if this site fails before the last step.
+/// A leader site needs a lease from the witnesses to accept writes. This site first reserves that lease, which stops the old leader site
+/// from writing. Then it fetches the latest writes. Finally it asks the witnesses to promise that they will reject epochs older than its
+/// new one. Only that promise is durable, so the old leader site resumes if this site fails before the last step.
 /// </remarks>
 internal sealed partial class Candidacy(
     SiteLease lease, LeaseRenewal renewal, SiteLeadership leadership, Polls polls, ILogger<Candidacy> logger)
 {
     private const string NotPromoted = "this site was not promoted";
 
-    // How long to wait for the witnesses' votes. In the worst case, a failed candidate's reservation must expire first, followed by a lease
-    // that the leader site acquired in the meantime.
+    // How long to wait for the witnesses' votes. In the worst case, two leases must expire in turn: one reserved by a site whose promotion
+    // failed, and one that the leader site acquired in the meantime.
     public static readonly TimeSpan Patience = 3 * VoterState.Hold;
 
     /// <summary>The names of the witness sites in this node's catalogue, if any.</summary>
@@ -34,8 +34,10 @@ internal sealed partial class Candidacy(
     /// </summary>
     public static (SiteEpoch, PutCommand[]) Dismiss(SiteEpoch epoch) => Beginning(epoch, new WitnessSet());
 
-    /// <summary>Checks that a majority of the witnesses answers, if there are any. Changes nothing.</summary>
-    /// <exception cref="ServerException">No majority of the witnesses answers.</exception>
+    /// <summary>
+    /// Checks that a majority of the witnesses is reachable, without changing their state. Succeeds if no witnesses are configured.
+    /// </summary>
+    /// <exception cref="ServerException">Too few witnesses answered.</exception>
     public Task CanvassAsync(CancellationToken cancellationToken) => QueryAsync(cancellationToken);
 
     /// <summary>
@@ -85,7 +87,8 @@ internal sealed partial class Candidacy(
     private static (SiteEpoch, PutCommand[]) Beginning(SiteEpoch epoch, WitnessSet set) =>
         (epoch, [new(CatalogueKeys.Witnesses, SiteLease.Encode(new(set) { Epoch = CommandMessages.Of(epoch) }), WantPrevious: false)]);
 
-    /// <returns>The timestamp since which a quorum has granted the request without interruption.</returns>
+    /// <summary>Waits until a quorum of witnesses grants the poll's request.</summary>
+    /// <returns>The timestamp at which the current quorum was first reached.</returns>
     private static async Task<long> AwaitQuorumAsync(Poll poll, CancellationToken cancellationToken)
     {
         await poll.UntilAsync(() => poll.Quorum is not null || poll.NewerSet is not null, Patience, cancellationToken);

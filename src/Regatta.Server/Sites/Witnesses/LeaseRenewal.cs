@@ -17,7 +17,9 @@ internal sealed partial class LeaseRenewal(
     private volatile Poll? _poll;
     private bool _wasHeld;
 
-    /// <summary>The running poll that requests the lease for the current epoch and witnesses. Null if there is no such poll.</summary>
+    /// <summary>
+    /// The poll that keeps asking the witnesses to renew the lease. Null if none is running for the current epoch and witness set.
+    /// </summary>
     public Poll? Poll => _poll is { } poll && leadership.Current is { Leads: true, Own: var own }
         && CommandMessages.Read(poll.Request.Epoch) == own && poll.Request.Set.Equals(lease.Witnesses) ? poll : null;
 

@@ -26,7 +26,8 @@ internal sealed class Poll : IAsyncDisposable
     private (long Since, long Asked)? _quorum;
     private SiteEpoch _promised;
 
-    /// <param name="ask">Sends the request to an address.</param>
+    /// <summary>Starts polling the given nodes.</summary>
+    /// <param name="ask">Sends the vote request to the node at the given address.</param>
     public Poll(VoteRequest request, SiteNodeRecord[] nodes, Func<string, CancellationToken, Task<VoteResponse>> ask, TimeProvider time)
     {
         (Request, Nodes, _time) = (request, nodes, time);
@@ -42,7 +43,8 @@ internal sealed class Poll : IAsyncDisposable
 
     /// <summary>
     /// The timestamps of the current quorum, or null if no quorum has granted the request within the last <see cref="SiteLease.Duration"/>.
-    /// The request has had a quorum continuously from <c>Since</c> on. <c>Asked</c> is when the quorum's oldest vote was requested.
+    /// <c>Since</c> is when the quorum was reached; it resets if the quorum lapses. <c>Asked</c> is when the quorum's oldest vote was
+    /// requested.
     /// </summary>
     public (long Since, long Asked)? Quorum
     {
@@ -53,7 +55,7 @@ internal sealed class Poll : IAsyncDisposable
         }
     }
 
-    /// <summary>Each node has answered or failed at least once.</summary>
+    /// <summary>Whether at least one request to every node has finished, with either an answer or a failure.</summary>
     public bool IsComplete
     {
         get
@@ -63,7 +65,7 @@ internal sealed class Poll : IAsyncDisposable
         }
     }
 
-    /// <summary>The latest answer, whether a grant or a refusal, of each node that responded to its last request.</summary>
+    /// <summary>Each node's latest answer, whether a grant or a refusal. Omits a node if the last request to it failed.</summary>
     public VoteResponse[] Answers
     {
         get
@@ -73,7 +75,9 @@ internal sealed class Poll : IAsyncDisposable
         }
     }
 
-    /// <summary>The highest epoch that any voter has promised, including voters that no longer respond.</summary>
+    /// <summary>
+    /// The highest epoch that any polled node has reported voting for. Includes nodes that have since stopped responding.
+    /// </summary>
     public SiteEpoch Promised
     {
         get
@@ -83,7 +87,7 @@ internal sealed class Poll : IAsyncDisposable
         }
     }
 
-    /// <summary>A witness set reported by a voter that is newer than the one in the request. Null if no voter has reported one.</summary>
+    /// <summary>A newer witness set than the one in the request, if a voter has reported one. Otherwise null.</summary>
     public WitnessSet? NewerSet => Answers.Select(static one => one.Voter.Set).FirstOrDefault(Request.Set.IsOlderThan);
 
     /// <summary>Whether a voter has granted the request, and that grant has not expired.</summary>
@@ -97,7 +101,8 @@ internal sealed class Poll : IAsyncDisposable
         [.. Answers.Where(one => SiteNodeRecord.NameOf(CommandMessages.Id(one.Node.Site), one.Node.SiteName) == site)];
 
     /// <summary>
-    /// Returns a site's current voter ids, as reported by its nodes. A node that has not answered keeps its id from the request's set.
+    /// Returns the ids under which a site's nodes currently vote, taken from their answers. For a node that has not answered, uses the id
+    /// listed in the request's witness set.
     /// </summary>
     /// <returns>Null if too few of the site's nodes have answered, or if they disagree about its membership.</returns>
     public Witness? VotersOf(string site)
@@ -117,7 +122,10 @@ internal sealed class Poll : IAsyncDisposable
         return found;
     }
 
-    /// <summary>Tells the operator why one of a site's nodes does not grant the request. Empty if all of its nodes grant it.</summary>
+    /// <summary>
+    /// Finds the first node of the named site that has not granted the request, and returns the reason as a message for the operator. Empty
+    /// if all of the site's nodes have granted it.
+    /// </summary>
     public string ProblemOf(string name)
     {
         lock (_gate)
@@ -131,7 +139,7 @@ internal sealed class Poll : IAsyncDisposable
         }
     }
 
-    /// <summary>Returns a line with the name and the reason for each witness site at which a node does not grant the request.</summary>
+    /// <summary>Returns a "site: reason" line for each witness site where at least one node has not granted the request.</summary>
     public IEnumerable<string> Problems() =>
         from site in Request.Set.AllNames() let problem = ProblemOf(site) where problem.Length > 0 select $"{site}: {problem}";
 
@@ -152,7 +160,10 @@ internal sealed class Poll : IAsyncDisposable
         _ending.Dispose();
     }
 
-    /// <summary>Whether an answer is still valid. A grant expires with the lease; the answer to a query does not.</summary>
+    /// <summary>
+    /// Whether the answer to a request sent at the given timestamp is still valid. A vote expires after the lease duration, but the answer
+    /// to a read-only query never expires.
+    /// </summary>
     private bool Counts(long asked) => Request.Kind == VoteRequest.Types.Kind.Query || _time.GetElapsedTime(asked) < SiteLease.Duration;
 
     private string ProblemOf(string site, long node, ByteString voter) =>

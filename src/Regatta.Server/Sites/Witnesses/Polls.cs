@@ -7,8 +7,8 @@ using Kind = Regatta.Protocol.Replication.VoteRequest.Types.Kind;
 namespace Regatta.Server.Sites.Witnesses;
 
 /// <summary>
-/// Starts polls for the witnesses' votes. Only sites with the right to be promoted are asked, because a false vote from an untrusted site
-/// could give two sites the lease. Thread-safe.
+/// Asks the witnesses to vote on which site may lead. Only sites with the right to be promoted are asked, because a false vote from an
+/// untrusted site could let two sites hold the leader lease at once. Thread-safe.
 /// </summary>
 internal sealed class Polls(
     TableCatalogue catalogue, EpochGossip gossip, PromotionRights rights, Voter own, IRemoteSites sites, TimeProvider time)

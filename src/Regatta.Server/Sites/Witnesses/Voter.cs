@@ -8,11 +8,11 @@ using Regatta.Storage.Files;
 
 namespace Regatta.Server.Sites.Witnesses;
 
-/// <summary>
-/// Answers requests for this node's vote by the rules of <see cref="VoterState"/>, and syncs each promise to disk before answering. The
-/// voter's id is stored in the same file, so a node that loses its promises also gets a new id, and its vote no longer counts in existing
-/// witness sets. Thread-safe.
-/// </summary>
+/// <summary>Casts this node's vote as a witness, following the rules in <see cref="VoterState"/>. Thread-safe.</summary>
+/// <remarks>
+/// A vote can include a promise to refuse older epochs, which is synced to disk before the reply. The same file stores the voter's id. A
+/// node that loses the file therefore gets a new id, and existing witness sets no longer count its vote.
+/// </remarks>
 internal sealed class Voter(
     NodeDirectory directory, SiteLeadership leadership, SiteLease lease, EpochGossip gossip, SiteRpc rpc, TimeProvider time)
 {
@@ -21,8 +21,9 @@ internal sealed class Voter(
     private VoterRecord? _stored = Read(directory.VoterPath);
     private VoterState? _state;
 
+    /// <summary>Grants or refuses a request for this node's vote.</summary>
     /// <exception cref="InvalidDataException">The request is malformed.</exception>
-    /// <exception cref="ServerException">The promise could not be stored.</exception>
+    /// <exception cref="ServerException">The vote could not be written to disk.</exception>
     public VoteResponse Answer(VoteRequest request)
     {
         if (request is { Set: null } or { Kind: VoteRequest.Types.Kind.Promise, Epoch: null }

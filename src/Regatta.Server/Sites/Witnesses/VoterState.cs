@@ -6,16 +6,17 @@ using Kind = Regatta.Protocol.Replication.VoteRequest.Types.Kind;
 namespace Regatta.Server.Sites.Witnesses;
 
 /// <summary>
-/// The voting state machine of a witness node. A voter grants its lease to one site at a time, and never for an epoch below the one that it
-/// has promised. The state is immutable, does no I/O, and reads no clock. Names follow the model in <c>tla/Witnesses.tla</c>.
+/// The voting state machine of a witness node. A voter supports one leader site at a time by granting it a lease. As in Paxos, it also
+/// promises to refuse older epochs. The state is immutable, does no I/O, and reads no clock. Names follow the model in
+/// <c>tla/Witnesses.tla</c>.
 /// </summary>
-/// <param name="Promised">The highest epoch that this voter has promised. It refuses requests for lower ones. Stored on disk.</param>
-/// <param name="Set">The newest set of witnesses received with a request for a promise. Stored on disk.</param>
+/// <param name="Promised">The voter refuses requests for epochs below this one. Stored on disk.</param>
+/// <param name="Set">The newest witness set received in a <c>Promise</c> request. Stored on disk.</param>
 internal sealed record VoterState(SiteEpoch Promised, WitnessSet Set)
 {
     /// <summary>
-    /// How long a voter honours a lease that it has granted. This is slightly longer than the holder uses the lease, so their clock rates
-    /// can differ by up to 8%.
+    /// How long a voter honours a lease that it has granted. The leader site stops using the lease slightly earlier, which allows their
+    /// clock rates to differ by up to 8%.
     /// </summary>
     public static readonly TimeSpan Hold = SiteLease.Duration + TimeSpan.FromMilliseconds(500);
 
@@ -39,10 +40,11 @@ internal sealed record VoterState(SiteEpoch Promised, WitnessSet Set)
     /// </summary>
     public VoterState Restart() => new(Promised, Set) { Holder = (null, Hold) };
 
-    /// <param name="heard">The latest epoch that the node knows. It counts as promised.</param>
+    /// <summary>Decides whether to grant a vote request.</summary>
+    /// <param name="heard">The latest epoch that the node has heard of. Requests for older epochs are refused.</param>
     /// <param name="now">The time since the node started.</param>
     /// <returns>The next state, and the reason for refusing the request. The reason is null if the request is granted.</returns>
-    /// <exception cref="InvalidDataException">An id is malformed.</exception>
+    /// <exception cref="InvalidDataException">An id in the request is malformed.</exception>
     public (VoterState State, string? Refusal) Step(VoteRequest request, SiteEpoch heard, TimeSpan now)
     {
         (Guid site, SiteEpoch epoch) = (CommandMessages.Id(request.Site), CommandMessages.Read(request.Epoch));
@@ -67,8 +69,8 @@ internal sealed record VoterState(SiteEpoch Promised, WitnessSet Set)
 
     private (VoterState, string?) Promise(Guid site, SiteEpoch epoch, WitnessSet set, TimeSpan now)
     {
-        // Keep the candidate's reservation until its epoch has started. After that the reservation is unnecessary, because rival candidates
-        // have an outdated witness set and are refused anyway.
+        // A site that is being promoted reserves this voter to keep rival sites out. Release the reservation once the new epoch has
+        // started: from then on, rivals are refused anyway because their witness set is outdated.
         bool hasBegun = CommandMessages.Read(set.Epoch) == epoch && !set.Equals(Set);
         VoterState next = this with { Promised = epoch, Set = set, Candidate = hasBegun ? default : Candidate };
         if (!IsFreeFor(site, now))

@@ -10,7 +10,10 @@ using Kind = Regatta.Protocol.Replication.VoteRequest.Types.Kind;
 
 namespace Regatta.Server.Sites.Witnesses;
 
-/// <summary>Serves <c>regatta site witnesses</c>. It refuses a change that would cost the leader site its lease. Thread-safe.</summary>
+/// <summary>
+/// Implements <c>regatta site witnesses</c>, which lists or changes the witnesses. A change is refused if the new witnesses would not vote
+/// for the current leader site. Thread-safe.
+/// </summary>
 internal sealed class WitnessAdmin(
     Authorizer access, SiteLease lease, LeaseRenewal renewal, WitnessChanges changes, Polls polls, SiteLeadership leadership,
     TableCatalogue catalogue, CallDeadlines deadlines, TimeProvider time)
@@ -19,7 +22,7 @@ internal sealed class WitnessAdmin(
     // catalogue has all its nodes.
     private static readonly TimeSpan RegistrationTime = TimeSpan.FromSeconds(3);
 
-    /// <summary>Lists the witnesses, or changes them and waits until the change is complete. Can be repeated.</summary>
+    /// <summary>Lists the witnesses, or changes them and waits until the change is complete. Safe to retry.</summary>
     public async Task<WitnessesResponse> RunAsync(Call call, WitnessesRequest request)
     {
         using CallDeadline deadline = deadlines.Start(call);
@@ -70,7 +73,8 @@ internal sealed class WitnessAdmin(
         return [.. set.AllNames().Select(site => new WitnessStatus { Name = site, Problem = poll.ProblemOf(site) })];
     }
 
-    /// <returns>Lines that describe the effects of the change to the operator.</returns>
+    /// <summary>Changes the witnesses and waits for the change to complete. A dry run only checks the request.</summary>
+    /// <returns>Lines of text that tell the operator what effects the change has.</returns>
     private async Task<string[]> ChangeAsync(string[] names, WitnessesRequest request, CallDeadline deadline)
     {
         if (request.Off ? names.Length > 0 : names.Length is not (3 or 5))
@@ -83,7 +87,8 @@ internal sealed class WitnessAdmin(
         leadership.ThrowIfHeld();
         (WitnessSet Set, long Written) present = lease.Record;
         bool isNew = !present.Set.Sites.Names().SequenceEqual(names);
-        // Allow one change at a time. The exception is cancelling the initial setup, which might wait forever for a lost site.
+        // Allow only one change at a time. However, witnesses may be turned off while they are first being set up, because the setup could
+        // wait forever for a site that is down.
         if (isNew && present.Set.IsChanging && !(request.Off && present.Set.Former.Count == 0))
             throw Refusal($"another change of witnesses is under way, and waits for {changes.Waiting}");
         Witness[] sites = isNew && names.Length > 0 ? await FindRegisteredAsync(present.Set, names, deadline.Token) : [];
@@ -142,7 +147,10 @@ internal sealed class WitnessAdmin(
         }
     }
 
-    /// <summary>Asks the sites for their voters, and whether they would grant this site's lease.</summary>
+    /// <summary>
+    /// Returns the voting nodes of each named site. Throws if a site cannot be a witness, does not answer, or would not vote for this
+    /// leader site.
+    /// </summary>
     private async Task<Witness[]> FindAsync(WitnessSet present, string[] names, CancellationToken cancellationToken)
     {
         SiteNodeRecord[] named = polls.NodesOf(names);

@@ -24,14 +24,16 @@ internal sealed partial class WitnessChanges(
     public string? Waiting =>
         leadership.Leads && lease.Witnesses is { IsChanging: true } ? ObstacleOf(renewal.Poll) ?? "its last step" : null;
 
-    /// <summary>Runs until it is cancelled.</summary>
+    /// <summary>Runs the background loop that starts automatic witness changes and completes pending ones, until cancelled.</summary>
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(AdvanceAsync, [leadership.Changed], time, logger, stopping);
 
     /// <summary>
-    /// Starts a change by writing the joint set of old and new witnesses. If there are witnesses already, a quorum of them must have
-    /// granted this node's lease.
+    /// Starts a change by writing the joint set of old and new witnesses to the catalogue. If witnesses are already configured, call this
+    /// only after a quorum of them has granted this node a lease.
     /// </summary>
-    /// <param name="present">The <see cref="SiteLease.Record"/>. The transaction fails if it has changed.</param>
+    /// <param name="present">
+    /// The current witness set and its revision, from <see cref="SiteLease.Record"/>. The write fails if the set has changed since.
+    /// </param>
     public ValueTask<ProposalOutcome> BeginAsync(
         (WitnessSet Set, long Written) present, IEnumerable<Witness> sites, CancellationToken cancellationToken) =>
         ProposeAsync(present, new WitnessSet { Sites = { sites }, Former = { present.Set.Sites }, IsChanging = true }, cancellationToken);
