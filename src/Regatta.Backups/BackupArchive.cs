@@ -96,7 +96,8 @@ public sealed class BackupArchive : IAsyncDisposable
             _position += part.Length;
             return _position < file.Bytes || Convert.ToHexStringLower(_hash.GetCurrentHash()) == file.Hash
                 ? part.Length
-                : throw new BackupException($"file {file.Name} is damaged");
+                : throw new BackupException(
+                    $"the snapshot failed, because the table's file {file.Name} is damaged (wrong checksum); try another node");
         }
     }
 }

@@ -38,7 +38,8 @@ internal sealed class BackupKey
         byte[] secret = new byte[KeyBytes];
         return Convert.TryFromBase64String(text, secret, out int length) && length == KeyBytes
             ? new BackupKey(secret)
-            : throw new BackupException($"{path} is not a backup key, which must be {KeyBytes} random bytes in base64; {HowToCreate}");
+            : throw new BackupException(
+                $"{path} is not a backup key: it must contain {KeyBytes} random bytes in base64. If you have no key yet, {HowToCreate}");
     }
 
     /// <summary>

@@ -83,7 +83,7 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
         }
         catch (JsonException e)
         {
-            throw new BackupException($"{name} is damaged: it is not a valid manifest", e);
+            throw new BackupException($"the backup file {name} is damaged: it is not a valid manifest", e);
         }
     }
 }

@@ -89,7 +89,8 @@ public sealed partial class BackupSet
         BackupList found = await ListAsync(token);
         return found.Unreadable is [var first, ..]
             ? throw new BackupException(
-                $"{first.Problem}; nothing was pruned, because that backup may need any of the files. Delete it if it is damaged")
+                "nothing was pruned, because pruning could delete files that an unreadable backup needs; "
+                    + $"make that backup readable, or delete its manifest file if it is damaged. Cause: {first.Problem}")
             : found.All;
     }
 }

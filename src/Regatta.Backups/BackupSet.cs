@@ -77,7 +77,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
                 return new CreatedBackup(new StoredBackup(id, manifest), sending.Bytes);
             if (isLate)
                 throw new BackupException(
-                    $"the backup took more than {LongestBackup.TotalHours} hours; start it again: "
+                    $"the backup was abandoned because it took more than {LongestBackup.TotalHours} hours; start it again: "
                         + "files that were already uploaded are reused");
         }
     }
@@ -271,7 +271,9 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             catch (BackupException e)
             {
                 if (e.IsOfOtherVersion)
-                    throw new BackupException($"{e.Message}. Use another location for new backups", e);
+                    throw new BackupException(
+                        "cannot add a backup to a location that another Regatta version wrote; use another location for new backups "
+                        + $"(about the old backups: {e.Message})", e);
                 // The new backup can proceed without this unreadable manifest. If the cause is a wrong encryption key, save the error for
                 // the check after the loop.
                 otherKey = e.IsOfOtherKey ? e : otherKey;
@@ -282,7 +284,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         // as damaged.
         if (otherKey is not null && sending.Earlier.Count == 0)
             throw new BackupException(
-                $"{otherKey.Message}; all backups in one location must have the same key, or none: use another location", otherKey);
+                $"cannot add a backup to this location: {otherKey.Message}; all backups in one location must have the same key, or none, "
+                + "so correct the encryption key setting or use another location", otherKey);
     }
 
     /// <summary>Reads a backup's manifest from the given folder and verifies its hash.</summary>
@@ -346,7 +349,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         if (copy is not null)
             return await SendAsync(copy, name, sending, token);
         if (!isListed)
-            throw new BackupException($"there is no table {name}");
+            throw new BackupException($"there is no table {name} to back up; `regatta table list` shows the tables");
         return (await source.CopyCatalogueAsync(token)).Tables.Contains(name)
             ? throw new TryAgainException($"table {name} exists, but the node does not serve it yet")
             : null;
@@ -374,7 +377,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     private async Task<BackedUpTable> SendAsync(ICopiedTable copy, string name, Sending sending, CancellationToken token)
     {
         if (FormatVersion.Mismatch("the node", copy.Files.FormatVersion) is { } mismatch)
-            throw new BackupException($"{mismatch}: make the backup with the build that the node runs");
+            throw new BackupException(
+                $"this regatta program cannot back up the node: {mismatch}; use the same Regatta version as the node");
         BackedUpTable table = BackedUpTable.Of(name, copy.Files, file => sending.Names.GetValueOrDefault(file, $"{file}-{sending.Id}"));
         if (sending.HistoryId is { } known)
             ThrowIfOther(known, table.HistoryId);
@@ -403,8 +407,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     {
         if (known != history)
             throw new BackupException(
-                $"this location has the backups of another site (history id {known}); "
-                    + $"use another location for this site (history id {history})");
+                $"this location has the backups of another deployment (id {known}); "
+                    + $"use another location for this deployment (id {history})");
     }
 
     private static async Task SendAsync(ICopiedTable copy, BackedUpFile file, int index, Stream target, CancellationToken token)
@@ -421,7 +425,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         }
 
         if (Convert.ToHexStringLower(hash.GetCurrentHash()) != file.Hash)
-            throw new BackupException($"file {file.Name} was damaged in transit; start the backup again");
+            throw new BackupException($"the backup failed: file {file.Name} was damaged in transit from the node; start the backup again");
     }
 
     /// <summary>The state of a backup in progress: which files the storage already has, and how many bytes were uploaded.</summary>

@@ -34,7 +34,7 @@ internal static class Settings
             if (Parse(value, out string error) is { } document)
                 Flatten(IsRoot(name) ? "" : isFile ? name[..^Extension.Length] : name, document, settings);
             else if (isFile || LooksLikeObject(value))
-                throw new FormatException($"{key} is not valid JSON: {error}");
+                throw new FormatException($"the value of the key {key} is not valid JSON: {error}");
         }
 
         foreach ((string key, string value) in pairs)

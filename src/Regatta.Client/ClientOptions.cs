@@ -92,6 +92,6 @@ public sealed record ClientOptions
         foreach (string text in endpoints.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries))
             all.Add(Endpoint.TryParse(text, out Endpoint? endpoint, out string? error) ? endpoint : throw new FormatException(error));
         return all.Count > 0 ? new ClientOptions { Endpoints = all } : throw new FormatException(
-            "there is no endpoint; give the address of at least one node");
+            "the list of endpoints is empty; give the address (HOST:PORT) of at least one node");
     }
 }

@@ -51,7 +51,7 @@ public sealed class Session
     public static Session Resume(string token, Action<string>? changed = null) =>
         SessionToken.TryParse(token, out SessionToken? seen, out string? problem)
             ? new Session(seen, changed)
-            : throw new FormatException($"this is not a session token: {problem}");
+            : throw new FormatException($"the session token is not valid: {problem}");
 
     /// <summary>
     /// Updates the session with the token from a response. Normally the new token replaces the current one, so that entries that the node

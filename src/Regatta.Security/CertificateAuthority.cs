@@ -48,7 +48,7 @@ public sealed class CertificateAuthority : IDisposable
         }
         catch (Exception e) when (e is CryptographicException or ArgumentException or IOException or UnauthorizedAccessException)
         {
-            throw new CertificateException($"'{certificateFile}' and '{keyFile}' are not a CA's certificate and key: {e.Message}", e);
+            throw new CertificateException($"cannot load the CA certificate '{certificateFile}' with the key '{keyFile}': {e.Message}", e);
         }
     }
 
@@ -77,7 +77,7 @@ public sealed class CertificateAuthority : IDisposable
     {
         ArgumentNullException.ThrowIfNull(hosts);
         if (RemoteCertificate.ValidityProblem(_certificate, now) is { } problem)
-            throw new CertificateException($"the join CA {problem}");
+            throw new CertificateException($"the CA certificate in tls.join-ca {problem}");
         CertificateRequest request = new(Subject(site, site, CertificateNames.JoinedUnit), key, HashAlgorithmName.SHA256);
         try
         {
@@ -86,7 +86,8 @@ public sealed class CertificateAuthority : IDisposable
         catch (Exception e) when (e is ArgumentException or CryptographicException)
         {
             throw new CertificateException(
-                $"the join CA cannot sign certificates; create one with `regatta certs create --join-ca`: {e.Message}", e);
+                $"the CA in tls.join-ca cannot sign certificates ({e.Message}); "
+                + "replace it with a new CA from `regatta certs create --join-ca`", e);
         }
     }
 

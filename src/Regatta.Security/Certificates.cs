@@ -30,8 +30,8 @@ public sealed class Certificates
         _authorityKeys = authorities?.Concat(joinAuthorities).Select(static authority => authority.GetPublicKey()).ToArray();
         if (authorities?.FirstOrDefault(IsJoinAuthority) is { } both)
             throw new CertificateException(
-                $"the join CA {CertificateNames.Subject(both)} is also a main CA (such as tls.ca): tls.join-ca needs a separate one "
-                + "(`regatta certs create --join-ca`)");
+                $"the CA {CertificateNames.Subject(both)} cannot be in both tls.join-ca and another CA setting, such as tls.ca; "
+                + "create a separate CA for tls.join-ca with `regatta certs create --join-ca`");
     }
 
     /// <summary>The certificates in <see cref="CertificateFiles.Authorities"/>, in PEM format.</summary>
@@ -142,7 +142,7 @@ public sealed class Certificates
         {
             X509Certificate2Collection sent = [];
             sent.ImportFromPem(signer);
-            X509Certificate2 certificate = sent.Count > 0 ? sent[0] : throw new CertificateException("it is not signed");
+            X509Certificate2 certificate = sent.Count > 0 ? sent[0] : throw new CertificateException("the announcement is not signed");
             using X509Chain chain = new() { ChainPolicy = Policy() };
             chain.ChainPolicy.ExtraStore.AddRange(sent);
             SslPolicyErrors errors = chain.Build(certificate) ? SslPolicyErrors.None : SslPolicyErrors.RemoteCertificateChainErrors;
@@ -152,11 +152,11 @@ public sealed class Certificates
             using RSA? rsa = certificate.GetRSAPublicKey();
             bool isValid = elliptic?.VerifyData(data, signature, HashAlgorithmName.SHA256)
                 ?? rsa?.VerifyData(data, signature, HashAlgorithmName.SHA256, RSASignaturePadding.Pss) ?? false;
-            return isValid ? certificate : throw new CertificateException("its signature is wrong");
+            return isValid ? certificate : throw new CertificateException("the signature does not match the announcement");
         }
         catch (CryptographicException e)
         {
-            throw new CertificateException("its signer's certificate is damaged", e);
+            throw new CertificateException("the certificate of the node that signed the announcement is damaged", e);
         }
     }
 
@@ -169,7 +169,8 @@ public sealed class Certificates
         return _own is not null && chain.Build(_own.TargetCertificate)
             ? chain.ChainElements[^1].Certificate.RawData
             : throw new CertificateException(
-                "this node's certificate must be valid, and signed by one of the CAs that it trusts for replication");
+                "the node's own certificate is missing, expired, or not signed by a CA that the node trusts for replication; "
+                + "check tls.cert and tls.ca (or replication.cert-filename and replication.ca-filename, if set)");
     }
 
     internal bool Trusts(byte[] authorityKey) => _authorityKeys?.Any(key => key.AsSpan().SequenceEqual(authorityKey)) ?? true;
@@ -207,7 +208,7 @@ public sealed class Certificates
     {
         X509Certificate2Collection chain = Read(file);
         if (keyFile.Length == 0)
-            throw new CertificateException($"'{file}' needs its private key: set the key file, too");
+            throw new CertificateException($"the certificate '{file}' was given without its private key; specify the key file too");
         X509Certificate2 certificate;
         try
         {

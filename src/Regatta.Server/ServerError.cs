@@ -23,7 +23,8 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
     public static readonly ServerError NotLeaderSite =
         new(ErrorKind.NotLeaderSite, "the leader site is changing; nothing was written, try again");
 
-    public static readonly ServerError NoLeader = new(ErrorKind.NoLeader, "the table has no leader that answers; try again");
+    public static readonly ServerError NoLeader = new(ErrorKind.NoLeader,
+        "the table has no leader that this node can reach; try again, and check `regatta status` if this persists");
 
     public static readonly ServerError LeaseNotFound = new(ErrorKind.LeaseNotFound,
         "there is no such lease; it may have expired or been revoked");
@@ -56,8 +57,9 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
     public static ServerError Invalid(string message) => new(ErrorKind.InvalidArgument, message);
 
     public static ServerError OtherRing(long revision) =>
-        new(ErrorKind.Compacted, $"revision {revision} does not belong to this site's ring (each release ring has its own revisions); "
-            + "read the table at its latest revision");
+        new(ErrorKind.Compacted,
+            $"revision {revision} is not available in this site's ring: the table uses staged releases, "
+            + "where each ring of sites has its own revisions; read the table at its latest revision");
 
     public static ServerError GivenUp(long revision, HistoryBreak jump) => Precondition(jump.Skips(revision)
         ? $"a recovery has discarded or skipped revision {revision}: revisions jumped to {jump.Revision}, "

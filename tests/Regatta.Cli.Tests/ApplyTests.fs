@@ -21,7 +21,7 @@ let private expectConflict (shell: Shell) (apply: string) (others: string list) 
         before.Value <- shell.Keys
 
     let code, errors = shell.Confirm(apply, meanwhile)
-    Expect.stringContains errors $"regatta: {reason} after the plan was made; nothing was written" $"%A{others}"
+    Expect.stringContains errors $": {reason} after the plan was made; nothing was written" $"%A{others}"
     Expect.equal (code, shell.Keys) (ExitCode.Failed, before.Value) $"%A{others}"
 
 let private basics =
@@ -75,12 +75,12 @@ let private badInput =
               "~/list.yaml", "line 2: b is a list"
               "~/null.yaml", "a has no value"
               "~/twice.yaml", "a/b is defined twice"
-              "~/loop.yaml", "an anchor contains itself"
+              "~/loop.yaml", "a YAML anchor refers to itself"
               "~/cut.json", "cut.json, line 1"
               "~/list.yaml", "apply its directory"
-              "~/json", "json/a.json, line 2: this is not JSON"
-              "~/yaml", "yaml/a.yml, line 3: this is not YAML"
-              "~/open", "this is not YAML"
+              "~/json", "json/a.json, line 2: invalid JSON"
+              "~/yaml", "yaml/a.yml, line 3: invalid YAML"
+              "~/open", "invalid YAML"
               "~/a.txt", "must end in .yaml" ] do
             shell.Fails(ExitCode.Usage, $"apply {arguments} --prune -y", reason)
 

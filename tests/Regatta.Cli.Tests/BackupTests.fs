@@ -192,7 +192,7 @@ let private ofAnotherSite =
                 do!
                     withNode (fun built _ ->
                         task {
-                            do! refused built "has the backups of another site" [ "backup"; "create"; place ]
+                            do! refused built "has the backups of another deployment" [ "backup"; "create"; place ]
                             let! _ = ok built [ "backup"; "restore"; place; "--replace"; "--yes" ]
                             let! _ = create built (place + "-2")
                             ()

@@ -102,7 +102,7 @@ let private twoSites =
                 File.WriteAllText(session[1], "nonsense")
                 let! wrong = Run.regatta ([ "kv"; "get"; "--endpoints"; leader; "count" ] @ session)
                 Expect.equal wrong.Code ExitCode.Usage "no session"
-                Expect.stringContains wrong.Errors "is not a session file: this is not a session token" "why"
+                Expect.stringContains wrong.Errors "is not a session file: the session token is not valid" "why"
                 Expect.stringContains wrong.Errors "use another file, or delete this one" "what to do"
                 let! status = Run.regatta [ "table"; "list"; "--endpoints"; follower; "-o"; "json" ]
                 Expect.equal (status.Code, status.Errors) (ExitCode.Ok, "") "it follows"

@@ -83,7 +83,7 @@ let private exportAgain =
         Expect.equal (shell.Files "out") [ "a", "1"; "b", "1"; "mine/notes", "mine" ] "without --prune"
 
         List.iter shell.Do [ "kv put a/x 2"; "kv put mine 3" ]
-        shell.Fails(ExitCode.Usage, "export --dir ~/out -y", "mine/notes matches no key in the table, and is in the way")
+        shell.Fails(ExitCode.Usage, "export --dir ~/out -y", "mine/notes matches no key in the table, but the export needs")
         shell.Do "export --dir ~/out --prune -y"
         Expect.equal (shell.Files "out") [ "a/%value", "1"; "a/x", "2"; "b", "1"; "mine", "3" ] "files and folders trade places"
         Expect.isTrue (File.Exists(shell.Path "out/.git/HEAD")) ".git stays"
@@ -93,7 +93,7 @@ let private exportAgain =
 
         for key in [ "link"; "b" ] do
             shell.Do $"kv put {key} 2"
-            shell.Fails(ExitCode.Usage, "export --dir ~/out -y", $"{key} has to change, but is a symbolic link or the target of one")
+            shell.Fails(ExitCode.Usage, "export --dir ~/out -y", $"{key} cannot be updated: it is a symbolic link or the target of one")
             shell.Do $"kv put {key} 1")
 
 let private text =
@@ -144,7 +144,7 @@ let private spared =
         let files = [ ".regattaignore", "build/"; "a", "1"; "build/x", "1"; "lock", "mine" ]
         shell.Write [ for name, text in files -> $"out/{name}", text ]
         List.iter shell.Do [ "export --dir ~/out --prune -y"; "kv put a 2"; "kv put build 1" ]
-        shell.Fails(ExitCode.Usage, "export --dir ~/out --prune -y", "matches an ignore rule, and is in the way")
+        shell.Fails(ExitCode.Usage, "export --dir ~/out --prune -y", "matches an ignore rule, but the export needs")
         Expect.equal (shell.Files "out") files "the files")
 
 let private leased =

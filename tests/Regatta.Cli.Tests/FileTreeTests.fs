@@ -37,7 +37,7 @@ let private names =
 
         for index, name in List.indexed [ "..data"; "a\nb"; "x%more/y"; "%value" ] do
             shell.Write [ $"{index}/{name}", "1" ]
-            expectRefusal (shell.Path $"{index}") "would be synced as")
+            expectRefusal (shell.Path $"{index}") "would name the file")
 
 let private windows =
     testCase "paths that Windows takes for another directory, a stream or a device are recognised" (fun () ->
@@ -104,10 +104,10 @@ let private links =
         Expect.equal (read (shell.Path "root")) [ "absolute", "1"; "chain", "1"; "d/a", "1"; "folder/a", "1" ] "the keys"
 
         for target, reason in
-            [ "../in2/a", "leaves the directory"
-              "..", "leaves the directory"
-              "exit/a", "leaves the directory"
-              "exit/../d/a", "leaves the directory"
+            [ "../in2/a", "points outside the directory"
+              "..", "points outside the directory"
+              "exit/a", "points outside the directory"
+              "exit/../d/a", "points outside the directory"
               ".git/config", "which is ignored"
               ".git", "which is ignored"
               ".env", "which is ignored"

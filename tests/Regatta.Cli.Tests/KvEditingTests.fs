@@ -114,7 +114,7 @@ let private listing =
                 do! shell.Run "kv ls" |> prints [ "a"; "a/"; "b" ]
                 do! shell.Run "kv ls a" |> prints [ "a/big/"; "a/big0"; "a/c/" ]
                 do! shell.Run "kv ls a/big/" |> prints many
-                do! shell.Run "kv ls c" |> ends ExitCode.NotFound "no folder c/"
+                do! shell.Run "kv ls c" |> ends ExitCode.NotFound "no keys that start with c/"
                 do! shell.Complete "regatta kv get a/b" |> prints [ "a/big/"; "a/big0" ]
                 do! shell.Complete "regatta kv put -t docks " |> prints [ "north" ]
                 do! shell.Complete "regatta kv get -t " |> prints [ "default"; "docks" ]

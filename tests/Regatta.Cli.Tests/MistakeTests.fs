@@ -66,7 +66,7 @@ let private mistakes directory =
       [ "kv"; "get"; "a"; "--session"; at "full" ] @ unreachable, ExitCode.Failed, "it is a directory"
       [ "kv"; "del"; "a"; "-m"; "--dry-run" ] @ unreachable, ExitCode.Usage, "-m needs a value"
       [ "export"; "" ] @ unreachable, ExitCode.Usage, "the path is empty"
-      [ "export"; at "full" ] @ unreachable, ExitCode.Usage, "put --dir before it"
+      [ "export"; at "full" ] @ unreachable, ExitCode.Usage, "one file per key, use --dir"
       [ "export"; at "none/file" ] @ unreachable, ExitCode.Failed, "its directory does not exist"
       [ "kv"; "get"; "a"; "--endpoints"; "0.0.0.0:8443" ], ExitCode.Usage, "use an address of the node's machine, such as 127.0.0.1:8443"
       [ "table"; "list"; "--token"; "two\nlines" ] @ unreachable, ExitCode.Usage, "--token"

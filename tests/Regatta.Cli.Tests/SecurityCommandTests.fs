@@ -47,7 +47,7 @@ let private certificates =
             }))
 
 let private refused =
-    [ [], "there is nothing to create"
+    [ [], "no certificates were requested"
       [ "--nodes"; "10.0.0.1:8445" ], "\"10.0.0.1:8445\" is not a valid host name or address"
       [ "--clients"; "a/b" ], "\"a/b\" is not a valid file name for a certificate"
       [ "--clients"; "ca" ], "\"ca\" is not a valid file name for a certificate"

@@ -131,7 +131,7 @@ let private files =
                   (yaml [ "api.address: http://127.0.0.1:1"; "api:"; "  address: http://127.0.0.1:2" ])
 
               expectError "node.yaml, line 2" (yaml [ "data-dir: a"; "data-dir: b" ])
-              expectError "not JSON" (json """{"data-dir": "a", "data-dir": "b"}""")
+              expectError "invalid JSON" (json """{"data-dir": "a", "data-dir": "b"}""")
               expectError "data-dir must have one value" (yaml [ "data-dir:" ])
               expectError "data-dir must have one value" (yaml [ "data-dir: [a]" ])
               expectError "data-dir must have one value" (yaml [ "data-dir: {a: b}" ])

@@ -120,7 +120,7 @@ let private modes =
         shell.Fails(ExitCode.Ok, "sync ~/out --once --mode typo/=600", "--mode typo/=600 matches no file")
 
         for mode in [ "4755"; "rw"; "a=044"; "648" ] do
-            shell.Fails(ExitCode.Usage, $"sync ~/out --once --mode {mode}", "needs an octal mode"))
+            shell.Fails(ExitCode.Usage, $"sync ~/out --once --mode {mode}", "expected an octal mode"))
 
 let private ownership =
     oneSite "never touches other files, repairs its own, and refuses a second process or prefix" (fun shell ->
@@ -135,7 +135,7 @@ let private ownership =
         shell.Fails(ExitCode.Usage, "sync ~/out --prefix typo/", "was set up to sync from table default, not from typo/")
         shell.Write [ "out/notes", "mine"; "out/a", "edited" ]
         List.iter shell.Do [ "sync ~/out --once"; "kv put notes theirs"; "kv put a 2" ]
-        shell.Fails(ExitCode.Failed, "sync ~/out --once", "notes was not created by sync")
+        shell.Fails(ExitCode.Failed, "sync ~/out --once", "notes: the path already exists")
         Expect.equal (shell.Files "out") [ "a", "1"; "notes", "mine" ] "the files")
 
 let private exec =
@@ -143,7 +143,7 @@ let private exec =
         let once = $"sync ~/out --once {hook shell}"
         List.iter shell.Do [ "kv put a x"; once; "kv put a x"; once; "kv put a y" ]
         shell.Write [ "broken", "" ]
-        shell.Fails(ExitCode.Failed, once, "exited with code 1 at revision 3")
+        shell.Fails(ExitCode.Failed, once, "exited with code 1 after revision 3")
         shell.Fails(ExitCode.Failed, "sync ~/out --once --exec sleep\t600 --exec-timeout 1ms", "timed out")
 
         using (new Syncing(shell, $"~/out --endpoints 127.0.0.1:1 {hook shell}")) (fun sync ->

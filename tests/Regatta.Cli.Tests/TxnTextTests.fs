@@ -86,15 +86,15 @@ let private compares =
               Expect.equal (compareOf "val(a) = 1") (compareOf "value(a) = 1") "val")
 
           testCase "that is invalid is refused with its line" (fun () ->
-              expectError 1 "a compare is" [ "value a = b" ]
-              expectError 1 "a compare is" [ "value(a) b" ]
-              expectError 1 "a compare is" [ "value(a = b" ]
-              expectError 1 "lease cannot be compared" [ "lease(a) = 0" ]
+              expectError 1 "expected a condition" [ "value a = b" ]
+              expectError 1 "expected a condition" [ "value(a) b" ]
+              expectError 1 "expected a condition" [ "value(a = b" ]
+              expectError 1 "unknown condition lease(KEY)" [ "lease(a) = 0" ]
               expectError 1 "not a whole number" [ "mod(a) = x" ]
-              expectError 1 "is not a comparison" [ "mod(a) , 1" ]
+              expectError 1 "the operator , is not supported" [ "mod(a) , 1" ]
               expectError 1 "not closed" [ "value(\"a) = b" ]
               expectError 1 "unexpected = after" [ "exists(a) = 1" ]
-              expectError 3 "a compare is" [ "# fine"; "mod(a) = 1"; "put a b" ]) ]
+              expectError 3 "expected a condition" [ "# fine"; "mod(a) = 1"; "put a b" ]) ]
 
 let private operations =
     testList
@@ -136,7 +136,7 @@ let private operations =
               expectError 2 "would delete every key" [ ""; "del --prefix \"\"" ]
               expectError 2 "del takes" [ ""; "del a b --prefix" ]
               expectError 2 "RANGE_END is empty" [ ""; "get a ''" ]
-              expectError 2 "a space must follow the quote" [ ""; "put \"a\"b c" ]
+              expectError 2 "unexpected text after the closing quote" [ ""; "put \"a\"b c" ]
               expectError 2 "is not an escape" [ ""; "put \"\\q\" c" ]) ]
 
 let private sections =

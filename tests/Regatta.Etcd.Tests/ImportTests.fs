@@ -359,7 +359,7 @@ let private compactions =
             outrun ()
             scene.Must "migrate start default --once" |> ignore
             outrun ()
-            scene.Refuses("migrate start default", "the import cannot continue: etcd has compacted")
+            scene.Refuses("migrate start default", "the migration cannot continue: etcd has compacted")
             scene.Refuses("migrate finish default", "regatta migrate start --restart")
             use import = scene.Start "migrate start default --restart"
             do! says import "following etcd"
@@ -411,7 +411,7 @@ let private mistakes =
                         put scene.Etcd longKey "" |> ignore
                         scene.Refuses("migrate start plain", "give the table a port in etcd.listen")
                         scene.Site <- [ sites.Follower ]
-                        scene.Refuses("migrate start default", "imported at the leader site"))
+                        scene.Refuses("migrate start default", "this node cannot import tables"))
 
                 do! at otherPorts (fun scene -> scene.Refuses("migrate start default", "table default was imported from etcd cluster"))
 

@@ -164,7 +164,7 @@ let private expiredAtPromotion =
             standby.Launch()
             do! until "the certificate has expired" (fun () -> Task.FromResult(isExpired (files.Validity())))
             edge.Launch()
-            do! fleet.Logs "correct its clock"
+            do! fleet.Logs "check the clocks"
             do! standby.Stop()
             standby.ClockSkew <- TimeSpan.Zero
             standby.Launch()

@@ -209,7 +209,7 @@ let private scheduled =
                 // The site is built again with the same options: its empty tables must not become the newest backup.
                 use! other = Rounds.ready { Launch.leader (scratch.Sub "other") ports options with Prefix = environment }
 
-                while not (other.Output.Contains("has the backups of another site", StringComparison.Ordinal)) do
+                while not (other.Output.Contains("has the backups of another deployment", StringComparison.Ordinal)) do
                     if other.HasExited then other.Fail "the node ended"
                     do! Task.Delay(Readers.pause, TimeProvider.System)
 

@@ -71,7 +71,7 @@ module Followers =
                     e.StatusCode = StatusCode.NotFound
                     || e.Status.Detail.Contains "has not been replicated to this node yet"
                     || e.Status.Detail.StartsWith(
-                        "this node of a new follower site has not received the access rules",
+                        "this node cannot serve requests yet, because it has not received the access rules",
                         StringComparison.Ordinal
                     ) ->
                     // The catalogue or the table has not arrived yet.

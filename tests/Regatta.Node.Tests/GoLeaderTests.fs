@@ -205,7 +205,7 @@ let private writing =
                   let! misread = Status.ofCall (follower.Clients.Kv.TxnAsync ifNew).ResponseAsync
                   Expect.equal misread.StatusCode StatusCode.Unimplemented "a compare that the leader site would misread"
                   let! create = Status.ofCall (follower.Create "new")
-                  Expect.stringContains create.Detail "create and delete tables at a node of the leader site" "not forwarded"
+                  Expect.stringContains create.Detail "cannot create or delete tables" "not forwarded"
                   let odd = leader.State.Add "no/table"
                   let! never = Status.ofCall (follower.Put("no/table", "k", "v"))
                   Expect.equal never.StatusCode StatusCode.NotFound "a table that can never be here"

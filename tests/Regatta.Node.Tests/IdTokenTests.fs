@@ -120,7 +120,7 @@ let private badTokens: (string * string * (Rig -> string)) list =
 let private badAnswers: (string * (Rig -> unit)) list =
     [ "HTTP status 503", (fun rig -> rig.Status <- HttpStatusCode.ServiceUnavailable)
       "openid-configuration is not a valid", (fun rig -> rig.Metadata <- "<html>")
-      "must match it exactly", (fun rig -> rig.Metadata <- metadata "https://evil.example" $"{url}/keys")
+      "does not match the issuer", (fun rig -> rig.Metadata <- metadata "https://evil.example" $"{url}/keys")
       "must be an https:// URL", (fun rig -> rig.Metadata <- metadata url "http://login.example/keys")
       "keys is not a valid", (fun rig -> rig.Keys <- """{"keys":""")
       "at least 2048 bits", (fun rig -> rig.Keys <- """{"keys":[{"kty":"RSA","kid":"q","n":"AA","e":"AQAB"}]}""")

@@ -48,13 +48,13 @@ let tests =
                 2UL,
                 "elsewhere:8445",
                 StatusCode.InvalidArgument,
-                "node 1 has the address 127.0.0.1:18445, which node 2 at elsewhere:8445 cannot reach: restart it with raft.initial-members=1=HOST:PORT"
+                "node 1 has the address 127.0.0.1:18445, which node 2 at elsewhere:8445 cannot reach: restart node 1 with raft.initial-members=1=HOST:PORT"
                 "the port for others needs TLS",
                 [ "raft.address", "0.0.0.0:18445"; "raft.initial-members", "1=here:18445" ],
                 2UL,
                 "elsewhere:8445",
                 StatusCode.FailedPrecondition,
-                "this node must be restarted with different settings before a node can be added: raft.address 0.0.0.0:18445 can be reached from other machines, and has no TLS"
+                "cannot add a node until the node that you are connected to is restarted with different settings: raft.address 0.0.0.0:18445 can be reached from other machines, and has no TLS"
                 "the only node stays", at, 1UL, "", StatusCode.FailedPrecondition, "node 1 is the only node of the site"
                 "DotNext's engine cannot do it",
                 at @ [ "raft.engine", "dotnext" ],

@@ -150,14 +150,14 @@ let private sessions =
           Plain
           "`regatta-session` is not a session token"
           invalid
-          "regatta-session is not a session token: it is not base64url; send the value of the trailer of that name unchanged"
+          "the header regatta-session is not a session token: it is not base64url; send the exact regatta-session value that an earlier response returned"
           (inSession [ "regatta-session", (fun _ -> "no token") ] read)
       row
           "any call of KV"
           Plain
           "`regatta-session` is of another version"
           invalid
-          "regatta-session is not a session token: its version is 2, and this node reads version 1; send the value of the trailer of that name unchanged"
+          "the header regatta-session is not a session token: its version is 2, and this node reads version 1; send the exact regatta-session value that an earlier response returned"
           (inSession [ "regatta-session", (fun _ -> "Ag") ] read)
       row
           "any call of KV"
@@ -171,7 +171,7 @@ let private sessions =
           SmallLimits
           "the session has seen an older table of that name, which was deleted"
           StatusCode.FailedPrecondition
-          "the table that the session has seen was deleted and created again; to continue, use the token in the trailer regatta-session of this reply"
+          "the table that the session has seen was deleted and created again; start a new session, or continue with the session token in the trailer regatta-session of this reply"
           // It was created after `t`.
           (inSession [ "regatta-session", token "big" 0L 5L ] (RangeRequest(Table = Bytes.text "big", Key = a)))
       row
@@ -179,7 +179,7 @@ let private sessions =
           Plain
           "the session has seen the table at another leader site"
           StatusCode.FailedPrecondition
-          "the session has seen the table with history id ..., but here it has ...: the session token is from another deployment, or the leader site was created again; to continue, use the token in the trailer regatta-session of this reply"
+          "the session token is from another deployment, or the leader site was created again (the token has deployment id ..., but this site has ...); start a new session, or continue with the session token in the trailer regatta-session of this reply"
           (inSession
               [ "regatta-session",
                 (fun _ ->
@@ -191,14 +191,14 @@ let private sessions =
           ShortDeadline
           "the session has seen a newer table of that name, and this node did not learn of it before the deadline"
           StatusCode.Unavailable
-          "the session has seen a newer table of that name than this node knows; it did not arrive within the deadline"
+          "the session has seen a newly created table of that name, which this node does not have yet; the missing data did not arrive within the deadline"
           (inSession [ "regatta-session", token "t" 1000L 5L ] read)
       row
           "any call of KV"
           ShortDeadline
           "a read, and this node did not reach the session's revision before the deadline"
           StatusCode.Unavailable
-          "this node has revision ... of the table, but min_revision or the session requires 1000000; it did not arrive within the deadline"
+          "this node has revision ... of the table, but min_revision or the session requires 1000000; the missing data did not arrive within the deadline"
           (inSession [ "regatta-session", token "t" 0L 1000000L ] read) ]
 
 let private deadlines =
@@ -207,7 +207,7 @@ let private deadlines =
           ShortDeadline
           "`min_revision` was not reached before the deadline"
           StatusCode.Unavailable
-          "this node has revision ... of the table, but min_revision or the session requires 1000000; it did not arrive within the deadline"
+          "this node has revision ... of the table, but min_revision or the session requires 1000000; the missing data did not arrive within the deadline"
           (range (RangeRequest(Table = t, Key = a, MinRevision = 1000000UL)))
       row
           "Range"
@@ -221,7 +221,7 @@ let private deadlines =
           SmallLimits
           "`limits.max-iterations` calls are running on the node"
           StatusCode.ResourceExhausted
-          "1 IterateRange calls are running on this node, which is the limit; try again later"
+          "too many IterateRange calls are running on this node (the limit is 1); try again later"
           (fun node ->
               task {
                   // The first one stays open: its pages do not fit into what a client takes unread.

@@ -88,7 +88,7 @@ let private snapshots =
           SmallLimits
           "`replication.max-snapshots` calls are running on the node"
           StatusCode.ResourceExhausted
-          "1 Snapshot.Stream calls are running on this node, which is the limit; try again later"
+          "too many Snapshot.Stream calls are running on this node (the limit is 1); try again later"
           (fun node ->
               task {
                   use _ = node.Snapshots.Take()
@@ -172,7 +172,7 @@ let private fileCalls =
           Plain
           "the table has another incarnation"
           StatusCode.FailedPrecondition
-          "the site that was asked for a snapshot has a different table with the same name: its incarnation (table id) is ..., not .../7"
+          "cannot send a snapshot: the sending site has a different table with the same name (table id ..., but .../7 was requested)"
           (files (fun request -> request.Incarnation <- 7UL))
       refused "`call` is not a call for files" "Call 5 is not a call for files." (asks 5u [||])
       refused "`call` is unknown" "Call 255 is not a call for files." (asks UInt32.MaxValue [||])

@@ -60,14 +60,14 @@ let private hashes =
           ShortChangelog
           "`revision` has left the changelog on every node"
           StatusCode.FailedPrecondition
-          "revision 1 is too old: this node's changelog starts at revision 3; use that one, a later one, or 0 for the newest"
+          "revision 1 is too old: this node's changelog starts at revision 3; use revision 3 or later, or 0 for the newest"
           (hash (TableHashRequest(Table = t, Revision = 1UL)))
       row
           "TableHash"
           ShortDeadline
           "no node reached `revision` before the deadline"
           StatusCode.Unavailable
-          "this node has revision ... of the table, not 1000000; it did not catch up within the deadline"
+          "this node has revision ... of the table, not 1000000; it did not catch up within the deadline. Check the revision, or try again later"
           (hash (TableHashRequest(Table = t, Revision = 1000000UL)))
       row
           "TableHash"
@@ -81,7 +81,7 @@ let private hashes =
           (Table RunsAhead)
           "the newest revision, and the table changes too fast to hash all nodes at one revision"
           StatusCode.Unavailable
-          "the table changes too fast to hash all nodes at one revision: 8 attempts failed, the last one after revision ...; try again"
+          "the table changes too fast to compare the nodes' copies at the same revision (8 attempts failed, the last one after revision ...); try again when there are fewer writes"
           (hash (TableHashRequest(Table = t)))
       row
           "TableHash"
@@ -115,7 +115,7 @@ let private adoptions =
           Plain
           "at the leader site"
           StatusCode.FailedPrecondition
-          "this is the leader site: there is nothing to adopt; `regatta table adopt` replaces a follower site's copy of a table, so run it at that site"
+          "this is the leader site: there is nothing to adopt; run `regatta table adopt` at the follower site whose copy of the table you want to replace"
           (adopt t)
       row "Adopt" WithToken "without the token" StatusCode.Unauthenticated "Request unauthenticated with bearer" (adopt t) ]
     @ siteCalls "Adopt" adopt

@@ -143,7 +143,7 @@ let rows: Row list =
           SmallLimits
           "`prev_kv`, and the previous keys and values exceed `limits.page-bytes`; nothing was written"
           tooLong
-          "prev_kv would return more than 8192 bytes, the limit of a reply; nothing was written: change fewer keys at a time, or do not set prev_kv"
+          "prev_kv would return more than 8192 bytes, the maximum size of a response; nothing was written; change fewer keys at a time, or do not set prev_kv"
           (fun node ->
               let request = TxnRequest(Table = Bytes.text "big")
               let op = RequestOp.Types.DeleteRange(Key = Bytes.zero, RangeEnd = Bytes.zero, PrevKv = true)
@@ -154,7 +154,7 @@ let rows: Row list =
           SmallLimits
           "it writes, and its compares and ranges hold more than 64 MiB, or more than about 100,000 records, counted once for each; nothing was written"
           tooLong
-          "the transaction reads too much: a transaction that writes can scan at most about 100,000 small records, or 64 MiB; nothing was written: use smaller ranges, or read them first and compare the revisions of the keys that matter"
+          "the transaction reads too much: a transaction that writes can scan at most about 100,000 small records, or 64 MiB; nothing was written; use smaller ranges, or read the ranges in a separate request"
           (fun node ->
               let request = TxnRequest()
               request.Success.Add(opPut a a)

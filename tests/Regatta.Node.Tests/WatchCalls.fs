@@ -97,7 +97,7 @@ let rows: Row list =
           Plain
           "`chain_hash` is not that of the revision before `start_revision`"
           StatusCode.FailedPrecondition
-          "the table was replaced by one whose changes before start_revision are different from those that this watch has seen; read the table, then watch from the revision after that read"
+          "the watch cannot continue: the table was replaced, and its history no longer matches the events that you received; read the table, then watch from the revision after that read"
           (fun node ->
               task {
                   let! revision = node.Put("t", "a", "once more")
@@ -124,7 +124,7 @@ let rows: Row list =
           Plain
           "cancel or progress for a watch that does not exist"
           StatusCode.NotFound
-          "no watch 5 is open on this stream"
+          "there is no watch with id 5 on this stream; it has already ended, or was never created"
           (send [ WatchRequest(Cancel = 5L) ])
       row
           "Watch"
@@ -145,7 +145,7 @@ let rows: Row list =
           Plain
           "the table is not the one that the client has watched"
           StatusCode.FailedPrecondition
-          "the watch began on a different table of the same name (id ...; here it is ...): the table was recreated, discarded in a recovery, or belongs to another leader site; read the table, then watch from the revision after that read"
+          "the watch cannot continue: it began on a different table of the same name (id ..., but this node has id ...). The original table was deleted, was lost in a recovery, or belongs to another deployment; read the table, then watch from the revision after that read"
           (watch (fun request ->
               request.HistoryId <- ByteString.CopyFrom(Guid.NewGuid().ToByteArray())
               request.Incarnation <- 1UL))
@@ -154,7 +154,7 @@ let rows: Row list =
           Plain
           "the client has watched a newer table of that name than this node knows"
           StatusCode.Unavailable
-          "the table was created again (with the id ...), and this node does not have the new table yet; start the watch again at the same revision"
+          "cannot start the watch: the table was recreated (new id ...), and this node does not have the new table yet; try again at the same revision"
           watchLater
       row
           "Watch"

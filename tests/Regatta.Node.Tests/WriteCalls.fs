@@ -123,7 +123,7 @@ let private deletes =
           SmallLimits
           "`prev_kv`, and the deleted keys and values exceed `limits.page-bytes`; nothing was deleted"
           tooLong
-          "prev_kv would return more than 8192 bytes, the limit of a reply; nothing was written: change fewer keys at a time, or do not set prev_kv"
+          "prev_kv would return more than 8192 bytes, the maximum size of a response; nothing was written; change fewer keys at a time, or do not set prev_kv"
           (delete (DeleteRangeRequest(Table = Bytes.text "big", Key = Bytes.zero, RangeEnd = Bytes.zero, PrevKv = true)))
       row
           "DeleteRange"

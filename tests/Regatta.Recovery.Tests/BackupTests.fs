@@ -414,7 +414,7 @@ let private rules =
             Directory.Move(away, files)
             do! built.Run $"{restore} --token={root}" |> succeeds
             do! built.Run $"kv get a --token={job}" |> shows "secret"
-            do! built.Run "kv get a" |> refused "this site has access rules"
+            do! built.Run "kv get a" |> refused "authentication is required"
             do! built.Run $"kv get a --token={fired}" |> refused "the token is unknown"
             do! built.Run $"kv get a --token={planted}" |> refused "the token is unknown"
 

@@ -67,7 +67,7 @@ let private ahead =
                 let! _ = V1Ext.Site.SiteClient(next.V1).PromoteAsync(request, patiently ())
                 failtest "promoted with less than the plan said"
             with :? Grpc.Core.RpcException as e ->
-                Expect.stringContains e.Status.Detail "the plan expected revision" "the refusal"
+                Expect.stringContains e.Status.Detail "no reachable site has it now" "the refusal"
 
             third.Reconnect()
             let! follows = isFollower next

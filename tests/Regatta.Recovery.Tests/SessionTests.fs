@@ -102,7 +102,7 @@ let private newTable =
             let create = V1.CreateWatch(WatchId = 1L, Table = bytes "new", Key = bytes "key", StartRevision = 1UL)
             do! watch.RequestStream.WriteAsync(V1.WatchRequest(Create = create))
             let! _ = watch.ResponseStream.MoveNext System.Threading.CancellationToken.None
-            Expect.stringContains (string watch.ResponseStream.Current) "does not know the table yet" "a watch from a revision"
+            Expect.stringContains (string watch.ResponseStream.Current) "has not reached this node yet" "a watch from a revision"
 
             let waiting = follower.Run "kv get key -t new --min-revision 1"
             do! sleep 500.

@@ -440,16 +440,16 @@ let private rights =
             do! ca.Root home name |> fails "needs the right 'promote'"
             do! runAll (ca.Root home) [ "access grant edge * follow,promote"; name ]
             do! untilPrints "it is a witness" (fun () -> ca.Root home "site forget edge --force --dry-run")
-            do! ca.Root home "access revoke home *" |> fails "would lose its lease"
+            do! ca.Root home "access revoke home *" |> fails "would make the leader site stop accepting writes"
             standby.Link.Close()
             do! untilPrints "witness standby" (fun () -> ca.Root home "status")
-            do! ca.Root home "access grant edge * follow" |> fails "would lose its lease"
+            do! ca.Root home "access grant edge * follow" |> fails "would make the leader site stop accepting writes"
             standby.Reconnect()
             do! untilPrints "Healthy" (fun () -> ca.Root home "status")
             do! ca.Root home "access grant edge * follow" |> succeeds
 
             for line in [ "access grant standby * follow"; "site forget standby --force --yes" ] do
-                do! ca.Root home line |> fails "would lose its lease"
+                do! ca.Root home line |> fails "would make the leader site stop accepting writes"
 
             use stolen = ca.Dial("edge", home.Ports.Replication)
             let vote = Replication.Metadata.MetadataClient(stolen.Current.Invoker).VoteAsync(Replication.VoteRequest(), patiently ())

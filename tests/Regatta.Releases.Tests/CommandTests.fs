@@ -127,7 +127,7 @@ let private applied =
         user.Sees(apply + " --prune --dry-run", "replaces the lifted hotfix of kill/x")
         user.Does apply
         user.Finds("default@canary", "a=5 kill/x=on")
-        user.Exits(ExitCode.Usage, "release hotfix default kill/x", "one of VALUE, --delete and --lift")
+        user.Exits(ExitCode.Usage, "release hotfix default kill/x", "one of VALUE, --delete or --lift")
         user.Does "release hotfix default kill/x --delete"
         user.Finds("default@world", "a=1")
         user.Write("keys.yaml", "a: 4")

@@ -99,12 +99,12 @@ let private nothingStarted =
         task {
             let! node = fleet.Leader(named "lab" @ [ "--limits.max-tables"; "4" ])
             do! refused "at least two rings" (node.Init(ringsOf 1))
-            do! refused "no room for the plan's tables (4 more)" (node.Init(ringsOf 3))
+            do! refused "count as a table, so it needs 4 more" (node.Init(ringsOf 3))
             do! refused "line 1: ring 'r1' matches no known site; start the site first, or use one of: lab" (node.Init(ringsOf 2))
 
             do!
                 refused
-                    "second-person rule needs authenticated callers, to tell a release's approver from its author"
+                    "sets second-person (a release's author cannot approve it), which needs authenticated callers"
                     (node.Init(ReleasePlan(twoRings (), SecondPerson = true)))
 
             let! _ = node.Put("a", "1")

@@ -52,8 +52,8 @@ let private strangers =
     testCase "an unknown caller is allowed only while the site is known to have no rules" (fun () ->
         let closed, read = policy [ rule "bob" "*" Right.Admin ] [], needs Right.Read "t"
         says "allowed" (AccessPolicy.Open.Objection(Caller.Unknown, read))
-        says "Unavailable: this node of a new follower site" (AccessPolicy.Pending.Objection(Caller.Unknown, read))
-        says "IdentityMissing: this site has access rules" (closed.Objection(Caller.Unknown, read))
+        says "Unavailable: this node cannot serve requests yet" (AccessPolicy.Pending.Objection(Caller.Unknown, read))
+        says "IdentityMissing: authentication is required" (closed.Objection(Caller.Unknown, read))
         says "IdentityRefused: expired" (closed.Objection(Caller.Refused "expired", read))
         says "PermissionDenied: expired" (closed.Objection(Caller.Refused "expired", RequiredAccess.Replicate "t"))
         let policies = [ AccessPolicy.Open; AccessPolicy.Pending; closed; policy [] [ "eu", [] ] ]

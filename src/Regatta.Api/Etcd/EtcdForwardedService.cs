@@ -41,7 +41,9 @@ internal sealed class EtcdForwardedService(EtcdServices services, FollowerReques
         // If the table was closed during the call, a write might still have been applied. Report UNKNOWN, because UNAVAILABLE would tell
         // the client that it is safe to retry.
         ServedTable table = tables.Find(request.Table)
-            ?? throw new ServerException(ErrorKind.Unknown, $"the table was closed while the call ran: {Failures.FateUnknown}");
+            ?? throw new ServerException(
+                ErrorKind.Unknown,
+                $"the leader site's node stopped serving the table during the call: {Failures.FateUnknown}");
         // Omit the revision from an error reply, because the client might not be authorized to see it.
         reply.Header = V1Replies.Header(reply.Error is null ? table.Header() : table.Header(0));
         return reply;
@@ -65,6 +67,8 @@ internal sealed class EtcdForwardedService(EtcdServices services, FollowerReques
             { LeaseKeepAlive: { } renew } => await leases.KeepAliveAsync([renew.ID, .. call.MoreLeases], context),
             { LeaseTimeToLive: { } get } => new() { LeaseTimeToLive = await leases.LeaseTimeToLive(get, context) },
             { LeaseLeases: { } list } => new() { LeaseLeases = await leases.LeaseLeases(list, context) },
-            _ => throw ServerError.Invalid("the forwarded etcd request is empty or of an unknown type").ToException(),
+            _ => throw ServerError.Invalid(
+                "the etcd request that a follower site forwarded is empty or of an unknown type; "
+                    + "check that both sites run the same version of Regatta").ToException(),
         };
 }

@@ -53,8 +53,8 @@ internal sealed class EtcdWatchClient(
 
     private ServerError TooLarge =>
         new(ErrorKind.ResourceExhausted,
-            $"one revision has more than {MostBytes >> 20} MiB of events; set the watch's fragment option, unset prev_kv, "
-                + "or start the watch at a later revision");
+            $"the watch cannot continue, because one revision has more than {MostBytes >> 20} MiB of events; "
+                + "watch again with the fragment option, without prev_kv, or from a later revision");
 
     private static readonly ByteString Zero = ByteString.CopyFrom(0);
 

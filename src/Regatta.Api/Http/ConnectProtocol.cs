@@ -38,7 +38,8 @@ internal sealed class ConnectProtocol : IJsonProtocol
         // Require a JSON content type to block cross-site requests. A browser sends such a request only after a CORS preflight, which this
         // server refuses.
         string type = isStream ? StreamType : HttpBodies.Json;
-        return http.Request.ContentType?.Split(';')[0].Trim() == type ? null : ServerError.Invalid($"content-type must be {type}");
+        return http.Request.ContentType?.Split(';')[0].Trim() == type ? null : ServerError.Invalid(
+            $"the content-type header must be {type} for this method");
     }
 
     public IEnumerable<ReadOnlyMemory<byte>> Split(byte[] body)

@@ -20,7 +20,9 @@ namespace Regatta.Api.Http;
 internal sealed class EtcdGatewayProtocol : IJsonProtocol
 {
     private static readonly ServerError FromBrowser =
-        new(ErrorKind.PermissionDenied, "web pages are not allowed to call this port: send the request without the header Origin");
+        new(
+            ErrorKind.PermissionDenied,
+            "requests with an Origin header are refused, to keep web pages from calling the etcd port; send the request without Origin");
 
     private static readonly JsonFormatter Formatter = new(JsonFormatter.Settings.Default.WithPreserveProtoFieldNames(true));
 

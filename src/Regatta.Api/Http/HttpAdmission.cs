@@ -8,8 +8,8 @@ internal static class HttpAdmission
 {
     private static readonly ServerError NoName = new(
         ErrorKind.Unauthenticated,
-        "this port does not accept client certificates: send a token as `authorization: Bearer TOKEN`; "
-            + "`regatta access token create NAME` makes one");
+        "the request has no token, and this port does not accept client certificates; create a token with "
+            + "`regatta access token create NAME`, and send the header `authorization: Bearer TOKEN`");
 
     /// <summary>
     /// Returns an error if the HTTP caller is unauthenticated; otherwise null. Used when the gRPC port requires client certificates, so

@@ -76,7 +76,8 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
         {
             TRequest request = sent.Length == 1
                 ? sent[0]
-                : throw ServerError.Invalid($"{method.FullName} takes one request, not {sent.Length}").ToRpcException();
+                : throw ServerError.Invalid(
+                    $"the HTTP body has {sent.Length} request messages, but {method.FullName} takes exactly one").ToRpcException();
             return guarded.RunAsync(() => handler!(request, new GuardedWriter<TResponse>(replies, call), call), call);
         });
     }
@@ -132,7 +133,8 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
                 IEnumerable<ReadOnlyMemory<byte>> texts = protocol.Split(await HttpBodies.ReadAsync(http)).Take(MostRequests + 1);
                 TRequest[] sent = [.. texts.Select(json => Parse(method.RequestMarshaller, json))];
                 if (sent.Length > MostRequests)
-                    throw ServerError.Invalid($"a body can have at most {MostRequests} requests; use several calls").ToRpcException();
+                    throw ServerError.Invalid(
+                        $"the HTTP body has too many messages; send at most {MostRequests} requests per call").ToRpcException();
                 await serve(sent, new Replies<TResponse>(http, protocol), call);
                 await protocol.EndAsync(http, error: null, call.ResponseTrailers);
             }
@@ -178,7 +180,9 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
             IMessage request = protocol.Parser.Parse(json.IsEmpty ? "{}" : WithExactIntegers(json.Span), type);
             return request.CalculateSize() <= maxRequestBytes
                 ? (T)request
-                : throw new ServerError(ErrorKind.RequestTooLarge, $"the request is larger than {maxRequestBytes} bytes").ToRpcException();
+                : throw new ServerError(
+                    ErrorKind.RequestTooLarge,
+                    $"the request is larger than {maxRequestBytes} bytes (limits.max-request-bytes)").ToRpcException();
         }
         catch (Exception e) when (e is InvalidProtocolBufferException or InvalidJsonException or JsonException or FormatException)
         {

@@ -37,7 +37,9 @@ internal sealed record RestHandlers(
 /// </summary>
 internal static class RestServer
 {
-    public static readonly ServerError Starting = new(ErrorKind.Unavailable, "the node is starting; /readyz says what it waits for");
+    public static readonly ServerError Starting = new(
+        ErrorKind.Unavailable,
+        "the node is starting; try again shortly, or GET /readyz to see what the node is waiting for");
 
     /// <param name="tls">Null if the port does not use TLS.</param>
     /// <param name="handlers">Returns null while the node is starting.</param>

@@ -64,7 +64,7 @@ internal sealed partial class LeaderSiteCalls
         bool isBroken = BrokenCall.NeverSent(e) || BrokenCall.Broke(e);
         if (!isBroken && (mayRepeat || e.StatusCode != StatusCode.Unavailable))
             return V1Errors.Read(e).ToException(WriteOutcomes.Of(e));
-        string cause = $"at a relay, {LeaderSiteEndpoints.Describe(e, route.Address)}";
+        string cause = $"the call failed at a relay site: {LeaderSiteEndpoints.Describe(e, route.Address)}";
         return mayRepeat
             ? new ServerException(ErrorKind.Unavailable, cause)
             : new ServerException(ErrorKind.Unknown, $"{cause}: {Failures.FateUnknown}");

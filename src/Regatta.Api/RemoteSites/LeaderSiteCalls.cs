@@ -172,8 +172,8 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
 
     private static ServerException DoneElsewhere(ChannelRoute route) => new(
         ErrorKind.Unknown,
-        $"the write was applied at a leader site that this site does not follow, at {route.Address.Authority}, so reads at this site will "
-        + "not see it; `regatta status` shows the state of this site's replication",
+        "the write will not be visible at this site, because it was applied at a leader site that this site does not follow "
+            + $"({route.Address.Authority}); check this site's replication.leader-address",
         WriteOutcome.Applied);
 
     private static ServerException ReadFailed(RpcException e, ChannelRoute route, ForwardedCall call) =>
@@ -193,9 +193,9 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
             if (theirs.OtherHistory(call.History, call.Table.Span) is { } other)
             {
                 return ServerError.Precondition(
-                    $"the leader site at {route.Address.Authority} is not the source of this site's data: it is a different leader site, "
-                    + $"or was recreated (it has history id {other:N}, but this site follows {call.History:N}); nothing was written there; "
-                    + "`regatta status` shows the state of this site's replication").ToException();
+                    $"the leader site at {route.Address.Authority} refused the request, and nothing was written there: that site is "
+                        + $"a different leader site, or was recreated (its deployment id is {other:N}, but this site follows "
+                        + $"deployment {call.History:N}); check this site's replication.leader-address").ToException();
             }
 
             // If the leader site has recreated the table, or discarded writes that the client has seen, the client's session is out of

@@ -27,7 +27,9 @@ internal sealed class RelayingPort(IServicePort port, RelayedCalls relayed, Lead
             {
                 TResponse? reply = null;
                 await leaderSite.PassOnAsync(method, request, order, context, one => Task.FromResult(reply = one));
-                return reply ?? throw new ServerException(ErrorKind.Unknown, "the leader site has sent no reply");
+                return reply ?? throw new ServerException(
+                    ErrorKind.Unknown,
+                    "the leader site ended the call without a reply; a write may have been applied, so check with a read before you retry");
             }
         }
 

@@ -34,7 +34,8 @@ internal sealed partial class CallGuard(CallStatistics statistics, ILogger<CallG
             case OperationCanceledException:
                 return new ServerException(
                     ErrorKind.DeadlineExceeded,
-                    "the deadline passed before the call was complete; if it was a write, it may have been applied, or may still be");
+                    "the deadline passed before the call finished; a write may have been applied, or may still be applied later, "
+                        + "so check with a read before you retry");
             case TableClosedException:
                 return ServerError.TableClosed.ToException();
             // During shutdown the HTTP port closes last, so its calls can reach components that are already disposed.

@@ -155,8 +155,9 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
         {
             throw new ServerError(
                 ErrorKind.ResourceExhausted,
-                $"the requests of this connection use {Requests.Taken} bytes, and the limit is {all.Limits.Bytes / RequestShare}: "
-                + "nothing was written; send fewer large requests at a time").ToRpcException();
+                $"this connection has too much request data in progress to accept the request ({Requests.Taken} of "
+                    + $"{all.Limits.Bytes / RequestShare} bytes in use); nothing was written; "
+                    + "send fewer large requests at a time").ToRpcException();
         }
 
         all.Take(received);

@@ -137,7 +137,8 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
     /// <summary>Creates the error for a call that is refused for lack of memory.</summary>
     public RpcException Full() => new ServerError(
         ErrorKind.ResourceExhausted,
-        $"the open calls use {Held} bytes of memory, and limits.max-call-bytes is {limits.Bytes}: nothing was written; try again later")
+        $"the node is too busy to accept the request: calls in progress use {Held} bytes of memory, "
+            + $"and limits.max-call-bytes is {limits.Bytes}; nothing was written; try again later")
         .ToRpcException();
 
     /// <summary>Reserves memory unconditionally, even if that exceeds the port's limit.</summary>

@@ -38,8 +38,8 @@ internal sealed class ParsedTokens
                 token = SessionToken.TryParse(value.AsSpan(part).Trim(), out SessionToken? one, out string? problem)
                     ? token.Count == 0 ? one : token.Join(one)
                     : throw ServerError.Invalid(
-                        $"{SessionToken.MetadataName} is not a session token: {problem}; "
-                            + "send the value of the trailer of that name unchanged")
+                        $"the header {SessionToken.MetadataName} is not a session token: {problem}; "
+                            + $"send the exact {SessionToken.MetadataName} value that an earlier response returned")
                         .ToException();
             }
         }

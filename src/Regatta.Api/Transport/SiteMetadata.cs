@@ -90,7 +90,8 @@ internal static class SiteMetadata
             && long.TryParse(epoch, NumberStyles.None, CultureInfo.InvariantCulture, out long number)
             && Guid.TryParse(site, out Guid leading) && Guid.TryParse(by, out Guid beginning)
             ? new RelayOrder(count, kind == Repeatable, new SiteEpoch(number, leading, beginning))
-            : throw ServerError.Invalid($"the header {OrderName} is malformed").ToException();
+            : throw ServerError.Invalid(
+                $"the header {OrderName} is malformed; it is only for calls between sites, so clients should leave it out").ToException();
     }
 
     /// <summary>
@@ -105,7 +106,9 @@ internal static class SiteMetadata
             && long.TryParse(revision, NumberStyles.None, CultureInfo.InvariantCulture, out long at)
             && UInt128.TryParse(chain, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out UInt128 hash)
             ? new FollowedState(number, at, new ChainHash(hash))
-            : throw ServerError.Invalid($"{StateName} must be INCARNATION.REVISION.CHAIN, not \"{values}\"").ToException();
+            : throw ServerError.Invalid(
+                $"the header {StateName} is malformed (\"{values}\"); it is only for calls between sites, "
+                    + "so clients should leave it out").ToException();
     }
 
     private static string Text(Caller caller) => string.Join('\0', [caller.Name, .. caller.Groups]);
@@ -128,7 +131,7 @@ internal static class SiteMetadata
         }
         catch (FormatException)
         {
-            throw ServerError.Invalid($"the header {name} is malformed").ToException();
+            throw ServerError.Invalid($"the header {name} is malformed: its value must be base64").ToException();
         }
     }
 }

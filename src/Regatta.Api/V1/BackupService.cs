@@ -15,7 +15,8 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
     : Backup.BackupBase
 {
     private static readonly ServerError TableFirst = ServerError.Invalid(
-        "the first message must name the table, and each later one must answer the server's last reply");
+        "the stream has a missing or unexpected message: the first message must set the field 'table', "
+            + "and each later one 'part' (in Copy) or 'data' (in Restore)");
 
     public override Task Copy(IAsyncStreamReader<CopyRequest> requestStream, IServerStreamWriter<CopyResponse> responseStream,
         ServerCallContext context) => streams.RunTransferAsync(context, async token =>

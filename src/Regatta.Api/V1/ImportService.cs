@@ -14,7 +14,8 @@ namespace Regatta.Api.V1;
 internal sealed class ImportService(TableImports imports, ImportLoads loads, OpenStreams streams, TimeProvider time)
     : Import.ImportBase
 {
-    private static readonly ServerError Incomplete = ServerError.Invalid("the stream ended early: the last message must have more = false");
+    private static readonly ServerError Incomplete = ServerError.Invalid(
+        "the import stream ended early; send a last message with more = false before you close the stream");
 
     public override Task<ImportStatus> Status(ImportStatusRequest request, ServerCallContext context) =>
         imports.StatusAsync(GrpcCall.Of(context), request.Table);

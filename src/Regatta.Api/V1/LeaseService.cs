@@ -37,9 +37,9 @@ internal sealed class LeaseService(LeaseOperations leases, WaitQueue queue) : Le
     public override async Task<LockResponse> Lock(LockRequest request, ServerCallContext context)
     {
         if (request.Name.IsEmpty)
-            throw ServerError.Invalid("name must be set: it identifies the lock").ToException();
+            throw ServerError.Invalid("the lock request has no name; set the field 'name' to the name of the lock").ToException();
         if (request.Lease == 0)
-            throw ServerError.Invalid("lease must be set: grant one first").ToException();
+            throw ServerError.Invalid("the lock request has no lease; grant a lease, and set the field 'lease' to its id").ToException();
         (ReplyHeader header, QueuePlace place) =
             await queue.WaitAsync(GrpcCall.Of(context), request.Table, request.Name, request.Lease, value: default, leavesOnFailure: false);
         return new LockResponse

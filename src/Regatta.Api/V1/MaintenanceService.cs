@@ -14,7 +14,7 @@ internal sealed class MaintenanceService(TableFeeds feeds, TableRestores restore
     : Maintenance.MaintenanceBase
 {
     private static readonly ServerError InfoFirst = ServerError.Invalid(
-        "the first message of a restore must set the field info, and each later one the field chunk");
+        "the first message of a restore must set the field 'info', and each later message must set the field 'chunk'");
 
     public override Task Backup(BackupRequest request, IServerStreamWriter<SnapshotChunk> responseStream, ServerCallContext context)
     {
@@ -52,8 +52,9 @@ internal sealed class MaintenanceService(TableFeeds feeds, TableRestores restore
     }
 
     public override Task<ResetResponse> Reset(ResetRequest request, ServerCallContext context) => throw new ServerException(
-        ErrorKind.Unimplemented, "Reset is not supported, because a follower site fetches snapshots by itself; for a table that has "
-            + "diverged, use `regatta table adopt`");
+        ErrorKind.Unimplemented,
+        "Reset is not supported: a follower site that falls behind catches up automatically. If a follower site's copy of a table "
+            + "has diverged from the leader site's, see `regatta table adopt --help`");
 
     private async IAsyncEnumerable<ReadOnlyMemory<byte>> ChunksAsync(
         IAsyncStreamReader<RestoreMessage> requests, [EnumeratorCancellation] CancellationToken token)

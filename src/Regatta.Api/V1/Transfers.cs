@@ -10,7 +10,7 @@ internal static class Transfers
 {
     private static readonly TimeSpan LongestPause = TimeSpan.FromMinutes(10);
     private static readonly ServerError Silent = new(ErrorKind.Aborted,
-        $"the transfer was aborted, because the client sent nothing for {LongestPause.TotalMinutes} minutes; start it again");
+        $"the table transfer was aborted, because the client sent nothing for {LongestPause.TotalMinutes} minutes; restart the transfer");
 
     /// <summary>Runs a transfer, cancels it if the node shuts down, and converts I/O and data errors to server errors.</summary>
     public static Task RunTransferAsync(this OpenStreams streams, ServerCallContext context, Func<CancellationToken, Task> run) =>

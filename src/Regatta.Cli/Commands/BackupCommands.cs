@@ -91,13 +91,14 @@ internal static class BackupCommands
             StoredBackup backup = run.Get(id).Length > 0
                 ? await backups.FindAsync(run.Get(id), token)
                 : Newest(await backups.ListAsync(token)) ?? throw new CommandException(
-                    ExitCode.Failed, "there are no backups", "check the location and this machine's clock: backups dated in the future "
+                    ExitCode.Failed, "there are no backups to verify in this location",
+                    "check the location and this machine's clock: backups dated in the future "
                         + "are ignored");
             IReadOnlyList<string> problems = await BackupProgressDisplay.ShowAsync(
                 run.Context, progress => backups.VerifyAsync(backup, progress, token));
             if (problems.Count > 0)
-                throw new CommandException(ExitCode.Failed, $"backup {backup.Id}: {string.Join("; ", problems)}",
-                    "delete these files; the next backup copies them again if the tables still use them");
+                throw new CommandException(ExitCode.Failed, $"backup {backup.Id} failed verification: {string.Join("; ", problems)}",
+                    "delete any damaged files from the backup location, then make a new backup");
             await run.PrintFieldsAsync(("intact", backup.Id), ("bytes", backup.Manifest.Bytes));
         });
     }

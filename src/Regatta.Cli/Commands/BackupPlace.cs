@@ -32,10 +32,10 @@ internal sealed class BackupPlace
     public IBackupStorage Open(Invocation run)
     {
         if (BackupStorage.Problem(run.Get(_place)) is { } problem)
-            throw CommandException.Usage("PLACE " + problem, "");
+            throw CommandException.Usage("the backup location " + problem, "");
         // Reject an empty file name, so that an unset variable in a script cannot silently turn encryption off.
         return run.Get(_key) is ""
-            ? throw CommandException.Usage($"{_key.Name} is empty")
+            ? throw CommandException.Usage($"{_key.Name} was given an empty file name; name the key file, or omit the option")
             : BackupStorage.Open(run.Get(_place), run.Get(_key) ?? "", run.Context.Clock);
     }
 }

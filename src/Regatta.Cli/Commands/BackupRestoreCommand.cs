@@ -44,7 +44,8 @@ internal static class BackupRestoreCommand
             StoredBackup backup = run.Get(id).Length > 0 ? await backups.FindAsync(run.Get(id), token) : Newest(all, names);
             ImmutableArray<BackedUpTable> chosen = Choose(backup, names);
             if (run.Get(name) is not null && chosen.Length != 1)
-                throw CommandException.Usage($"--as requires a single table, but {chosen.Length} are selected", "name one with --tables");
+                throw CommandException.Usage(
+                    $"--as requires a single table, but this restore includes {chosen.Length} tables", "name one with --tables");
             HashSet<string> present = [.. (await run.Client.Tables.ListAsync(token)).Tables.Select(static table => table.Name)];
             Step[] steps =
             [

@@ -54,7 +54,8 @@ internal static class CertsCommand
                 .. CommaList.Split(parsed.GetValue(clients)!).Select(static client => (client, Array.Empty<string>())),
             ];
             if (wanted.Count == 0 && !parsed.GetValue(join))
-                throw CommandException.Usage("there is nothing to create", "specify hosts with --nodes, clients with --clients, or both");
+                throw CommandException.Usage(
+                    "no certificates were requested", "specify hosts with --nodes, clients with --clients, or both");
             Refuse(wanted, root);
             OutputSink output = new(context.Output);
             Directory.CreateDirectory(root);
@@ -88,9 +89,11 @@ internal static class CertsCommand
             // Allow wildcards: *.NAME matches all hosts directly below NAME, such as the pods of a Kubernetes service.
             if (hosts.FirstOrDefault(static host => Uri.CheckHostName(
                 host.StartsWith("*.", StringComparison.Ordinal) ? host[2..] : host) == UriHostNameType.Unknown) is { } host)
-                throw CommandException.Usage($"\"{host}\" is not a valid host name or address", "write hosts without port");
+                throw CommandException.Usage($"\"{host}\" is not a valid host name or address", "list the hosts in --nodes without ports");
             if (name is Authority or JoinAuthority or "." or ".." || name.AsSpan().IndexOfAny(Path.GetInvalidFileNameChars()) >= 0)
-                throw CommandException.Usage($"\"{name}\" is not a valid file name for a certificate");
+                throw CommandException.Usage(
+                    $"\"{name}\" is not a valid file name for a certificate; choose a node or client name that has no special characters "
+                    + $"and is not {Authority} or {JoinAuthority}");
             if (Files(root, name).FirstOrDefault(File.Exists) is { } existing)
                 throw CommandException.Usage(
                     $"{existing} already exists, so no certificates were created", "remove the old files first, or use a different --dir");

@@ -155,7 +155,8 @@ internal sealed class CommonOptions(CommandContext context)
         string bearer = parsed.GetValue(Token) is { Length: > 0 } token ? token : ReadToken(parsed.GetValue(TokenFile) ?? "");
         if (bearer.Any(character => character is < ' ' or > '~'))
             throw CommandException.Usage(
-                "--token is not printable ASCII text on one line", "enter it exactly as `regatta access token create` printed it");
+                "the access token contains a line break or another character that is not printable ASCII",
+                "give --token or --token-file the token exactly as `regatta access token create` printed it");
         CertificateFiles files = new()
         {
             Certificate = parsed.GetValue(Certificate) ?? "",

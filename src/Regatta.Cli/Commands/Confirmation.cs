@@ -53,7 +53,7 @@ internal sealed class Confirmation
         using StreamReader reader = new(run.Context.Input, leaveOpen: true);
         return (await reader.ReadLineAsync(token))?.Trim() == answer
             ? true
-            : throw new CommandException(ExitCode.Failed, "not confirmed; nothing was changed");
+            : throw new CommandException(ExitCode.Failed, $"not confirmed, because you did not type {answer}; nothing was changed");
     }
 
     /// <summary>Gets the plan from a dry run at the server, asks for confirmation, and then makes the change.</summary>

@@ -55,7 +55,8 @@ internal static class ContextCommands
             saved.Find(wanted, context.Environment);
             if (!saved.All.Remove(wanted))
                 throw CommandException.Usage(
-                    $"{wanted} is not a saved context", "to stop using it as the current context, run `regatta context set ''`");
+                    $"cannot delete context {wanted}: it is provided by `regatta dev` and is not a saved context",
+                    "to stop using it as the current context, run `regatta context set ''`");
             (saved with { Current = saved.Current == wanted ? "" : saved.Current }).Save(context.Environment);
             return ExitCode.Ok;
         });

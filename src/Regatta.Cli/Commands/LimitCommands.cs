@@ -88,7 +88,9 @@ internal static class LimitCommands
                 && long.TryParse(number, NumberStyles.None, CultureInfo.InvariantCulture, out long writes) && writes > 0)
                 rate.WritesPerSecond = writes;
             else
-                throw CommandException.Usage($"\"{text}\" is not a rate greater than 0", $"try 100/s or 100/s,1MiB/s or {Unlimited}");
+                throw CommandException.Usage(
+                    $"\"{text}\" is not a rate greater than 0",
+                    $"specify writes per second (100/s), bytes per second (1MiB/s), both (100/s,1MiB/s), or {Unlimited}");
         }
         return rate;
     }

@@ -94,7 +94,7 @@ internal static class LockCommand
         }
         catch (Win32Exception e)
         {
-            throw new CommandException(ExitCode.Failed, $"{start.FileName} cannot be started: {e.Message}");
+            throw new CommandException(ExitCode.Failed, $"the program {start.FileName} cannot be started: {e.Message}");
         }
     }
 }

@@ -29,8 +29,9 @@ internal static class LoginCommand
         if (connection.Token.Length > 0 || connection.Certificates is { Certificate.Length: > 0 })
         {
             throw CommandException.Usage(
-                "a token or a client certificate is set, and commands would use it instead of a sign-in",
-                "unset it, or switch to a context without one: `regatta context set NAME --endpoints HOST:PORT --cacert FILE`");
+                "cannot sign in while a token or a client certificate is set, because commands would use that credential instead",
+                "remove the token or certificate from your options and environment, or switch to a context without one: "
+                + "`regatta context set NAME --endpoints HOST:PORT --cacert FILE`");
         }
 
         SignInInfo site = await run.Client.Access.GetSignInAsync(cancellationToken);

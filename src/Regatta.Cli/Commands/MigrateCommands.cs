@@ -109,7 +109,8 @@ internal sealed class MigrateCommands(CommonOptions common)
             catch (HistoryLostException e)
             {
                 throw new CommandException(
-                    ExitCode.Failed, $"the import cannot continue: {e.Message}", "run `regatta migrate start --restart`");
+                    ExitCode.Failed, $"the migration cannot continue: {e.Message}",
+                    "run `regatta migrate start --restart` to discard the partial copy and start over");
             }
         });
 
@@ -130,7 +131,7 @@ internal sealed class MigrateCommands(CommonOptions common)
         }
         catch (FormatException e)
         {
-            throw CommandException.Usage("--from: " + e.Message, "write HOST:PORT,HOST:PORT...");
+            throw CommandException.Usage("--from: " + e.Message, "list etcd's endpoints as HOST:PORT, separated by commas");
         }
     }
 

@@ -106,8 +106,8 @@ internal static class SiteNodeCommands
             // no replacement.
             if (replaced.State != SiteNode.Types.State.Leaving
                 && before.Any(known => known.NodeId == node.Id && known.State == SiteNode.Types.State.Member))
-                throw new CommandException(ExitCode.Failed, $"node {node.Id} has already joined",
-                    $"if it is the new node, finish with `regatta node remove {old}`");
+                throw new CommandException(ExitCode.Failed, $"node {node.Id} has already joined this site, so it cannot be added",
+                    $"if node {node.Id} is the replacement, finish with `regatta node remove {old}`; otherwise, choose an unused ID");
         }
 
         if (!before.Any(known => known.NodeId == node.Id && known.Address == node.Address))

@@ -64,14 +64,17 @@ internal static class SitePromoteCommand
             bool hasPlan = request.Force || request.FromGoRegatta;
             if (request.FromGoRegatta && (request.Force || request.SkipSites.Count > 0))
                 throw CommandException.Usage(
-                    "--from-go-regatta cannot be used with --force or --skip-sites", "if Go Regatta is lost, use --force alone");
+                    "--from-go-regatta cannot be used with --force or --skip-sites",
+                    "remove --force and --skip-sites; if the Go Regatta leader site is lost, remove --from-go-regatta instead");
             if (!hasPlan && (confirmation.IsDryRun(run) || request.GiveUpTables.Count + request.SkipSites.Count > 0))
                 throw CommandException.Usage("--dry-run, --give-up-tables and --skip-sites need --force",
-                    "a promotion without --force loses no writes");
+                    "omit these options for a planned promotion, which loses no writes; add --force only if the leader site is lost");
             if (!request.Force && request.TrustSites.Count > 0)
                 throw CommandException.Usage("--trust-sites needs --force", "only a forced promotion catches up from other sites");
             if (request is { Force: false, WithoutWitnesses: true })
-                throw CommandException.Usage("--without-witnesses needs --force", "or run `regatta site witnesses --off` first");
+                throw CommandException.Usage(
+                    "--without-witnesses needs --force",
+                    "for a planned promotion, omit --without-witnesses; to stop using witnesses, run `regatta site witnesses --off`");
             string site = (await run.Client.Site.SitesAsync(token)).Sites[0].Name;
             if (hasPlan && !await ConfirmAsync(run, confirmation, request, site, token))
                 return ExitCode.Ok;
@@ -101,7 +104,8 @@ internal static class SitePromoteCommand
     private static void WarnOfUnconfirmed(Invocation run, IEnumerable<string> addresses)
     {
         foreach (string address in addresses)
-            run.Warn($"the node at {address} has not confirmed the promotion; if its site led before, stop it, or it may lose writes");
+            run.Warn($"the node at {address} has not confirmed the promotion; "
+                + "if it belongs to a former leader site, stop the node, or it may accept writes that will be lost");
     }
 
     private static async Task<PromoteResponse> PromoteAsync(RegattaClient client, PromoteRequest request, CancellationToken token)
@@ -151,10 +155,10 @@ internal static class SitePromoteCommand
             Confirmation.Show(run, lines);
             (string problem, string remedy) = request.FromGoRegatta
                 ? ("this site cannot take over these tables from Go Regatta:", "copy the data to a table with another name")
-                : ("no reachable site has a complete copy of", "start a site that has the data");
+                : ("cannot promote: no reachable site has a complete copy of these tables:", "start a site that has the data");
             throw new CommandException(
                 ExitCode.Failed, $"{problem} {string.Join(", ", missing)}; nothing was changed",
-                $"{remedy}, or continue without it: --give-up-tables {string.Join(',', missing)}");
+                $"{remedy}, or abandon these tables with --give-up-tables {string.Join(',', missing)}");
         }
 
         request.Planned.AddRange(plan.Tables);

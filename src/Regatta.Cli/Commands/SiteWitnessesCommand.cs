@@ -35,7 +35,7 @@ internal static class SiteWitnessesCommand
             using RegattaClient client = PatientClient.Of(run, LeastTimeout);
             WitnessesRequest request = new() { Sites = { CommaList.Split(run.Get(sites) ?? "") }, Off = run.Get(off) };
             if (run.Get(sites) is not null && request.Sites.Count == 0)
-                throw CommandException.Usage("SITES is empty", "name three or five sites, or use --off");
+                throw CommandException.Usage("the SITES argument is empty", "name three or five sites, or use --off to turn witnesses off");
             if (request.Off || request.Sites.Count > 0)
             {
                 WitnessesResponse planned = await client.Site.WitnessesAsync(new(request) { DryRun = true }, token);

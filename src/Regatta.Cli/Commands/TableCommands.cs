@@ -46,7 +46,8 @@ internal static class TableCommands
             if (confirmation.IsDryRun(run) && keys.IsKnown && await run.IsStagedAsync(staged, token))
             {
                 throw new CommandException(
-                    ExitCode.Failed, $"table '{staged}' uses staged releases", $"run `regatta release remove {staged}` first");
+                    ExitCode.Failed, $"table '{staged}' uses staged releases, so it cannot be deleted",
+                    $"run `regatta release remove {staged}` first to turn staged releases off");
             }
 
             string[] plan = [$"delete table {table}, which has {keys}, at every site", "only a backup can bring it back"];

@@ -45,7 +45,7 @@ internal static class TablePurgeCommand
             {
                 await run.PrintRowsAsync(["site", "node", "remnant"],
                     reply.Remnants.Select(static one => (object?[])[one.Site, one.NodeId > 0 ? one.NodeId : null, one.What]));
-                throw new CommandException(ExitCode.Applied, "the purge is not complete: the listed places may still have the data",
+                throw new CommandException(ExitCode.Applied, "the purge is not complete: the sites listed above may still have the data",
                     $"delete any listed backups and quarantine directories; {RunAgain}");
             }
 
@@ -89,7 +89,8 @@ internal static class TablePurgeCommand
         }
         catch (RegattaException e)
         {
-            throw new CommandException(ExitCode.Applied, $"the purge has begun, but the sites could not be checked: {e.Message}", RunAgain);
+            throw new CommandException(
+                ExitCode.Applied, $"the purge has begun, but its progress could not be checked: {e.Message}", RunAgain);
         }
     }
 }

@@ -35,13 +35,16 @@ internal static class TableRevertCommand
         {
             PastState state = (run.Get(key), run.Get(to), run.Get(like)) switch
             {
-                ("", _, _) => throw CommandException.Usage("KEY is empty", "omit it to revert the whole table"),
+                ("", _, _) => throw CommandException.Usage("KEY is empty", "name a key, or omit KEY to revert the whole table"),
                 (not null, _, var other) when other is not null || confirmation.IsDryRun(run) => throw CommandException.Usage(
-                    "--like and --dry-run cannot be used with KEY", "`regatta kv history KEY` shows the key's earlier values"),
+                    "--like and --dry-run cannot be used when reverting a single key",
+                    "to see the key's earlier values before you revert it, run `regatta kv history KEY`"),
                 (_, { } past, null) => PastArgument.Parse(past, run.Context.Clock),
                 (null, null, { } other) => new() { OtherTable = other },
                 (not null, null, null) => new(),
-                _ => throw CommandException.Usage("specify either --to or --like", "to undo an apply that printed revision 8, use --to 7"),
+                _ => throw CommandException.Usage(
+                    "specify either --to or --like (not both) to choose the state to revert to",
+                    "for example, to undo an apply that created revision 8, use --to 7"),
             };
             state.Table = ByteString.CopyFromUtf8(run.Get(name));
             if (run.Get(key) is not { } only)
@@ -87,7 +90,7 @@ internal static class TableRevertCommand
         if (known.Sites[0].Leads)
             return;
         string leader = known.Sites.FirstOrDefault(static site => site.Leads) is { } found ? $" ({found.Name})" : "";
-        string message = $"{known.Sites[0].Name} is a follower site, and tables are reverted at the leader site{leader}";
+        string message = $"{known.Sites[0].Name} is a follower site, and a table can be reverted only at the leader site{leader}";
         string hint = "run the command with" + (run.Hints.ToLeaderSite(known) ?? " the --context or --endpoints of the leader site");
         if (!isDryRun)
             throw new CommandException(ExitCode.Failed, message, hint);

@@ -52,7 +52,7 @@ internal static class DevCommand
 
         string Root(ParseResult parsed) => (parsed.GetValue(directory) ?? DevManifest.DefaultDirectory(context.Environment)) switch
         {
-            null => throw CommandException.Usage("there is no home directory to keep the data in", "pass --data-dir"),
+            null => throw CommandException.Usage("cannot find your home directory to store the data in", "pass --data-dir"),
             "" => throw CommandException.Usage("--data-dir is empty", "name a directory, or leave the option out"),
             string root => Path.GetFullPath(root),
         };
@@ -124,7 +124,7 @@ internal static class DevCommand
         {
             Directory.CreateDirectory(root);
             return LockFile.TryAcquire(path) ?? throw new CommandException(ExitCode.Failed, $"`regatta dev` is already running in {root}",
-                "`regatta dev set '*' up` restarts its stopped sites; to run a second one, pass another --data-dir and --base-port");
+                "for a second instance, pass another --data-dir and --base-port; to restart stopped sites, run `regatta dev set '*' up`");
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {

@@ -32,7 +32,7 @@ internal sealed class DevControl : IDisposable
         {
             null => throw new CommandException(
                 ExitCode.Unreachable, $"`regatta dev` is not running in {directory}",
-                $"start it in another terminal, or name its directory with --data-dir or {DevManifest.Variable}"),
+                $"start `regatta dev` in another terminal; if it uses another data directory, set --data-dir or {DevManifest.Variable}"),
             { Code: ExitCode.Ok } => reply.Text,
             _ => throw new CommandException(reply.Code, reply.Text, reply.Hint),
         };

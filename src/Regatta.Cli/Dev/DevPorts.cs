@@ -101,7 +101,8 @@ internal sealed class DevPorts
                 return first;
         }
         throw new CommandException(
-            ExitCode.Failed, $"no {count} free ports in a row from {FirstProbed} to {LastProbed}", "choose the ports with --base-port");
+            ExitCode.Failed, $"cannot find {count} consecutive free ports between {FirstProbed} and {LastProbed}",
+            "choose the ports with --base-port");
     }
 
     private static bool IsFree(int port)

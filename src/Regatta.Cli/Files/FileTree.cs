@@ -69,7 +69,7 @@ internal sealed class FileTree
         HashSet<string> folders = [.. layout.Values.SelectMany(KeyPaths.Folders)];
         HashSet<string> files = [.. layout.Values];
         if (Ignored.Find(path => folders.Contains(path) || KeyPaths.Folders(path).Append(path).Any(files.Contains)) is { } obstacle)
-            throw Refused(obstacle, "matches an ignore rule, and is in the way of a file to export", "move it away");
+            throw Refused(obstacle, "matches an ignore rule, but the export needs to write to its path", "move or rename it");
         Dictionary<ByteString, ByteString?> writes = changes.ToDictionary(static change => change.Key, static change => change.New);
         foreach ((ByteString key, string path) in _paths)
         {
@@ -78,7 +78,7 @@ internal sealed class FileTree
             // The value is unchanged, but the file must move: the new layout needs a directory where there is now a file, or the reverse.
             writes[key] = layout.ContainsKey(key)
                 ? Values[key]
-                : throw Refused(path, "matches no key in the table, and is in the way of a file to export", "delete it, or add --prune");
+                : throw Refused(path, "matches no key in the table, but the export needs its path", "delete it, or add --prune");
         }
 
         ThrowOnLinks(writes.Keys.Select(key => layout.GetValueOrDefault(key) ?? _paths[key]));
@@ -113,7 +113,7 @@ internal sealed class FileTree
             }
 
             if (entry.Name.Contains('\uFFFD', StringComparison.Ordinal))
-                throw Refused(path, "has a name that is not UTF-8", "rename it, and write such bytes as %NN");
+                throw Refused(path, "has a name that is not UTF-8", "rename it, writing each invalid byte in hex as %NN");
             if (entry.LinkTarget is not null)
                 real = Follow(entry, path);
             if (isDirectory)
@@ -138,7 +138,7 @@ internal sealed class FileTree
             return "";
         string inside = Path.EndsInDirectorySeparator(_realRoot) ? _realRoot : _realRoot + Path.DirectorySeparatorChar;
         if (!full.StartsWith(inside, StringComparison.Ordinal))
-            throw Refused(path, "is a symbolic link that leaves the directory", Hint);
+            throw Refused(path, "is a symbolic link that points outside the directory", Hint);
         string target = full[inside.Length..].Replace(Path.DirectorySeparatorChar, '/');
         if (_rules.Ignores(target, link is DirectoryInfo) || !KeyPaths.Folders(target).Prepend(target).All(IsListed))
             throw Refused(path, $"is a symbolic link to {Printable(target)}, which is ignored", Hint);
@@ -166,7 +166,7 @@ internal sealed class FileTree
         ByteString key = KeyPaths.KeyOf(path);
         if (!KeyPaths.IsPathOf(key, path))
             throw Refused(
-                path, $"has a name that cannot be preserved: its key would be synced as {Printable(KeyPaths.PathOf(key.Span))}",
+                path, $"has a name that cannot be preserved: sync and export would name the file {Printable(KeyPaths.PathOf(key.Span))}",
                 $"rename it, {OrIgnore}");
         _paths.Add(key, path);
         Values[key] = UnsafeByteOperations.UnsafeWrap(File.ReadAllBytes(file.FullName));
@@ -175,7 +175,8 @@ internal sealed class FileTree
     private void Count(long bytes)
     {
         if ((_bytes += bytes) > MaxBytes)
-            throw CommandException.Usage($"{_root} contains more than {MaxBytes >> 30} GiB", "check the path, or use a subdirectory");
+            throw CommandException.Usage(
+                $"directory {_root} is too large: it contains more than {MaxBytes >> 30} GiB", "check the path, or use a subdirectory");
     }
 
     /// <summary>Refuses to write to a symbolic link or a link's target, because that would also change another key's file.</summary>
@@ -184,7 +185,7 @@ internal sealed class FileTree
         foreach (string path in written.SelectMany(static file => KeyPaths.Folders(file).Prepend(file)).Distinct())
         {
             if (_targets.Contains(path) || new FileInfo(Path.Join(_root, path)).LinkTarget is not null)
-                throw Refused(path, "has to change, but is a symbolic link or the target of one", "delete the link, and export again");
+                throw Refused(path, "cannot be updated: it is a symbolic link or the target of one", "delete the link, and export again");
         }
     }
 

@@ -54,7 +54,8 @@ internal sealed class IgnoreRules(string root)
         if (!File.Exists(file))
             return [];
         if (new FileInfo(file).LinkTarget is not null || FileSystem.IsSpecial(file))
-            throw CommandException.Usage($"{FileTree.Printable(file)} is not a regular file", "replace it with a copy of the rules");
+            throw CommandException.Usage(
+                $"{FileTree.Printable(file)} is a symbolic link or a special file", "replace it with a regular file containing the rules");
         return Parse(File.ReadAllLines(file), folder, file);
     }
 

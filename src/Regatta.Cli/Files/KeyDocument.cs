@@ -44,7 +44,7 @@ internal static class KeyDocument
             if (node is ConfigMap inner)
                 Add(inner, key + "/", values);
             else if (node is ConfigList)
-                throw Refused(node, key, "is a list; quote it, or use a map", Explanation);
+                throw Refused(node, key, "is a list, which cannot be stored as a value; quote it, or use a map", Explanation);
             else if (node is not ConfigScalar { Text: { } text })
                 throw Refused(node, key, "has no value", "write \"\" for an empty value; to delete the key, remove it and use --prune");
             else if (!values.TryAdd(ByteString.CopyFromUtf8(key), ByteString.CopyFromUtf8(text)))

@@ -19,7 +19,8 @@ internal sealed class SyncHook(string command, TimeSpan timeout, TimeProvider cl
         catch (TimeoutException)
         {
             throw new CommandException(
-                ExitCode.Failed, $"the --exec command timed out at revision {revision}", "allow more time with --exec-timeout");
+                ExitCode.Failed, $"the --exec command timed out after revision {revision} was synced",
+                "allow more time with --exec-timeout");
         }
         finally
         {
@@ -29,7 +30,8 @@ internal sealed class SyncHook(string command, TimeSpan timeout, TimeProvider cl
         }
 
         if (process.ExitCode != 0)
-            throw new CommandException(ExitCode.Failed, $"the --exec command exited with code {process.ExitCode} at revision {revision}");
+            throw new CommandException(
+                ExitCode.Failed, $"the --exec command exited with code {process.ExitCode} after revision {revision} was synced");
     }
 
     private Process Start(string directory, ulong revision)

@@ -27,7 +27,8 @@ internal sealed class SyncModes(IEnumerable<string> options)
         string digits = option[(separator + 1)..].TrimStart('0');
         // The mode must let the owner read, because `regatta sync` reads its own files.
         if (digits is not [>= '4' and <= '7', >= '0' and <= '7', >= '0' and <= '7'])
-            throw CommandException.Usage($"--mode {option} needs an octal mode from 400 to 777", "write it as 640, or as '*.key=600'");
+            throw CommandException.Usage(
+                $"--mode {option} is not valid: expected an octal mode from 400 to 777", "for example, --mode 640 or --mode '*.key=600'");
         PathPattern? pattern = separator < 0 ? null : new PathPattern(option[..separator], "--mode");
         return new Rule(option, pattern, (UnixFileMode)Convert.ToInt32(digits, 8));
     }

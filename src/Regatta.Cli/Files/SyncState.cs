@@ -27,7 +27,8 @@ internal sealed record SyncState(string Table, string Prefix, ulong Revision, st
         catch (Exception e) when (e is JsonException or FormatException or FileNotFoundException or DirectoryNotFoundException)
         {
             throw new CommandException(
-                ExitCode.Failed, $"cannot read {path}: {JsonErrors.Describe(e)}", "delete the synced directory to start over");
+                ExitCode.Failed, $"cannot read the sync state file {path}: {JsonErrors.Describe(e)}",
+                "delete the synced directory and run `regatta sync` again");
         }
     }
 

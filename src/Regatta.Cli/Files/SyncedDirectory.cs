@@ -61,7 +61,9 @@ internal sealed class SyncedDirectory : IDisposable
         }
         catch (IOException e)
         {
-            throw new CommandException(ExitCode.Failed, $"cannot lock {root}: {e.Message}", "only one `regatta sync` can use a directory");
+            throw new CommandException(
+                ExitCode.Failed, $"cannot lock {root}: {e.Message}",
+                "only one `regatta sync` can use a directory at a time; check whether another is running");
         }
     }
 
@@ -89,8 +91,8 @@ internal sealed class SyncedDirectory : IDisposable
         if (unlinked.Select(name => Path.Join(Root, name)).FirstOrDefault(Path.Exists) is { } foreign)
         {
             throw new CommandException(
-                ExitCode.Failed, $"{FileTree.Printable(foreign)} is in the way of a key of the same name, "
-                    + "and was not created by sync", "move it away");
+                ExitCode.Failed, $"cannot write {FileTree.Printable(foreign)}: the path already exists "
+                    + "and was not created by `regatta sync`", "move the existing file or directory elsewhere");
         }
 
         bool differs = unlinked.Length > 0 || Current is not { } current || !Holds(Path.Join(Root, current), files);

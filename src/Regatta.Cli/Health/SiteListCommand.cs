@@ -29,7 +29,8 @@ internal static class SiteListCommand
             string[] patterns = CommaList.Split(run.Get(names) ?? "*");
             SiteView[] named = [.. view.Sites.Where(site => patterns.Any(pattern => Matches(pattern, site.Report.Name)))];
             if (named.Length == 0)
-                throw new CommandException(ExitCode.Failed, $"no known site matches '{run.Get(names)}'", "try a prefix followed by *");
+                throw new CommandException(
+                    ExitCode.Failed, $"no known site matches '{run.Get(names)}'", "run `regatta site list --all` to see the site names");
             SiteView[] sites = [.. named.Where(site => !run.Get(problems) || site.Worst is not null)];
             SiteTable table = new(view.Tree, run.Context.Clock.GetUtcNow());
             if (run.Format(OutputFormat.Table) == OutputFormat.Table)

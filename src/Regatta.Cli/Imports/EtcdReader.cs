@@ -228,7 +228,7 @@ internal sealed class EtcdReader(EtcdConnection etcd)
         if ((_cluster ??= header.ClusterId) != header.ClusterId)
         {
             throw new CommandException(
-                ExitCode.Failed, $"the endpoint now leads to a different etcd cluster: cluster {header.ClusterId:x} responded instead of "
+                ExitCode.Failed, $"--from points to more than one etcd cluster: cluster {header.ClusterId:x} responded instead of "
                     + $"{Source}",
                 "all endpoints in --from must belong to the same cluster");
         }

@@ -18,6 +18,7 @@ internal static class PastArgument
         // change's time from there expects that change to be included.
         return DateTimeOffset.TryParse(to, CultureInfo.InvariantCulture, DateTimeStyles.AssumeLocal, out DateTimeOffset time)
             ? new PastState { TimeMs = time.ToUnixTimeMilliseconds() + (to.Contains('.', StringComparison.Ordinal) ? 0 : 999) }
-            : throw CommandException.Usage($"--to must be a revision or a time, not {to}", "try 1234, 2026-12-24T18:00:00Z or 90m");
+            : throw CommandException.Usage(
+                $"--to must be a revision or a time, not {to}", "try 1234, 2026-12-24T18:00:00Z, or 90m for 90 minutes ago (at most 24h)");
     }
 }

@@ -18,7 +18,7 @@ internal static partial class ConfigSyntax
     public static ConfigNode Read(string path, string text) =>
         IsJson(path) ? OfJson(path, ParseJson(path, text, allowsRepeatedNames: false))
         : IsYaml(path) ? ReadYaml(path, text)
-        : throw new FormatException($"{path} must end in .yaml, .yml or .json, so that its syntax is known");
+        : throw new FormatException($"cannot tell the format of {path}: the file name must end in .yaml, .yml or .json");
 
     public static bool IsJson(string path) => Path.GetExtension(path).ToUpperInvariant() is ".JSON";
 
@@ -41,7 +41,7 @@ internal static partial class ConfigSyntax
         catch (JsonException e)
         {
             string place = e.LineNumber is { } line ? $"{path}, line {line + 1}" : path;
-            throw new FormatException($"{place}: this is not JSON: {JsonErrors.Problem(e)}", e);
+            throw new FormatException($"{place}: invalid JSON: {JsonErrors.Problem(e)}", e);
         }
     }
 
@@ -60,7 +60,7 @@ internal static partial class ConfigSyntax
     {
         [] => new ConfigMap(path, []),
         [{ RootNode: var root }] => OfYaml(path, root, root.Start),
-        _ => throw new FormatException($"{path} has several documents; only one is allowed"),
+        _ => throw new FormatException($"{path} has several YAML documents separated by ---; only one is allowed"),
     };
 
     /// <summary>Parses YAML. Like Kubernetes and libyaml, it accepts any indentation in a multi-line quoted value.</summary>
@@ -96,12 +96,12 @@ internal static partial class ConfigSyntax
         catch (YamlException e)
         {
             string hint = e.Message.StartsWith("Duplicate key", StringComparison.Ordinal) ? "; remove one of them" : "";
-            throw new FormatException($"{path}, line {e.Start.Line}: this is not YAML: {e.InnerException?.Message ?? e.Message}{hint}", e);
+            throw new FormatException($"{path}, line {e.Start.Line}: invalid YAML: {e.InnerException?.Message ?? e.Message}{hint}", e);
         }
         catch (InvalidOperationException e)
         {
             // For some unclosed brackets, YamlDotNet throws InvalidOperationException, which does not include a position.
-            throw new FormatException($"{path}, line {parser.Current?.End.Line ?? 1}: this is not YAML; check for a missing ] or }}", e);
+            throw new FormatException($"{path}, line {parser.Current?.End.Line ?? 1}: invalid YAML; check for a missing ] or }}", e);
         }
     }
 
@@ -113,13 +113,13 @@ internal static partial class ConfigSyntax
         ConfigNode read = node switch
         {
             _ when !RuntimeHelpers.TryEnsureSufficientExecutionStack() =>
-                throw new FormatException($"{place}: an anchor contains itself, or the nesting is too deep"),
+                throw new FormatException($"{place}: a YAML anchor refers to itself, or the nesting is too deep"),
             YamlMappingNode map => new ConfigMap(
                 place, [.. map.Children.Select(one => KeyValuePair.Create(KeyOf(path, one.Key), OfYaml(path, one.Value, one.Key.Start)))]),
             YamlSequenceNode list => new ConfigList(place, [.. list.Children.Select(item => OfYaml(path, item, item.Start))]),
             YamlScalarNode { Style: ScalarStyle.Plain, Value: "" or "~" or "null" or null } => new ConfigScalar(place, null),
             YamlScalarNode scalar => new ConfigScalar(place, scalar.Value),
-            _ => throw new FormatException($"{place}: only values, lists and maps can be read"),
+            _ => throw new FormatException($"{place}: unsupported YAML element; use a plain value, a list or a map"),
         };
         return read with { Line = start.Line };
     }

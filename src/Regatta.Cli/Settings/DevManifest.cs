@@ -49,7 +49,8 @@ internal sealed record DevManifest(int ControlPort, Guid RunId, Dictionary<strin
         catch (JsonException e)
         {
             throw CommandException.Usage(
-                $"cannot read {path}: {JsonErrors.Describe(e)}", "delete it, and restart `regatta dev` with its --sites");
+                $"cannot read {path}: {JsonErrors.Describe(e)}",
+                "delete this file, then run `regatta dev` with the same --sites and --nodes as before");
         }
     }
 

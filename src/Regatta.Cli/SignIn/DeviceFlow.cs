@@ -18,7 +18,9 @@ internal sealed class DeviceFlow(IssuerClient client, CommandContext context)
         // Get the endpoints from the issuer itself. A malicious node could name a real issuer but supply its own token endpoint.
         OpenIdConnectConfiguration metadata = await client.DiscoverAsync(issuer, cancellationToken);
         if (metadata.DeviceAuthorizationEndpoint is not { Length: > 0 } endpoint)
-            throw new IssuerException($"{issuer} does not offer the device authorization grant; ask its administrator to enable it");
+            throw new IssuerException(
+                $"the identity provider {issuer} does not offer the device authorization grant, which `regatta login` needs; "
+                + "ask the provider's administrator to enable that grant");
         SavedSignIn signIn = new(issuer, clientId, metadata.TokenEndpoint, metadata.RevocationEndpoint, Nodes: []) { IdToken = "" };
         string scope = string.Join(' ', IssuerClient.Scopes(metadata).Concat(metadata.ScopesSupported.Intersect(["offline_access"])));
         OpenIdConnectMessage code =
@@ -27,7 +29,9 @@ internal sealed class DeviceFlow(IssuerClient client, CommandContext context)
             throw signIn.Refusal(code);
         string? page = code.GetParameter("verification_uri_complete") ?? code.GetParameter("verification_uri");
         if (page is null || code.GetParameter("user_code") is not { } userCode)
-            throw new IssuerException($"{endpoint} did not return a code and a page to enter it on");
+            throw new IssuerException(
+                $"cannot sign in: the identity provider at {endpoint} did not return a code for you to confirm "
+                + "(user_code or verification_uri is missing); report this to the provider's administrator");
         await context.Error.WriteLineAsync(IssuerException.Printable($"Open {page} in a browser, and confirm the code {userCode}"));
         return signIn.With(await PollAsync(signIn, code, cancellationToken), context.Clock.GetUtcNow());
     }
@@ -57,6 +61,6 @@ internal sealed class DeviceFlow(IssuerClient client, CommandContext context)
                 return reply;
         }
 
-        throw new IssuerException("the code expired before it was confirmed; run `regatta login` again");
+        throw new IssuerException("sign-in failed: the code expired before it was confirmed in the browser; run `regatta login` again");
     }
 }

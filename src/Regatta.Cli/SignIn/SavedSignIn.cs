@@ -48,10 +48,12 @@ internal sealed record SavedSignIn(string Issuer, string ClientId, string TokenE
         }
         catch (ArgumentException e)
         {
-            throw new IssuerException($"{Issuer} did not return an ID token; allow the scope 'openid' for the client '{ClientId}'", e);
+            throw new IssuerException(
+                $"the identity provider {Issuer} did not return an ID token; "
+                + $"ask the provider's administrator to allow the scope 'openid' for the client '{ClientId}'", e);
         }
     }
 
     public IssuerException Refusal(OpenIdConnectMessage reply) =>
-        new($"{Issuer} refused the request: {reply.Error}{(reply.ErrorDescription is { } more ? $" ({more})" : "")}");
+        new($"the identity provider {Issuer} refused the request: {reply.Error}{(reply.ErrorDescription is { } more ? $" ({more})" : "")}");
 }

@@ -10,7 +10,9 @@ namespace Regatta.Cli.Txn;
 /// </summary>
 internal static class TxnCompareLine
 {
-    private const string Form = "a compare is value|version|create|mod(KEY) =|!=|<|> VALUE, exists(KEY) or missing(KEY)";
+    private const string Form =
+        "expected a condition such as value(KEY) = VALUE, version(KEY) > 0, exists(KEY) or missing(KEY); "
+        + "put, get and del belong in the success or failure section";
 
     /// <exception cref="FormatException">The line is invalid; the message says why.</exception>
     public static Compare Parse(string line)
@@ -24,7 +26,7 @@ internal static class TxnCompareLine
         {
             compare.RangeEnd = ByteString.CopyFrom(words[4].Bytes);
             if (compare.RangeEnd.IsEmpty)
-                throw new FormatException("RANGE_END is empty; leave it out for one key");
+                throw new FormatException("RANGE_END is empty; give the end of the key range, or omit that argument for a single key");
             close = 5;
         }
         if (!words[close].Is(")"))
@@ -37,7 +39,7 @@ internal static class TxnCompareLine
         if (target is "exists" or "missing")
         {
             if (rest.Count > 0)
-                throw new FormatException($"unexpected {rest[0]} after {target}(KEY)");
+                throw new FormatException($"unexpected {rest[0]} after {target}(KEY); this condition takes no operator or value");
             if (target == "missing")
                 SetTarget(compare, "version", new TxnWord([], "0", false));
             return compare;
@@ -50,7 +52,7 @@ internal static class TxnCompareLine
             "!=" => Compare.Types.CompareResult.NotEqual,
             "<" => Compare.Types.CompareResult.Less,
             ">" => Compare.Types.CompareResult.Greater,
-            _ => throw new FormatException($"{rest[0]} is not a comparison; use =, !=, < or >"),
+            _ => throw new FormatException($"the operator {rest[0]} is not supported; use =, !=, < or >"),
         };
         SetTarget(compare, target, rest[1]);
         return compare;
@@ -79,7 +81,7 @@ internal static class TxnCompareLine
                 compare.ModRevision = Number(value);
                 break;
             default:
-                throw new FormatException($"{target} cannot be compared; use value, version, create or mod");
+                throw new FormatException($"unknown condition {target}(KEY); use value, version, create, mod, exists or missing");
         }
     }
 

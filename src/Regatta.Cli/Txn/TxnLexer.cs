@@ -47,7 +47,8 @@ internal static class TxnLexer
         string inner = line[(at + 1)..end];
         at = end + 1;
         if (at < line.Length && !char.IsWhiteSpace(line[at]) && !CompareSigns.Contains(line[at], StringComparison.Ordinal))
-            throw new FormatException($"a space must follow the quote at column {end + 1}");
+            throw new FormatException(
+                $"unexpected text after the closing quote at column {end + 1}; add a space, or move the text inside the quotes");
         if (quote == '\'')
             return new(Encoding.UTF8.GetBytes(inner), inner, true);
         return EscapedText.TryParse(inner, out byte[] bytes, out string? error)

@@ -28,7 +28,7 @@ internal static class TxnOperationLine
     }
 
     private static RequestOp Put(List<TxnWord> operands, Dictionary<string, string> options) => operands.Count != 2
-        ? throw new FormatException("put takes KEY VALUE; quote anything that contains spaces")
+        ? throw new FormatException("wrong number of arguments: put takes KEY VALUE; quote anything that contains spaces")
         : new RequestOp
         {
             RequestPut = new() { Key = Bytes(operands[0]), Value = Bytes(operands[1]), PrevKv = options.ContainsKey("--prev-kv") },
@@ -71,9 +71,9 @@ internal static class TxnOperationLine
     {
         bool prefix = options.ContainsKey("--prefix");
         if (operands.Count is 0 or > 2 || (operands.Count == 2 && prefix))
-            throw new FormatException($"{verb} takes KEY, KEY RANGE_END or --prefix PREFIX");
+            throw new FormatException($"wrong number of arguments: {verb} takes KEY, KEY RANGE_END or --prefix PREFIX");
         if (prefix && verb == "del" && Bytes(operands[0]).IsEmpty)
-            throw new FormatException("PREFIX is empty, which would delete every key");
+            throw new FormatException("del --prefix needs a non-empty prefix; an empty one would delete every key");
         if (prefix)
             return KeySelection.Prefix(Bytes(operands[0]));
         return new(Bytes(operands[0]), operands.Count == 2 ? NotEmpty(Bytes(operands[1])) : ByteString.Empty);
@@ -95,7 +95,8 @@ internal static class TxnOperationLine
                 operands.Add(words[i]);
             else if (!allowed.Contains(words[i].Text))
                 throw new FormatException(
-                    $"{verb} has no option {words[i]}; it has {string.Join(", ", allowed)} (quote it if it is a key or a value)");
+                    $"{verb} has no option {words[i]} (valid options: {string.Join(", ", allowed)}); "
+                    + "put quotes around a key or value that starts with --");
             else if (!options.TryAdd(words[i].Text, words[i].Text == "--limit" ? Limit(words, ++i) : ""))
                 throw new FormatException($"{words[i]} is given twice");
         }
@@ -110,6 +111,7 @@ internal static class TxnOperationLine
     private static ByteString Bytes(TxnWord word) => ByteString.CopyFrom(word.Bytes);
 
     // Reject an empty range end, because the server would treat the request as one for a single key.
-    private static ByteString NotEmpty(ByteString end) =>
-        end.IsEmpty ? throw new FormatException("RANGE_END is empty; leave it out for one key") : end;
+    private static ByteString NotEmpty(ByteString end) => end.IsEmpty
+        ? throw new FormatException("RANGE_END is empty; give the end of the key range, or omit that argument for a single key")
+        : end;
 }

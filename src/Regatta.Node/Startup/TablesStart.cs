@@ -145,7 +145,8 @@ internal sealed partial class TablesStart(
                 ProposalOutcome outcome = await catalogue.CreateAsync(name, catalogue.Epoch.Number, cancellationToken);
                 cancellationToken.ThrowIfCancellationRequested();
                 if (outcome.Failure is not (GroupFailure.None or GroupFailure.NoLeader or GroupFailure.Unknown))
-                    throw new NodeStartException($"tables.names: table '{name}' could not be created: {outcome.Reason}");
+                    throw new NodeStartException(
+                        $"table '{name}' (listed in tables.names or etcd.listen) could not be created: {outcome.Reason}");
                 await BarrierAsync(catalogue.Group, cancellationToken);
             }
         }
@@ -167,7 +168,8 @@ internal sealed partial class TablesStart(
         cancellationToken.ThrowIfCancellationRequested();
         return outcome.Succeeded || (outcome.Failure == GroupFailure.NoLeader && group.Fault is null)
             ? outcome.Succeeded
-            : throw new NodeStartException($"the node cannot start, because Raft group {group.GroupId} is not ready: {outcome.Reason}");
+            : throw new NodeStartException(
+                $"the node cannot start, because the catalogue (Raft group {group.GroupId}) cannot be read: {outcome.Reason}");
     }
 
     [LoggerMessage(LogLevel.Warning,

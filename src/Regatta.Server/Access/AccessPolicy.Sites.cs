@@ -59,7 +59,7 @@ internal sealed partial record AccessPolicy
         string what = limit.IsForgotten ? "connect" : access.Right == AccessRights.Promote ? "be promoted" : access.ToString();
         string command = limit.IsForgotten ? "regatta limit set site-tables SITE unlimited" : "regatta limit set site-tables";
         return new(ErrorKind.PermissionDenied, $"the site is not allowed to {what}: {limit}; "
-            + $"an administrator can change that with `{command}`");
+            + $"an administrator can allow this with `{command}` at the leader site");
     }
 
     /// <summary>
@@ -72,8 +72,8 @@ internal sealed partial record AccessPolicy
         && sites.FirstOrDefault(site => !Grants(site, AccessRights.Promote)) is { } untrusted
             ? new ServerError(
                 ErrorKind.RightMissing,
-                $"{client} is allowed to {access} only as an administrator, but the node {untrusted} is not trusted to forward such calls "
-                + "(it lacks the right 'promote'); send the call to the leader site")
+                $"the node {untrusted} is not trusted to forward administrators' calls (it lacks the right 'promote'), "
+                + $"and {client} may {access} only as an administrator; send the call to the leader site instead")
             : null;
 
     /// <summary>Whether a rule gives a site this right.</summary>

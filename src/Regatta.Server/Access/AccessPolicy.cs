@@ -15,7 +15,8 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
 {
     public static readonly ServerError NotReceived =
         new(ErrorKind.Unavailable,
-            "this node of a new follower site has not received the access rules from the leader site yet; try again, or use another site");
+            "this node cannot serve requests yet, because it has not received the access rules from the leader site; "
+            + "try again shortly, or use another site");
 
     /// <summary>The catalogue's epoch when this policy was read.</summary>
     public SiteEpoch Epoch { get; init; }
@@ -70,7 +71,7 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
     public ServerError? ObjectionToListing(Caller caller) => Rules.IsEmpty || caller.IsKnown
         || Rules.Any(static rule => rule.Who == AccessRule.Everybody && (rule.Rights & ~AccessRights.OfSites) != 0)
             ? null
-            : Unidentified(caller, "see its tables, nodes and sites");
+            : Unidentified(caller, "list tables, nodes and sites");
 
     /// <summary>
     /// Returns the OpenID Connect user if a rule grants that user any right, and a refused caller otherwise. Regatta's administrators do
@@ -107,5 +108,5 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
     private static ServerError Unidentified(Caller caller, string purpose) => caller.Problem is { } problem
         ? new ServerError(ErrorKind.IdentityRefused, problem)
         : new ServerError(
-            ErrorKind.IdentityMissing, $"this site has access rules: identify yourself with a client certificate or a token to {purpose}");
+            ErrorKind.IdentityMissing, $"authentication is required: identify yourself with a client certificate or a token to {purpose}");
 }

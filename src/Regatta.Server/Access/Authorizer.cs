@@ -42,8 +42,8 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
             throw AccessPolicy.NotReceived.ToException();
         if (name.Length > 0 && control.OwnerOf(password).Name == name)
             return;
-        ServerError refusal =
-            new(ErrorKind.WrongPassword, "wrong password: it must be one of that user's tokens; `regatta access token create` makes one");
+        ServerError refusal = new(
+            ErrorKind.WrongPassword, "wrong password or user name; as the password, use a token from `regatta access token create USER`");
         // Leave the user name out of the audit log, in case the user typed the password into that field.
         audit?.AddRefused(Entry(call, [], subject: null).With(refusal));
         throw refusal.ToException();
@@ -105,7 +105,7 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
         CheckTablesToken(call);
         if (!options.TablesEnabled)
             throw ServerError.Precondition(
-                "this node does not create or delete tables; use a node where tables.enabled is true").ToException();
+                "creating and deleting tables is disabled on this node; use a node where tables.enabled is true").ToException();
     }
 
     /// <summary>Authorizes a change of the rules or tokens.</summary>

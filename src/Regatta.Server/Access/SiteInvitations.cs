@@ -31,8 +31,8 @@ internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord 
     public ServerError? Objection(Caller? site) => site is null || Admits(site)
         ? null
         : new ServerError(
-            ErrorKind.PermissionDenied, $"the certificate of {site} was revoked, or is not known here yet; if the error persists, "
-            + "start the node with a new token from `regatta site invite`");
+            ErrorKind.PermissionDenied, $"the certificate of {site} was revoked, or is too new for the contacted site to know; "
+            + "if the error persists, get a new join token with `regatta site invite` and restart the refused node with --join");
 
     public bool AdmitsSameAs(SiteInvitations other) => Keys.ToHashSet().SetEquals(other.Keys);
 

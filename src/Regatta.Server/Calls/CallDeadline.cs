@@ -59,8 +59,9 @@ internal sealed class CallDeadline : IDisposable
     /// Creates the error for a call that timed out waiting for data to reach this node. The kind is Unavailable, because another node might
     /// have the data.
     /// </summary>
-    public ServerException NotArrived(string missing) =>
-        _callerIsGone ? Expired(missing) : new ServerException(ErrorKind.Unavailable, missing + "; it did not arrive within the deadline");
+    public ServerException NotArrived(string missing) => _callerIsGone
+        ? Expired(missing)
+        : new ServerException(ErrorKind.Unavailable, missing + "; the missing data did not arrive within the deadline");
 
     public void Dispose()
     {

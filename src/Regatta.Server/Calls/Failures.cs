@@ -33,11 +33,11 @@ internal static class Failures
     public static ServerError Of(TxnRefusal refusal) => refusal switch
     {
         TxnRefusal.KeyNotFound => new(ErrorKind.KeyNotFound, "the key does not exist, "
-            + "so ignore_value and ignore_lease have no value or lease to keep"),
-        TxnRefusal.FutureRevision => new(ErrorKind.FutureRevision, "the table has not reached this revision yet"),
+            + "but a put with ignore_value or ignore_lease needs an existing key"),
+        TxnRefusal.FutureRevision => new(ErrorKind.FutureRevision, "the requested revision is newer than the table's current revision"),
         TxnRefusal.LeaseNotFound => ServerError.LeaseNotFound,
         TxnRefusal.LeaseExists => new(ErrorKind.LeaseExists, "a lease with this id already exists"),
-        _ => new(ErrorKind.Compacted, "this revision was compacted"),
+        _ => new(ErrorKind.Compacted, "the requested revision was compacted; use a newer revision"),
     };
 
     /// <summary>Waits until this node has applied every entry that the Raft group committed before this call.</summary>

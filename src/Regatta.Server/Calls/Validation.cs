@@ -31,7 +31,7 @@ internal static class Validation
     public static string Message(string message) => Encoding.UTF8.GetByteCount(message) <= MaxMessageBytes
         ? message
         : throw ServerError.Invalid(
-            $"the message that describes a write can have at most {MaxMessageBytes} bytes; shorten it").ToException();
+            $"the note attached to this write (--message) is too long; use at most {MaxMessageBytes} bytes").ToException();
 
     public static void ThrowIfEmpty(ByteString table)
     {

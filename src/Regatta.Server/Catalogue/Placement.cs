@@ -29,7 +29,7 @@ internal sealed record Placement(string Sites, ImmutableArray<string> Tables)
     public ServerError? Exclusion(string table) => Covers(table) ? null : new ServerError(
         ErrorKind.PermissionDenied,
         $"table '{table[..Math.Min(table.Length, TableName.MaxLength)]}' is not at this site: {this}; use another site, "
-        + "or change that with `regatta limit set site-tables` at the leader site");
+        + "or change this site's list of tables with `regatta limit set site-tables` at the leader site");
 
     /// <summary>Returns why the placement is invalid, or null if it is valid.</summary>
     public string? Problem()

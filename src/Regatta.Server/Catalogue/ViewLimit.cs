@@ -36,7 +36,7 @@ internal sealed class ViewLimit(int most, string calls)
             }
         }
         throw new ServerException(
-            ErrorKind.ResourceExhausted, $"{most} {calls} calls are running on this node, which is the limit; try again later");
+            ErrorKind.ResourceExhausted, $"too many {calls} calls are running on this node (the limit is {most}); try again later");
     }
 
     private static TaskCompletionSource Completed()

@@ -69,7 +69,8 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
         {
             throw new ServerException(
                 ErrorKind.TableStaged,
-                $"table '{name}' uses staged releases; write to '{StagedName.DraftOf(name)}', then run `regatta release start {name}`");
+                $"table '{name}' uses staged releases and cannot be changed directly; "
+                + $"write to '{StagedName.DraftOf(name)}', then run `regatta release start {name}`");
         }
     }
 

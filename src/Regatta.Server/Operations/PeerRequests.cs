@@ -60,8 +60,9 @@ internal sealed class PeerRequests(
         { Arrivals: { } groups } => new() { Arrivals = arrivals.Answer(groups) },
         { HoldWrites: { } hold } => Hold(hold.Holds),
         { Retire: { } retire } => await retirement.AnswerAsync(retire, token),
-        _ => throw ServerError.Invalid("this node does not support the other node's request; "
-            + "run the same build on all nodes").ToException(),
+        _ => throw ServerError.Invalid(
+            "a node did not recognize a request from another node; "
+            + "run the same build of Regatta on all nodes").ToException(),
     };
 
     private async Task<NodeResponse> HashAsync(

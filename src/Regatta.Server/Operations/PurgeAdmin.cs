@@ -24,7 +24,8 @@ internal sealed class PurgeAdmin(
     SiteLeadership leadership, SiteReports reports, RevisionSites revisions, CallDeadlines deadlines)
 {
     private static readonly ServerError Elsewhere =
-        ServerError.Precondition("tables are purged from the leader site, for all sites; send this to a node of the leader site");
+        ServerError.Precondition(
+            "tables cannot be purged at a follower site; use a node of the leader site, which purges them at all sites");
 
     public async Task<PurgeResponse> PurgeAsync(Call call, PurgeRequest request)
     {
@@ -69,12 +70,14 @@ internal sealed class PurgeAdmin(
         if (table is { Group.Reader.Staging.IsStaged: true }
             || state.Groups.Any(other => other.FinalName != name && StagedName.TableOf(other.FinalName) == name))
         {
-            throw ServerError.Precondition($"table '{name}' uses staged releases, which keep old values for rollbacks; "
-                + $"run `regatta release remove {StagedName.TableOf(name)}` first").ToException();
+            throw ServerError.Precondition(
+                $"cannot purge table '{name}': it uses staged releases, which keep old values for rollbacks; "
+                + $"to turn them off, run `regatta release remove {StagedName.TableOf(name)}` first").ToException();
         }
 
         if (table is { IsReadOnly: true } || state.Restores.Any(restore => restore.Name == name))
-            throw ServerError.Precondition($"table '{name}' is being restored or imported; purge it afterwards").ToException();
+            throw ServerError.Precondition(
+                $"cannot purge table '{name}' while it is being restored or imported; try again when that has finished").ToException();
         return table is not null && Objection(table, request) is { } objection ? throw ServerError.Invalid(objection).ToException() : table;
     }
 

@@ -40,7 +40,8 @@ internal sealed partial class Decisions(
                 throw StagedTables.NotStaged(table.Name).ToException();
             if (next.IsStaged && RingTables.IsBeingRemoved(table, next.Decision))
                 throw ServerError.Precondition(
-                    $"staged releases are being removed from table '{table.Name}' by `regatta release remove`").ToException();
+                    $"staged releases are being removed from table '{table.Name}', so it accepts no release commands; "
+                    + "wait for `regatta release remove` to finish").ToException();
             if (next.NeedsRecovery)
                 continue;
             await step(next);
@@ -91,7 +92,11 @@ internal sealed partial class Decisions(
             {
                 // Never skip a damaged ring: it may have the only record of an abort or a hotfix.
                 if (served.Snapshot.Faults.TryGetValue(StagedName.RingOf(table.Name, target.Name), out ServerError? fault))
-                    throw ServerError.Unavailable($"{fault.Message}; use another node, or delete that table").ToException();
+                    throw ServerError.Unavailable(
+                        $"releases of table '{table.Name}' cannot continue, "
+                        + $"because this node cannot read the copy for ring '{target.Name}'; use another node. "
+                        + "As a last resort, delete the copy, which is then rebuilt but may lose a recent abort or hotfix. "
+                        + $"Cause: {fault.Message}").ToException();
                 if (staged.FindRing(table, target) is { } ring)
                     rings.Add(target.Name, StagedTables.Open(ring));
             }

@@ -34,7 +34,8 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
         if (keys > MostKeys || bytes > MostBytes)
         {
             throw ServerError.Precondition(
-                $"a release can change at most {MostKeys} keys, or {MostBytes >> 20} MiB of old and new values; release fewer at a time")
+                $"the release is too large: it can change at most {MostKeys} keys, or {MostBytes >> 20} MiB of old and new values; "
+                + "split the changes into several releases")
                 .ToException();
         }
     }
@@ -51,7 +52,8 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
     public async Task<DraftChanges> CompareAsync(StagedView table, Decision decision, CallDeadline deadline)
     {
         ServedTable draft = FindDraft(decision.Table) ?? throw ServerError.Precondition(
-            $"table '{StagedName.DraftOf(decision.Table)}' does not exist; restore it, or run `regatta release init` again").ToException();
+            $"the draft table '{StagedName.DraftOf(decision.Table)}' does not exist; "
+            + "restore it from a backup, or run `regatta release init` again to create a new draft").ToException();
         await draft.Group.BarrierBeforeWriteAsync(deadline);
         using ITableView view = draft.Group.Reader.OpenView();
         List<ValueChange> changes = [];

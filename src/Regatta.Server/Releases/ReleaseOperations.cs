@@ -49,8 +49,8 @@ internal sealed class ReleaseOperations(
                 ? new RemoveReleasesResponse()
                 : throw new ServerException(
                     ErrorKind.DraftExists,
-                    $"staged releases are turned off, but the draft '{kept.Name}' changed meanwhile, so it was not deleted; copy what you "
-                    + "need, then delete it",
+                    $"staged releases are turned off, but the draft '{kept.Name}' was not deleted, "
+                    + $"because a client has just written to it; copy any keys that you need, then run `regatta table delete {kept.Name}`",
                     WriteOutcome.Applied);
 
             async Task BeginAsync(NextDecision next)
@@ -61,7 +61,9 @@ internal sealed class ReleaseOperations(
                 DraftChanges draft = await drafts.CompareAsync(next.Table, next.Decision, deadline);
                 next.Decision.RemovableDraft = draft.Revision;
                 if (draft.Changes.Count > 0)
-                    throw ServerError.Precondition("the draft has unreleased changes; release them, or use --discard-draft").ToException();
+                    throw ServerError.Precondition(
+                        "cannot turn off staged releases: the draft has unreleased changes; "
+                        + "release them, or use --discard-draft to lose them").ToException();
             }
         });
     }
@@ -75,7 +77,8 @@ internal sealed class ReleaseOperations(
             if (request.DraftRevision != 0 && request.DraftRevision != draft.Revision)
                 throw Conflict("the draft has changed since you reviewed it; nothing was released");
             if (draft.Changes.Count == 0)
-                throw ServerError.Precondition($"nothing to release; write to '{StagedName.DraftOf(request.Table)}' first").ToException();
+                throw ServerError.Precondition(
+                    $"nothing to release: the draft has no changes; write to '{StagedName.DraftOf(request.Table)}' first").ToException();
             if (draft.Violations.Count > 0 && !request.OverrideGuards)
             {
                 throw GuardRules.Refusal(
@@ -123,7 +126,9 @@ internal sealed class ReleaseOperations(
             {
                 await rings.TryUpdateAllAsync(table, next.Decision, deadline.Token);
                 if (!rings.Agrees(table, next.Decision, current))
-                    throw ServerError.Unavailable($"ring '{current.Name}' does not have the release yet; try again").ToException();
+                    throw ServerError.Unavailable(
+                        $"cannot promote the release, because its current ring '{current.Name}' has not received it yet; "
+                        + "try again").ToException();
             }
 
             next.Pass();
@@ -139,8 +144,10 @@ internal sealed class ReleaseOperations(
         // rollback that has replaced it.
         if (request.Release == 0 && next.Decision.IsRollingBack())
         {
-            throw ServerError.Precondition("the release in progress is a rollback, and aborting it would bring back the changes being "
-                + $"rolled back; to abort it anyway, add --release {next.Decision.Release}").ToException();
+            throw ServerError.Precondition(
+                "nothing was aborted: the release in progress is a rollback, "
+                + "and aborting it would bring back the changes being rolled back; "
+                + $"to abort it anyway, add --release {next.Decision.Release}").ToException();
         }
 
         next.Abort();
@@ -171,8 +178,8 @@ internal sealed class ReleaseOperations(
     {
         if (plan.SecondPerson && access.NameOf(call).Length == 0)
             throw ServerError.Precondition(
-                "the plan's second-person rule needs authenticated callers, to tell a release's approver from its author; "
-                    + "set up access rules first").ToException();
+                "the plan sets second-person (a release's author cannot approve it), which needs authenticated callers, "
+                + "but you are not authenticated; set up access rules first").ToException();
         await admission.AdmitPlanAsync(table.Name, plan, deadline);
         await checks.ThrowIfUnusableAsync(table.Name, plan, staged.DecisionOf(table)?.Stable ?? 0, deadline.Token);
         // The command that turns on staged releases must choose its revision in advance, and fails if concurrent writes reach that revision
@@ -252,11 +259,14 @@ internal sealed class ReleaseOperations(
     }
 
     private ServerError? ObjectionToStaging(ServedTable table) =>
-        table.IsReadOnly ? ServerError.Precondition($"table '{table.Name}' is being imported; run `regatta migrate finish` first")
+        table.IsReadOnly ? ServerError.Precondition(
+            $"cannot turn on staged releases while table '{table.Name}' is being imported; run `regatta migrate finish` first")
         : table.Group.Reader.ReadLeases(withKeys: false).Count > 0 ? ServerError.Precondition(
             $"table '{table.Name}' has leases, which staged releases do not support; move locks and expiring keys to another table")
         : drafts.FindDraft(table.Name) is { } draft
-            ? new(ErrorKind.DraftExists, $"table '{draft.Name}' is left from an earlier setup of staged releases; delete it first")
+            ? new(ErrorKind.DraftExists,
+                $"cannot turn on staged releases: an old draft, '{draft.Name}', still exists; "
+                + $"delete it first with `regatta table delete {draft.Name}`")
         : null;
 
     private Actor ActorOf(Call call) => new(access.NameOf(call), call.Message, time.GetUtcNow());
@@ -309,7 +319,9 @@ internal sealed class ReleaseOperations(
             if (isDone())
                 return true;
             if (served.Snapshot.Find(table.Name)?.Incarnation != table.Incarnation)
-                throw new ServerException(ErrorKind.Unknown, $"table '{table.Name}' was replaced or closed meanwhile; repeat the command");
+                throw new ServerException(ErrorKind.Unknown,
+                    $"the command may not have taken effect, because table '{table.Name}' was replaced or became unavailable on this node; "
+                    + "repeat the command");
             return false;
         }
     }

@@ -83,7 +83,9 @@ internal sealed class ReleaseQueries(
         {
             return decision.Find(request.Release) is not null
                 ? Page(view.ReadChanges(request.Release), request)
-                : throw ServerError.NotFound($"release {request.Release} does not exist, or is no longer kept").ToException();
+                : throw ServerError.NotFound(
+                    $"release {request.Release} does not exist, or is no longer kept; "
+                    + $"`regatta release log {decision.Table}` shows recent releases").ToException();
         }
 
         try

@@ -44,8 +44,9 @@ internal sealed class ReleaseRouter(
         {
             ForwardedCall forwarded = router.PrepareAdmin(call, table, comparesHistory: true);
             if (forwarded.IsToGoRegatta)
-                throw ServerError.Precondition("the leader site runs Go Regatta, which does not support staged releases; to use them, "
-                    + "promote this site first").ToException();
+                throw ServerError.Precondition(
+                    "the leader site runs Go Regatta, which does not support staged releases; "
+                    + "to use them, first make this site the leader site with `regatta site promote`").ToException();
             IMessage reply = await leaderSite.ReleaseAsync(forwarded, request, deadline);
             using TimeLimit limit = new(ArrivalWait, time, deadline.Token);
             await staged.TryUntilAsync(name, () => Shows(name, reply), time, limit.Token);

@@ -55,8 +55,8 @@ internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership
         {
             throw new ServerException(
                 ErrorKind.Unknown,
-                $"the release step could not be confirmed, and may be lost ({failed.Reason?.TrimEnd('.')}); "
-                    + $"see `regatta release status {table.Name}`");
+                $"the release step could not be confirmed, and may not have taken effect ({failed.Reason?.TrimEnd('.')}); "
+                + $"check `regatta release status {table.Name}` before you repeat the command");
         }
     }
 

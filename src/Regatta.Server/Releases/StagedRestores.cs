@@ -35,9 +35,10 @@ internal sealed class StagedRestores(
         if (table is not { HasArrived: true })
         {
             throw ServerError.Precondition(
-                $"table '{present.Name}' uses staged releases, and this node cannot read its plan and hotfixes, which a restore must "
-                + "preserve; nothing was changed. Use another node, or first delete the whole table with "
-                + $"`regatta table delete {present.Name}`").ToException();
+                $"cannot restore table '{present.Name}': it uses staged releases, and this node cannot read its plan and hotfixes, "
+                + "which a restore must preserve; nothing was changed. Use another node. "
+                + "If you can afford to lose the plan and hotfixes, "
+                + $"you can instead first delete the table with `regatta table delete {present.Name}`").ToException();
         }
 
         using CallDeadline deadline = deadlines.StartUnlimited(cancellationToken);
@@ -56,9 +57,10 @@ internal sealed class StagedRestores(
             || string.Join(" and ", Losses(current, backup)) is not { Length: > 0 } losses)
             return null;
         return ServerError.Precondition(
-            $"restoring table '{name}' would {losses}; nothing was changed. To release the backup's content, restore it with "
-                + $"`--tables {name} --as OLD`, then run `regatta table revert {StagedName.DraftOf(name)} --like OLD` and "
-                + $"`regatta release start {name}`. To replace the table anyway, run `regatta release remove {name}` first");
+            $"the restore was refused: restoring table '{name}' would {losses}; nothing was changed. "
+            + $"To bring the old data back as a new release, restore it to a temporary table with `--tables {name} --as OLD`, "
+            + $"then run `regatta table revert {StagedName.DraftOf(name)} --like OLD` and `regatta release start {name}`. "
+            + $"To replace the table anyway, run `regatta release remove {name}` first");
     }
 
     /// <summary>
@@ -69,7 +71,7 @@ internal sealed class StagedRestores(
     public async Task FenceAsync(ServedTable table, CallDeadline deadline)
     {
         if (!(await catalogue.Group.ReadBarrierAsync(deadline.Token)).Succeeded)
-            throw Unconfirmed("the list of tables cannot be read");
+            throw Unconfirmed("this node could not check whether a restore is replacing the table");
         if (catalogue.Read().Restores.FirstOrDefault(one => one.Name == table.Name) is { } restore
             && await catalogue.GiveUpRestoreAsync(restore, deadline.Token) is not { Result: TxnResult })
             throw Unconfirmed("a restore is running");

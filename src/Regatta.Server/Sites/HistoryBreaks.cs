@@ -18,13 +18,14 @@ internal sealed partial class HistoryBreaks(
     private const ulong LargestBump = 10_000_000_000_000;
 
     private static readonly ServerError TooHigh = ServerError.Invalid(
-        $"bump_revision must be at most {LargestBump}, and revisions must stay below {HistoryBreak.HighestRequested}");
+        $"cannot advance revisions that far: bump_revision must be at most {LargestBump}, "
+            + $"and revisions must stay below {HistoryBreak.HighestRequested}");
 
     // The message suggests the last --bump-revision value plus one, because a command with the same value is ignored as a retry.
     private ServerError NotTrusted => ServerError.Precondition(
-        "the follower site has revisions that the leader site lacks. The leader site must skip those revision numbers, but does not do so "
-        + "at the request of an untrusted site. If you trust the follower site, run "
-        + $"`regatta site promote --force --bump-revision {catalogue.Bump + 1}` at the leader site");
+        "the follower site cannot discard its extra revisions until the leader site skips those revision numbers, "
+            + "and an untrusted site may not request that. If you trust the follower site, run "
+            + $"`regatta site promote --force --bump-revision {catalogue.Bump + 1}` at the leader site");
 
     /// <summary>Returns the revision to which a history break should jump in order to get past a known revision.</summary>
     /// <param name="bump">An extra number of revisions to skip, from the operator's <c>--bump-revision</c>.</param>
@@ -45,8 +46,8 @@ internal sealed partial class HistoryBreaks(
         if (bump == 0 && time.GetUtcNow() is var now && !RevisionClock.RunsAt(now))
         {
             throw ServerError.Precondition(
-                $"this node's clock shows the year {now.Year}, so revisions could be used twice: set the clock, "
-                    + "or use --bump-revision to get above all revisions that clients have seen").ToException();
+                $"cannot choose new revision numbers: they are based on the time, and this node's clock shows the year {now.Year}; "
+                    + "set the clock, or use --bump-revision to skip past all revisions that clients have seen").ToException();
         }
     }
 

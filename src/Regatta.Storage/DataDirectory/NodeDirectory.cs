@@ -315,7 +315,7 @@ public sealed class NodeDirectory : IDisposable
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
             throw new StorageException(
-                $"The data directory {root} cannot be created: {e.Message} Choose a directory that this user can create and write.", e);
+                $"The data directory {root} cannot be created: {e.Message} Choose a directory that this user can create and write to.", e);
         }
     }
 
@@ -372,8 +372,8 @@ public sealed class NodeDirectory : IDisposable
                     + $"{NodeIdentityFile.RoleName(role)}: the roles keep different data. Choose another data directory.");
         if (stored.NodeId != nodeId)
             throw new StorageRefusedException(
-                $"{root} belongs to node {stored.NodeId} and cannot be started as node {nodeId}: its votes and log are that node's. " +
-                "Check the node id and the data directory.");
+                $"{root} belongs to node {stored.NodeId} and cannot be started as node {nodeId}. "
+                + "Check the node id and the data directory.");
         if (history is { } wanted && wanted != stored.History)
             throw new StorageRefusedException(
                 $"{root} holds data from another leader site (history id {stored.History:N}, expected {wanted:N}). " +

@@ -74,7 +74,7 @@ internal static class NodeIdentityFile
         {
             "leader" => NodeRole.Leader,
             "follower" => NodeRole.Follower,
-            var other => throw new FormatException($"unknown role {other}"),
+            var other => throw new FormatException($"the field 'role' is '{other}', but must be 'leader' or 'follower'"),
         },
         root.GetProperty("nodeId").GetInt64(),
         root.GetProperty("historyId").GetGuid(),
@@ -123,7 +123,7 @@ internal static class NodeIdentityFile
         "recovering" => NodeState.Recovering,
         "member" => NodeState.Member,
         "detaching" => NodeState.Detaching,
-        _ => throw new FormatException($"unknown state {name}"),
+        _ => throw new FormatException($"the field 'state' has the unknown value '{name}'"),
     };
 
     private static string Check(NodeIdentity identity)

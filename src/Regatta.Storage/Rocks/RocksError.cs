@@ -23,7 +23,8 @@ internal static class RocksError
     internal static StorageException Of(string text, string directory) =>
         IsCorruption(text)
             ? Corrupt(directory, text)
-            : new StorageException($"{directory}: {text}. Check the disk and its free space, then restart the node.");
+            : new StorageException(
+                $"A storage operation failed in {directory}: {text}. Check the disk and its free space, then restart the node.");
 
     /// <summary>
     /// Creates the exception for a failure to open an existing database. Here, errors such as "No such file" and "Invalid argument" also

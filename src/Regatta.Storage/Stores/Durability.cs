@@ -31,7 +31,7 @@ internal sealed class Durability
     internal void ThrowIfFailed()
     {
         if (_failure is { } failure) throw new StorageException(
-            $"{_database.Directory} has stopped accepting writes because of an earlier failure: {failure}");
+            $"The table stored in {_database.Directory} has stopped accepting writes because of an earlier failure: {failure}");
     }
 
     /// <summary>Writes a batch, and remembers a failure so that later writes are refused. The caller must keep the database open.</summary>
@@ -105,7 +105,8 @@ internal sealed class Durability
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            throw new StorageException($"{_database.Directory}: cannot record how much of the table has been saved to disk ({e.Message}); "
+            throw new StorageException(
+                $"Cannot write a metadata file of the table stored in {_database.Directory} ({e.Message}); "
                 + "check the disk and its free space", e);
         }
 

@@ -33,7 +33,8 @@ internal sealed class KvHandlers(
             return Reply.Of(request.KeyNotFound()) with { Revision = read.Header.Revision };
         if (!request.Preconditions.PassesIfMatch(tag))
             throw new ServerException(
-                ErrorKind.ConditionFailed, "the key has changed, and no longer has the ETag in If-Match; read it without that header");
+                ErrorKind.ConditionFailed,
+                "the key has changed, and no longer has the ETag in If-Match; leave out If-Match to read the current value");
         Reply reply = request.Preconditions.IsKnown(tag) ? Reply.NotModified : Reply.OfValue(read.Page!.Records[0].Value);
         return reply with
         {
@@ -90,7 +91,7 @@ internal sealed class KvHandlers(
     /// <summary>Deletes all keys with a prefix. Refuses an empty prefix, which usually comes from an unset shell variable.</summary>
     public Task<Reply> DeletePrefixAsync(KvRequest request) => request.Bytes(Parameter.DeletedPrefix) is { Length: > 0 } prefix
         ? DeleteAsync(request, KeyRange.WithPrefix(prefix))
-        : throw KvRequest.Invalid("name a key in the path, or add ?prefix=PREFIX; the prefix must not be empty");
+        : throw KvRequest.Invalid("the request names no keys to delete; name a key in the path, or add a non-empty ?prefix=PREFIX");
 
     public Task WatchAsync(KvRequest request)
     {

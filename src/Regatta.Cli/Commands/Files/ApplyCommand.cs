@@ -45,7 +45,7 @@ internal static class ApplyCommand
             using RegattaClient client = new(run.Connection with { Session = session });
             StagedTable staged = StagedTable.OfDraft(run) ?? new(run, run.Table);
             if (run.Get(wait) && !run.Get(release))
-                throw CommandException.Usage("--wait needs --release");
+                throw CommandException.Usage("--wait needs --release, because it waits for the release to finish");
             if (run.Get(wait))
                 await new ReleaseWatch(run, staged).AwaitTurnAsync(token);
             ReleaseStatus? status = run.Get(release) ? await staged.RequireIdleAsync(token) : null;
@@ -73,8 +73,8 @@ internal static class ApplyCommand
                 if (!hasChanges && run.Table == staged.Name && await run.IsStagedAsync(run.Table, token))
                     throw new CommandException(
                         ExitCode.Failed,
-                        $"table {run.Table} is staged: the files match the version released to this site, but other sites may have a "
-                        + "different release",
+                        $"table {run.Table} is staged, so files cannot be applied to it directly; your files match the version "
+                        + "released to this site, but other sites may have a different release",
                         "add --release");
                 if (!await report.ConfirmAsync(confirmation, [.. plan.Notes, $"{plan.Seen}: {report.Summary}"], ask: hasChanges, token))
                     return;
@@ -105,7 +105,7 @@ internal static class ApplyCommand
         {
             throw new CommandException(ExitCode.Failed, $"key {plan.Seen.Folder.Describe(leased)} has a lease, "
                 + "and apply does not overwrite such keys; nothing was written",
-                $"a running program may own it: remove it from {path}, or delete the key first");
+                $"a running program may own the key: remove the key from {path}, or delete it from the table first");
         }
     }
 
@@ -152,7 +152,8 @@ internal static class ApplyCommand
             return reply.Header.Revision;
         ByteString[] keys = transaction.Conflicts(await FolderState.ReadAsync(client, folder, Consistency.Global, token));
         string changed = keys.Length > 0 ? FilePlan.ListSome([.. keys.Select(folder.Describe)]) : "a key";
-        throw new CommandException(ExitCode.Failed, $"{changed} changed after the plan was made; nothing was written",
+        throw new CommandException(ExitCode.Failed,
+            $"another client wrote to the table: {changed} changed after the plan was made; nothing was written",
             $"{PlanAgain}; if programs keep writing there, give the files a --prefix of their own");
     }
 

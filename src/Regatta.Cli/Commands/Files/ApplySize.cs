@@ -49,7 +49,8 @@ internal sealed class ApplySize(FilePlan plan, ApplyTransaction transaction)
         {
             string key = plan.Seen.Folder.Describe(plan.Changes[index].Key);
             return new CommandException(
-                ExitCode.Failed, $"{key}: the {part} has {found["bytes"]} bytes, the limit is {found["limit"]}; nothing was written",
+                ExitCode.Failed,
+                $"cannot write {key}: the {part} has {found["bytes"]} bytes, but the limit is {found["limit"]}; nothing was written",
                 $"make it smaller, or raise limits.max-{part}-bytes {Where}");
         }
 

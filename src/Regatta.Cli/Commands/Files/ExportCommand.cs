@@ -36,7 +36,7 @@ internal static class ExportCommand
             if (run.Get(directory) is { } root)
             {
                 if (run.Get(file) is not null)
-                    throw CommandException.Usage("specify either FILE or --dir");
+                    throw CommandException.Usage("specify either FILE or --dir, not both");
                 if (root.Length == 0 || File.Exists(root))
                     throw CommandException.Usage($"{UserFile.Name(root)} is not a directory", "to export to a single file, omit --dir");
                 FolderState state = await FolderState.ReadAsync(run.Client, options.Folder(run, run.Get(escaped)), read, token);
@@ -45,9 +45,10 @@ internal static class ExportCommand
             }
 
             if (run.Get(prune) || confirmation.IsDryRun(run))
-                throw CommandException.Usage("--prune and --dry-run need --dir");
+                throw CommandException.Usage("--prune and --dry-run need --dir; omit them when you export to a single file");
             if (Directory.Exists(run.Get(file)))
-                throw CommandException.Usage($"{run.Get(file)} is a directory", "to write one file per key, put --dir before it");
+                throw CommandException.Usage(
+                    $"{run.Get(file)} is a directory, not a file", $"to export one file per key, use --dir {run.Get(file)}");
             (read.Key, read.RangeEnd) = KeySelection.Prefix(options.Prefix(run, run.Get(escaped)));
             await RecordExport.RunAsync(run, read, run.Get(file) ?? "-", token);
         });

@@ -31,11 +31,12 @@ internal sealed record FilePlan(FolderState Seen, IReadOnlyCollection<ByteString
         if (source.All(static file => file.Key.Span is [(byte)'.', ..] && file.Value.IsEmpty))
         {
             throw CommandException.Usage(
-                $"{path} defines no keys", "check the path and its ignore rules; to delete all keys, use `regatta kv del --prefix`");
+                $"{path} defines no keys: it is empty, or all of its files are ignored",
+                "check the path and any .regattaignore files; to delete all keys, use `regatta kv del --prefix`");
         }
 
         if (folder.Prefix.IsEmpty && source.ContainsKey(ByteString.Empty))
-            throw CommandException.Usage($"{path} defines an empty key", "remove it, or add --prefix");
+            throw CommandException.Usage($"{path} defines an empty key name", "remove that entry, or add --prefix");
 
         FolderState seen = await FolderState.ReadAsync(client, folder, read, token);
         Dictionary<ByteString, ByteString> stored = ManagedValues(seen, ignores, notes);
@@ -78,7 +79,8 @@ internal sealed record FilePlan(FolderState Seen, IReadOnlyCollection<ByteString
         if (FileSystem.CanSwitchLinks && SyncedDirectory.IsAt(path))
         {
             throw CommandException.Usage(
-                $"{path} is managed by `regatta sync`", $"to read its files, use {Path.Join(path, SyncedDirectory.DataName)}");
+                $"{path} is managed by `regatta sync` and cannot be read directly",
+                $"to read its files, use {Path.Join(path, SyncedDirectory.DataName)}");
         }
 
         FileTree tree = FileTree.Read(path, token);

@@ -37,7 +37,9 @@ internal sealed class FileRelease(Invocation run, StagedTable table, FilePlan pl
         if (others.Except(leftovers.Select(static change => change.Key)).ToArray() is [_, ..] foreign)
         {
             throw new CommandException(
-                ExitCode.Failed, $"{table.Draft} has other unreleased changes: {Names(table, foreign)}; nothing was written",
+                ExitCode.Failed,
+                $"cannot release only your files, because the draft {table.Draft} has other unreleased changes: "
+                + $"{Names(table, foreign)}; nothing was written",
                 $"review and release them with `{table.Command("start")}`, or discard them with `{table.ResetDraftCommand}`");
         }
 

@@ -44,7 +44,7 @@ internal static class ImportCommand
                 () => (reader.BytesRead, pipeline.Written),
                 () => pipeline.RunAsync(reader.ReadAsync(token), run.Get(skip), token));
             if (!result.Cancelled && run.Get(from) > Math.Max(reader.Lines, 1))
-                throw CommandException.Usage($"the input ends at line {reader.Lines}, before --from-line; nothing was written");
+                throw CommandException.Usage($"--from-line is too high: the input ends at line {reader.Lines}; nothing was written");
             LoadReport report = new(result, reader);
             report.Explain(run.Context.Error, source == "-" ? "standard input" : source, run.Get(skip));
             if (result.Failed == 0 && pipeline.Unsettled.Count > 0)

@@ -28,9 +28,11 @@ internal static class SyncCommand
         return common.Runs(command, async (run, token) =>
         {
             if (!FileSystem.CanSwitchLinks)
-                throw CommandException.Usage("sync needs atomic symbolic links, which Windows lacks", "use `regatta export --dir`");
+                throw CommandException.Usage(
+                    "`regatta sync` is not supported on Windows, which cannot switch symbolic links atomically",
+                    "use `regatta export --dir` to copy the keys once");
             if (!run.Get(once) && run.Format() is OutputFormat.Json or OutputFormat.Table)
-                throw CommandException.Usage("sync keeps running, so its output cannot be one document or table", "use -o jsonl");
+                throw CommandException.Usage("sync prints continuously, so -o json and -o table work only with --once", "use -o jsonl");
             SyncHook? hook = run.Get(exec) is { } line
                 ? new SyncHook(line, Duration.Parse(run.Get(timeout), timeout.Name), run.Context.Clock)
                 : null;

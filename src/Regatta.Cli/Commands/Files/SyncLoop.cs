@@ -107,7 +107,9 @@ internal sealed class SyncLoop : IDisposable
         if (_tableWasReplaced && read.Pairs.Count == 0)
         {
             throw new CommandException(
-                ExitCode.Failed, $"the table was replaced, and {_folder} is now empty", "restore the keys, or delete the directory");
+                ExitCode.Failed,
+                $"sync refuses to delete all local files: the table was replaced (for example, by a restore), and {_folder} is now empty",
+                $"restore the keys, or delete the directory {_directory.Root} if you no longer need its files");
         }
 
         Dictionary<ByteString, string> layout = KeyPaths.Layout(read.Pairs.Keys);

@@ -26,7 +26,7 @@ internal sealed class ConditionalWrite(Invocation run, ByteString key) : IDispos
             new RangeRequest { Table = run.TableBytes, Key = key, Consistency = Consistency.Global }, token);
         return reply.Kvs is [{ Lease: not 0 }]
             ? throw new CommandException(
-                ExitCode.Failed, $"{Name} has a lease, which this write would detach, so the key would never expire",
+                ExitCode.Failed, $"cannot edit key {Name}: it has a lease, and saving an edit would stop the key from expiring",
                 "use `regatta kv put --lease` instead")
             : reply.Kvs.FirstOrDefault();
     }
@@ -53,7 +53,8 @@ internal sealed class ConditionalWrite(Invocation run, ByteString key) : IDispos
             _ when modRevision == 0 => "already exists",
             [var found, ..] => $"was last changed at revision {found.ModRevision}, not {modRevision}",
         };
-        throw new CommandException(ExitCode.Failed, $"{Name} {conflict}; nothing was written", "`regatta kv history` shows what happened");
+        throw new CommandException(
+            ExitCode.Failed, $"key {Name} {conflict}; nothing was written", "`regatta kv history` shows what happened to the key");
     }
 
     public void Dispose() => _client.Dispose();

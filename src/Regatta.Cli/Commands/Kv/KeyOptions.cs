@@ -39,7 +39,7 @@ internal sealed class KeyOptions
             (null, { } prefix, null, false) => KeySelection.Prefix(Bytes(prefix, _prefix)),
             (null, null, { } first, false) => KeySelection.From(Bytes(first, _from)),
             (null, null, null, true) => KeySelection.All,
-            _ => throw CommandException.Usage($"specify exactly one of {_ways}"),
+            _ => throw CommandException.Usage($"to select keys, specify exactly one of {_ways}"),
         };
 
         // Reject empty arguments, so that an unset shell variable cannot select unintended keys.

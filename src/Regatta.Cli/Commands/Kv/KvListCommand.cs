@@ -32,7 +32,8 @@ internal static class KvListCommand
                 prefix = Append(prefix.Span, Separator);
             List<ByteString> names = await ListAsync(run.Client, reading.Request(run, Consistency.Local), prefix, token).ToListAsync(token);
             if (names.Count == 0 && !prefix.IsEmpty)
-                throw new CommandException(ExitCode.NotFound, $"table {run.Table} has no folder {EscapedText.Of(prefix.Span)}");
+                throw new CommandException(
+                    ExitCode.NotFound, $"table {run.Table} has no keys that start with {EscapedText.Of(prefix.Span)}");
             await run.PrintRowsAsync(["key"], names.Select(static name => (object[])[name]), OutputFormat.Simple);
         });
     }

@@ -57,7 +57,8 @@ internal static class KvTxnCommand
         }
         catch (DecoderFallbackException)
         {
-            throw CommandException.Usage("the transaction is not UTF-8", "write such bytes as \\xNN within double quotes");
+            throw CommandException.Usage(
+                "the text of the transaction is not UTF-8", "save it as UTF-8, and write binary bytes as \\xNN within double quotes");
         }
     }
 }

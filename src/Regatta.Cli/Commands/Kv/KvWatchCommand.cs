@@ -26,7 +26,8 @@ internal static class KvWatchCommand
         {
             OutputFormat format = run.Format();
             if (format is OutputFormat.Json or OutputFormat.Table)
-                throw CommandException.Usage("a watch never ends, so it cannot print -o json or -o table", "use -o jsonl or -o simple");
+                throw CommandException.Usage(
+                    "watch prints continuously and does not support -o json or -o table", "use -o jsonl or -o simple");
             KeySelection keys = selection.Select(run);
             CreateWatch request = new()
             {

@@ -18,7 +18,9 @@ internal static class ValueEditor
         KeyValue? current = await write.ReadAsync(token);
         ByteString before = current?.Value ?? ByteString.Empty;
         if (!Utf8.IsValid(before.Span))
-            throw new CommandException(ExitCode.Failed, $"{write.Name} is not text", "replace it with `regatta kv put KEY @FILE`");
+            throw new CommandException(
+                ExitCode.Failed, $"cannot edit key {write.Name}: its value is not text",
+                "replace the value with `regatta kv put KEY @FILE`");
 
         // CreateTempSubdirectory makes the directory private, so other users cannot read the value.
         DirectoryInfo directory = Directory.CreateTempSubdirectory("regatta-edit-");
@@ -75,7 +77,8 @@ internal static class ValueEditor
         if (process.ExitCode != 0)
         {
             throw new CommandException(
-                ExitCode.Failed, $"`{editor}` exited with code {process.ExitCode}; nothing was written", "set EDITOR to choose an editor");
+                ExitCode.Failed, $"the editor `{editor}` exited with code {process.ExitCode}; nothing was written",
+                "to use another editor, set the environment variable VISUAL");
         }
 
         string? Variable(string name) => context.Environment.GetValueOrDefault(name) is { Length: > 0 } value ? value : null;

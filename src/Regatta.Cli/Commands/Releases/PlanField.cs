@@ -24,14 +24,14 @@ internal sealed record PlanField(string Name, ConfigNode Node)
     /// <summary>Throws unless this value is a map that contains only the given fields.</summary>
     public void Allow(params string[] fields)
     {
-        string hint = "its fields are " + string.Join(", ", fields);
+        string hint = "the valid fields are " + string.Join(", ", fields);
         if (Node is not ConfigMap)
             throw Error($"{Name} must be a map", hint);
         if (Entries.FirstOrDefault(entry => !fields.Contains(entry.Name)) is { } unknown)
             throw unknown.Error($"unknown field {unknown.Name} in {Name}{Suggestions.Question(unknown.Name, fields)}", hint);
     }
 
-    public PlanField Required(string field) => this[field] ?? throw Error($"{Name} has no {field}", $"add `{field}: ...`");
+    public PlanField Required(string field) => this[field] ?? throw Error($"{Name} has no {field} field", $"add `{field}: ...`");
 
     /// <summary>Returns the items of the list in the named field, or an empty sequence if the field is absent.</summary>
     public IEnumerable<PlanField> Items(string field, string itemName) => this[field] switch

@@ -30,10 +30,14 @@ internal sealed class ReleaseWatch(Invocation run, StagedTable table)
 
         await ShowAsync();
         if (status.Release == id)
-            throw new CommandException(ExitCode.Stuck, $"release {id} is stuck", $"`{table.Command("status")}` shows how to end it");
+            throw new CommandException(
+                ExitCode.Stuck, $"release {id} is stuck", $"run `{table.Command("status")}` to see why, and how to end the release");
         State? outcome = status.Releases.FirstOrDefault(release => release.Id == id)?.State;
         if (outcome != State.Completed)
-            throw new CommandException(ExitCode.Failed, $"release {id} was {(outcome == State.Aborted ? "aborted" : "replaced or lost")}");
+            throw new CommandException(
+                ExitCode.Failed,
+                $"release {id} was {(outcome == State.Aborted ? "aborted" : "replaced or lost, for example in a forced promotion")}; "
+                + $"see `{table.Command("status")}`");
 
         // The parts of the status that trigger a reprint when they change. Not used if the screen is redrawn after every poll.
         static (long?, ReleaseVerdict?) Stage(ReleaseStatus? one) => (one?.Log[^1].Sequence, one?.Judgement?.Verdict);
@@ -85,7 +89,8 @@ internal sealed class ReleaseWatch(Invocation run, StagedTable table)
             if (run.Context.Clock.GetUtcNow().ToUnixTimeMilliseconds() >= last.DeadlineMs)
                 throw new CommandException(
                     ExitCode.OutcomeUnknown,
-                    $"the outcome of release {last.Release} is unknown: no node reported its status before its deadline");
+                    $"the outcome of release {last.Release} is unknown: no node reported a current status before the release's deadline; "
+                    + $"check with `{table.Command("status")}`");
         }
     }
 }

@@ -53,7 +53,7 @@ internal static class StepCommands
         return common.Runs(command, async (run, token) =>
         {
             if (new[] { run.Get(value) is not null, run.Get(delete), run.Get(lift) }.Count(static isGiven => isGiven) != 1)
-                throw CommandException.Usage("specify one of VALUE, --delete and --lift");
+                throw CommandException.Usage("a hotfix needs exactly one of VALUE, --delete or --lift");
             StagedTable table = new(run, run.Get(name));
             Hotfix hotfix = new() { Key = BytesArgument.Parse(run.Get(key), "KEY", run.Get(escaped)) };
             if (run.Get(value) is { } text)

@@ -36,7 +36,9 @@ public sealed class IssuerClient(HttpMessageHandler handler) : IDisposable
         OpenIdConnectConfiguration metadata = Parse(url, () => new OpenIdConnectConfiguration(document));
         return metadata.Issuer == issuer
             ? metadata
-            : throw new IssuerException($"{url} names the issuer '{metadata.Issuer}'; access.oidc-issuer must match it exactly");
+            : throw new IssuerException(
+                $"access.oidc-issuer does not match the issuer '{metadata.Issuer}' that the identity provider reports at {url}; "
+                + "the two must be identical");
     }
 
     /// <summary>Posts a form to an OAuth endpoint.</summary>
@@ -58,7 +60,7 @@ public sealed class IssuerClient(HttpMessageHandler handler) : IDisposable
         }
         catch (Exception e) when (e is ArgumentException or JsonException or FormatException)
         {
-            throw new IssuerException($"{source} is not a valid OpenID Connect document", e);
+            throw new IssuerException($"the identity provider's data from {source} is not a valid OpenID Connect document", e);
         }
     }
 
@@ -68,7 +70,8 @@ public sealed class IssuerClient(HttpMessageHandler handler) : IDisposable
         return status == 200 ? body : throw Unexpected(url, status);
     }
 
-    private static IssuerException Unexpected(string url, int status) => new($"{url} answered with HTTP status {status}");
+    private static IssuerException Unexpected(string url, int status) =>
+        new($"the identity provider at {url} answered with HTTP status {status}");
 
     private async Task<(int Status, string Body)> SendAsync(string url, HttpContent? form, CancellationToken cancellationToken)
     {
@@ -82,15 +85,17 @@ public sealed class IssuerClient(HttpMessageHandler handler) : IDisposable
         }
         catch (HttpRequestException e) when (e.HttpRequestError == HttpRequestError.SecureConnectionError)
         {
-            throw new IssuerException($"the TLS handshake with {url} failed; if it uses a private CA, add that to the system's CAs", e);
+            throw new IssuerException(
+                $"the TLS handshake with the identity provider at {url} failed; "
+                + "if the provider uses a private CA, add that CA to the operating system's trust store", e);
         }
         catch (HttpRequestException e)
         {
-            throw new IssuerException($"cannot reach {url}: {e.GetBaseException().Message}", e);
+            throw new IssuerException($"cannot reach the identity provider at {url}: {e.GetBaseException().Message}", e);
         }
         catch (OperationCanceledException e) when (!cancellationToken.IsCancellationRequested)
         {
-            throw new IssuerException($"{url} did not answer within {_http.Timeout.TotalSeconds} seconds", e);
+            throw new IssuerException($"the identity provider at {url} did not answer within {_http.Timeout.TotalSeconds} seconds", e);
         }
     }
 }

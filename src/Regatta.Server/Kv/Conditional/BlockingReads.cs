@@ -30,8 +30,9 @@ internal sealed class BlockingReads(ReadPipeline reads, WatchHub watches, TimePr
             if (!mayWait || !isKnown(read))
                 return read;
             if (read.Page!.More)
-                throw ServerError.Invalid("cannot wait for changes to a listing of more than one page of keys; raise the request's limit, "
-                    + "or use a watch").ToException();
+                throw ServerError.Invalid(
+                    "cannot wait for changes to a listing that has more than one page; "
+                    + "raise the request's limit so that all keys fit on one page, or use a watch").ToException();
 
             WatchStart next = new(read.Header.Revision + 1, Skip: 0, Chain: null);
             WatchCommand.Create watch =

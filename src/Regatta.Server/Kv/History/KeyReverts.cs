@@ -20,7 +20,9 @@ internal sealed class KeyReverts(
     private const string Choose = "choose a revision from `regatta kv history`";
 
     private static readonly ServerError Changed =
-        new(ErrorKind.ConditionFailed, "the key has changed meanwhile; nothing was written; `regatta kv history` shows what happened");
+        new(ErrorKind.ConditionFailed,
+            "cannot revert: the key has changed meanwhile; nothing was written; "
+            + "check the new value with `regatta kv history` before you try again");
 
     /// <summary>Returns what <see cref="RevertAsync"/> would change, without writing anything.</summary>
     /// <param name="state">The state to revert to, or null for the state before the key's last change.</param>
@@ -41,7 +43,7 @@ internal sealed class KeyReverts(
         if ((state as EarlierState.AtRevision)?.Revision > revision
             || (state as EarlierState.AtTime)?.Milliseconds / 1000 > time.GetUtcNow().ToUnixTimeSeconds())
             throw new ServerException(ErrorKind.FutureRevision,
-                $"that revision or time is in the future: the table is at revision {revision}; {Choose}");
+                $"the revision or time to revert to is in the future: the table is at revision {revision}; {Choose}");
         if (state is EarlierState.AtRevision at && tables.Get(table).Group.Reader is { Break.Previous: > 0 } reader
             && reader.MayHaveGivenUp(at.Revision))
             throw ServerError.GivenUp(at.Revision, reader.Break).ToException();
@@ -51,8 +53,8 @@ internal sealed class KeyReverts(
         if (found is { Differs: true, IsLeased: true })
         {
             throw new ServerException(ErrorKind.KeyLeased, found.Now is { Header.Lease: not 0 }
-                ? "the key has a lease, so it belongs to a running program; use `regatta kv put --lease` to change it"
-                : $"the key had a lease at revision {earlier.Revision}, and restoring it would make it permanent; {Choose}");
+                ? "cannot revert: the key has a lease, so it belongs to a running program; use `regatta kv put --lease` to change it"
+                : $"cannot revert: the key had a lease at revision {earlier.Revision}, and restoring it would make it permanent; {Choose}");
         }
 
         return (read.Header, new PastDifference(revision, earlier.Revision, found.Differs ? [found] : [], Skipped: 0));
@@ -107,15 +109,17 @@ internal sealed class KeyReverts(
         }
 
         if (first is not { Revision: var oldest })
-            throw new ServerException(ErrorKind.NoHistory, "the key has no history in this table");
+            throw new ServerException(ErrorKind.NoHistory,
+                "nothing to revert to: the key has no history in this table; check the key and the table name");
         if (last?.Revision > plannedAt)
             throw Changed.ToException();
         KeyChange found = chosen ?? throw ServerError.Precondition(
-            $"nothing to revert to: the key's history has no value before revision {oldest}. Older values may be in a backup; to remove "
-            + "the key, delete it")
+            $"nothing to revert to: the key's history has no value before revision {oldest}. If the key did not exist before then, "
+            + "delete the key instead; otherwise, look for the older value in a backup")
             .ToException();
         return isTimeKnown
             ? found
-            : throw ServerError.Precondition($"the time of revision {found.Revision} is unknown; {Choose}").ToException();
+            : throw ServerError.Precondition(
+                $"cannot revert the key by time, because the time of revision {found.Revision} is unknown; {Choose}").ToException();
     }
 }

@@ -54,8 +54,8 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
     private const int MostKeyBytes = 128 << 20;
 
     private readonly ServerError _tooMuch = ServerError.Precondition(
-        $"the difference is too large to revert in one write: more than {MostKeys} keys have changed, or more than "
-        + $"{options.MaxRequestBytes >> 20} MiB (limits.max-request-bytes) differ; restore a backup instead");
+        $"the difference is too large to revert in one write: more than {MostKeys} keys have changed, or the changes exceed "
+        + $"{options.MaxRequestBytes >> 20} MiB (limits.max-request-bytes); restore a backup instead");
 
     /// <summary>Limits concurrent comparisons, because each keeps its differences in memory.</summary>
     private SemaphoreSlim Turns { get; } = new(2);
@@ -97,7 +97,7 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
                 {
                     throw ServerError.Precondition(
                         $"the table's content at revision {revision} is no longer available: {e.Message}; "
-                            + "restore a backup under another name, and revert to that table").ToException();
+                        + "restore a backup under another name, and pass that name to `regatta table revert --like`").ToException();
                 }
 
                 return new PastDifference(view.Revision, revision, found.Keys, found.Skipped);

@@ -44,7 +44,7 @@ internal sealed class TableHistory(
     private static readonly ServerError NoState = ServerError.Invalid(
         "specify the earlier state to revert to or compare with: a revision, a time or another table");
     private static readonly ServerError Elsewhere = ServerError.Precondition(
-        "tables are reverted at the leader site, and all sites get the change from there; send this to a node of the leader site");
+        "this site cannot revert a whole table; send the request to a node of the leader site");
 
     /// <summary>Streams the keys that differ between the table and an earlier state, in pages. Always yields at least one page.</summary>
     public async IAsyncEnumerable<(ReplyHeader Header, PastDifference Page)> CompareAsync(Call call, ByteString name, EarlierState? state)
@@ -239,14 +239,14 @@ internal sealed class TableHistory(
     private async Task<long> RevisionAtAsync(ServedTable table, long milliseconds, CancellationToken token)
     {
         if (milliseconds / 1000 > time.GetUtcNow().ToUnixTimeSeconds() || milliseconds < 0)
-            throw ServerError.Invalid("the time must be between 1970 and now").ToException();
+            throw ServerError.Invalid("the time to revert to or compare with must be between 1970 and now").ToException();
         DateTimeOffset asked = DateTimeOffset.FromUnixTimeMilliseconds(milliseconds);
         long[] known = await Task.WhenAll(site.Members.Select(node => site.RevisionAtAsync(node, table, asked, token)));
         long revision = await RefineAsync(table.Group.Reader, Math.Min(known.Max(), table.Group.Reader.Revision), milliseconds, token);
         return revision > 0 ? revision : throw ServerError.Precondition(
             table.Group.Reader.Times is [var first, ..]
-                ? $"that time is too far back: the changelog begins at {first.Time.UtcDateTime:yyyy-MM-dd'T'HH:mm:ss'Z'}; restore a backup "
-                    + "under another name, and revert to that table"
+                ? $"that time is too far back: the changelog begins at {first.Time.UtcDateTime:yyyy-MM-dd'T'HH:mm:ss'Z'}; "
+                    + "restore a backup under another name, and pass that name to `regatta table revert --like`"
                 : "the changelog has no timestamp that old; name a revision instead of a time").ToException();
     }
 

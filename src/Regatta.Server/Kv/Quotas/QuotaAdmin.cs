@@ -21,10 +21,10 @@ internal sealed class QuotaAdmin(
 
     private static readonly TimeSpan ScanWait = TimeSpan.FromSeconds(1);
 
-    private static readonly ServerError Negative = ServerError.Invalid("a limit cannot be negative; 0 removes it");
+    private static readonly ServerError Negative = ServerError.Invalid("a limit cannot be negative; use 0 to remove the limit");
 
     private static readonly ServerError Elsewhere =
-        ServerError.Precondition("quotas are set at the leader site and apply to all sites; send this to a node of the leader site");
+        ServerError.Precondition("this site cannot change quotas or write rate limits; send the request to a node of the leader site");
 
     public async Task<QuotaChanged> SetAsync(Call call, SizeQuota quota)
     {
@@ -32,8 +32,9 @@ internal sealed class QuotaAdmin(
         if (quota.MaxBytes < 0)
             throw Negative.ToException();
         if (StagedName.IsCompanion(quota.Table))
-            throw ServerError.Invalid("a draft or release ring has no quota of its own: set the quota on "
-                + $"'{StagedName.TableOf(quota.Table)}', which also limits its draft").ToException();
+            throw ServerError.Invalid(
+                "cannot set a quota on a draft or release ring; "
+                + $"set the quota on '{StagedName.TableOf(quota.Table)}' instead, and it will apply to the draft too").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         // Deleting a table does not delete its quota. So an existing quota can be changed or removed even if the table is gone.
@@ -49,7 +50,9 @@ internal sealed class QuotaAdmin(
             throw Negative.ToException();
         if (rate.Who.Length is 0 or > LongestName || rate.Who.Any(char.IsControl)
             || rate.Who.StartsWith(AccessRule.GroupPrefix, StringComparison.Ordinal))
-            throw ServerError.Invalid("a write rate applies to one identity, not to a group; give its name, or * for all").ToException();
+            throw ServerError.Invalid(
+                "invalid identity for a write rate limit; give the name of one identity (not a group), or * for all identities")
+                .ToException();
         using CallDeadline deadline = deadlines.Start(call);
         return await ChangeAsync(QuotaRecords.Change(rate), deadline);
     }

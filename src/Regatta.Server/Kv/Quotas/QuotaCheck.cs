@@ -57,7 +57,7 @@ internal sealed class QuotaCheck(QuotaCache quotas, TableSizes sizes, WriteRates
         throw new ServerException(
             ErrorKind.TableFull,
             $"the write does not fit into the quota of table '{table.Name}' ({maxBytes} bytes); delete keys, or ask an administrator to "
-                + $"raise it with `regatta limit set table-size {StagedName.TableOf(table.Name)} SIZE`",
+            + $"raise the quota with `regatta limit set table-size {StagedName.TableOf(table.Name)} SIZE`",
             WriteOutcome.NotApplied);
     }
 
@@ -72,7 +72,7 @@ internal sealed class QuotaCheck(QuotaCache quotas, TableSizes sizes, WriteRates
         throw new ServerException(
             ErrorKind.Overloaded,
             $"{(who.Length > 0 ? $"'{who}' has exceeded its" : "anonymous clients have exceeded their")} write rate; wait "
-                + $"{(long)wait.TotalMilliseconds} ms, or ask an administrator to raise it with `regatta limit set write-rate`",
+                + $"{(long)wait.TotalMilliseconds} ms, or ask an administrator to raise the limit with `regatta limit set write-rate`",
             WriteOutcome.NotApplied);
     }
 }

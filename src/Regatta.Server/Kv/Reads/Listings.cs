@@ -23,7 +23,8 @@ internal sealed record ListCursor(ResumePoint Origin, ReadOnlyMemory<byte> LastK
 internal sealed class Listings(ServedTables tables, Sessions sessions, RingAlias alias, ServerOptions options)
 {
     private static readonly ServerError OtherHistory =
-        new(ErrorKind.Compacted, "the table was recovered, restored or recreated; start again at the first page");
+        new(ErrorKind.Compacted,
+            "the listing cannot continue, because the table was recovered, restored or recreated; start again at the first page");
 
     /// <summary>Returns the key range and the freshness requirement for reading the next page.</summary>
     /// <param name="cursor">The cursor from the previous page, or null for the first page.</param>
@@ -37,8 +38,9 @@ internal sealed class Listings(ServedTables tables, Sessions sessions, RingAlias
         if ((tables.FindReplaced(table) ?? tables.Find(table)) is { } here && HasLeft(alias.Serving(here), cursor.Origin))
             throw OtherHistory.ToException();
         if (alias.Resolve(tables.Find(table))?.IsForeign(cursor.Origin.Start.Revision - 1) == true)
-            throw new ServerException(ErrorKind.Compacted, "the cursor is from a site in another ring (stage of a release), whose data "
-                + "may differ; start again at the first page");
+            throw new ServerException(ErrorKind.Compacted,
+                "the listing cannot continue: it began in another ring (group of sites in a staged release), "
+                + "whose data may differ from this site's; start again at the first page");
         // The next key is normally LastKey plus a zero byte. If that would exceed the key size limit, increment LastKey instead.
         ReadOnlyMemory<byte> successor = cursor.LastKey.Length == options.LimitsOf(table.ToStringUtf8()).KeyBytes
             ? KeyRange.WithPrefix(cursor.LastKey).End

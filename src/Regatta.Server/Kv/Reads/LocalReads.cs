@@ -22,8 +22,8 @@ internal sealed class LocalReads(
 {
     private static readonly ServerError NotKept = new(
         ErrorKind.Compacted,
-        "this revision cannot be read: it was compacted, or the table has no port in etcd.listen (required to read past revisions); "
-            + "`regatta kv history KEY -o json` prints the earlier values that the changelog still has");
+        "this revision cannot be read: either it was compacted, or the table is not listed in the etcd.listen setting, "
+        + "which enables reads of past revisions; to see a key's earlier values, run `regatta kv history KEY -o json`");
 
     private readonly int _pageBytes = (int)options.PageBytes;
 

@@ -15,8 +15,7 @@ internal sealed class TxnCost(ReadScheduler scheduler, ServerOptions options)
     private static readonly ServerError TooLarge = new ServerError(
         ErrorKind.TooLarge,
         "the transaction reads too much: a transaction that writes can scan at most about 100,000 small records, or 64 MiB; "
-            + "nothing was written: "
-            + "use smaller ranges, or read them first and compare the revisions of the keys that matter")
+        + "nothing was written; use smaller ranges, or read the ranges in a separate request")
         .With("part", "reads");
 
     private readonly Limits _limits = options.Limits;

@@ -64,7 +64,9 @@ internal sealed class WatchHub(
         Validation.ThrowOnLimits(request.Keys.Range, options.LimitsOf(request.Table.ToStringUtf8()));
         access.Authorize(call, Required(request));
         if (MayBeTooNew(request))
-            throw ServerError.Unavailable("this node does not know the table yet; start the watch again, or check the name").ToException();
+            throw ServerError.Unavailable(
+                "cannot start the watch: the table does not exist, or has not reached this node yet; check the table name and try again")
+                .ToException();
         ServedTable table = ReplacedFor(request) ?? tables.Get(request.Table);
         RingChoice? choice = alias.Resolve(table);
         ServedTable source = choice?.Ring ?? table;
@@ -145,29 +147,32 @@ internal sealed class WatchHub(
         _ when LatestBreak(watch.Table) is var jump && watch.Start.Revision < jump => new(
             watch.Id,
             new ServerError(
-                ErrorKind.Compacted, $"the table was recovered, restored or recreated, and continues at revision {jump}; {ReadAgain}"),
+                ErrorKind.Compacted,
+                $"the watch cannot continue: the table was recovered, restored or recreated, and its revision jumped to {jump}; "
+                + $"{ReadAgain}"),
             Math.Max(jump, (end as WatchEnd.Compacted)?.Oldest ?? 0)),
         _ when (end is WatchEnd.OtherRing || (watch.Source != watch.Table && watch.IsLeaving))
             && tables.Snapshot.Find(watch.Table.Name) is { } table => new(
                 watch.Id,
                 new ServerError(ErrorKind.Compacted,
-                    "the watch began in another ring (group of sites in a staged release), whose data may differ from this site's; "
-                    + $"{ReadAgain}"),
+                    "the watch cannot continue: it began in another ring (group of sites in a staged release), "
+                    + $"whose data may differ from this site's; {ReadAgain}"),
                 Math.Max(1, alias.Newest(table).Revision)),
         WatchEnd.Compacted { Oldest: var oldest } =>
             new(watch.Id, new ServerError(ErrorKind.Compacted, $"the changes up to revision {oldest - 1} were compacted; {ReadAgain}"),
                 watch.Source.Group.Reader.Staging.CanWatchFrom(oldest) ? oldest : watch.Newest.Revision),
         WatchEnd.OtherHistory =>
             new(watch.Id, ServerError.Precondition(
-                "the table was replaced by one whose changes before start_revision are different from those that this watch has seen; "
+                "the watch cannot continue: the table was replaced, and its history no longer matches the events that you received; "
                 + $"{ReadAgain}")),
         WatchEnd.Failed failed => new(watch.Id, new ServerError(ErrorKind.DataLoss, failed.Cause.Message)),
         _ when tables.Snapshot.Find(watch.Table.Name)?.Incarnation == watch.Table.Incarnation =>
             new(watch.Id, ServerError.Unavailable(
-                "the table was replaced by a snapshot on this node; start the watch again at the same revision")),
+                "the watch was interrupted because this node reloaded the table from a snapshot; "
+                + "start the watch again where it stopped")),
         _ when watch is { IsAhead: true, LastSent: 0 } =>
             new(watch.Id, ServerError.Unavailable(
-                "the table was removed from this node before it reached the start revision; start the watch again")),
+                "the table was removed from this node while the watch was waiting for its start revision; start the watch again")),
         _ => new(watch.Id, ServerError.TableNotFound),
     };
 
@@ -204,11 +209,11 @@ internal sealed class WatchHub(
     private ServerError OtherIncarnation(Incarnation known, Incarnation here) =>
         known.History == here.History && known.Number > here.Number && !IsLost(known)
             ? ServerError.Unavailable(
-                $"the table was created again (with the id {known}), and this node does not have the new table yet; start the watch again "
-                + "at the same revision")
+                $"cannot start the watch: the table was recreated (new id {known}), and this node does not have the new table yet; "
+                + "try again at the same revision")
             : ServerError.Precondition(
-                $"the watch began on a different table of the same name (id {known}; here it is {here}): the table was recreated, "
-                + $"discarded in a recovery, or belongs to another leader site; {ReadAgain}");
+                $"the watch cannot continue: it began on a different table of the same name (id {known}, but this node has id {here}). "
+                + $"The original table was deleted, was lost in a recovery, or belongs to another deployment; {ReadAgain}");
 
     /// <summary>Returns the table's chain hash (the hash of all changes) up to a revision, or null if it is not available.</summary>
     private static ChainHash? ChainAt(ServedTable table, long revision)

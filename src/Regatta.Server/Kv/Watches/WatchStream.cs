@@ -82,7 +82,8 @@ internal sealed class WatchStream(
                     await answered.Task.WaitAsync(cancellationToken);
                     break;
                 default:
-                    ServerError unknown = ServerError.NotFound($"no watch {request.Id} is open on this stream");
+                    ServerError unknown = ServerError.NotFound(
+                        $"there is no watch with id {request.Id} on this stream; it has already ended, or was never created");
                     await AnswerAsync(new WatchMessage.Ended(request.Id, unknown), cancellationToken);
                     break;
             }

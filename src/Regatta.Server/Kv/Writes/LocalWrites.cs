@@ -24,7 +24,8 @@ internal sealed class LocalWrites(
         ServedTable table = leadership.Writable(tables.Get(name));
         await readOnly.ThrowIfReadOnlyAsync(table, deadline);
         if (command is GrantLeaseCommand && StagedName.IsDraft(table.Name))
-            throw ServerError.Precondition("a draft cannot have leases; keep locks and expiring keys in another table").ToException();
+            throw ServerError.Precondition(
+                "a draft cannot have leases; keep locks and expiring keys in a table that does not use staged releases").ToException();
         // Check the session again: while the write waited, the table might have been replaced, or the session's revision discarded.
         sessions.ThrowIfReplaced(call, name, table);
         sessions.ThrowIfGivenUp(call, name, seen);

@@ -84,6 +84,6 @@ internal static class PreviousRecords
 
     private static ServerException TooLarge(int pageBytes) => new(
         ErrorKind.TooLarge,
-        $"prev_kv would return more than {pageBytes} bytes, the limit of a reply; nothing was written: "
-            + "change fewer keys at a time, or do not set prev_kv");
+        $"prev_kv would return more than {pageBytes} bytes, the maximum size of a response; nothing was written; "
+        + "change fewer keys at a time, or do not set prev_kv");
 }

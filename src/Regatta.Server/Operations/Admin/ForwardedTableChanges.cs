@@ -14,7 +14,8 @@ internal sealed class ForwardedTableChanges(Router router, IForwarder leaderSite
 {
     // Go Regatta's replication port has no Tables service.
     private static readonly ServerError LeaderSiteRunsGo = ServerError.Precondition(
-        "the leader site runs Go Regatta, to which this call cannot be forwarded; create and delete tables at a node of the leader site");
+        "this follower site cannot create or delete tables, because the leader site runs Go Regatta; "
+        + "send the request to a node of the leader site");
 
     /// <returns>The id of the table's Raft group.</returns>
     public async Task<long> CreateAsync(Call call, string name, CallDeadline deadline)

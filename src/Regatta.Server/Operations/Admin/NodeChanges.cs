@@ -30,8 +30,9 @@ internal sealed class NodeChanges(
         tables.ThrowIfClosed();
         // A site that was recovered from one node's disk must not write until it is promoted, and a newly added node would not know that.
         if (leadership.Role == SiteRole.Recovered)
-            throw ServerError.Precondition("nodes cannot be added or removed: this site was recovered with `regatta site recover`, and "
-                + "has not become the leader site yet; /readyz says why").ToException();
+            throw ServerError.Precondition(
+                "nodes cannot be added or removed until this site, which was recovered with `regatta site recover`, "
+                + "has become the leader site; this node's /readyz endpoint shows what the site is waiting for").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         if (request.NodeId is 0 or > NodeSet.MaxNodeId)
             throw ServerError.Invalid($"node_id must be from 1 to {NodeSet.MaxNodeId}").ToException();
@@ -41,7 +42,8 @@ internal sealed class NodeChanges(
             && known is { IsConnected: true } && known.Address != request.Address)
         {
             throw ServerError.Precondition(
-                $"node {known.Id} is running at {known.Address}. To move it, stop it first; to add a node, use an id that is free")
+                $"the node id is already in use: node {known.Id} is running at {known.Address}. To add a new node, choose an unused id; "
+                + $"to move node {known.Id} to another address, stop it first")
                 .ToException();
         }
 
@@ -50,7 +52,8 @@ internal sealed class NodeChanges(
             .Append(KeyValuePair.Create((long)request.NodeId, request.Address));
         if (exposedPort(all) is { } exposed)
             throw ServerError.Precondition(
-                $"this node must be restarted with different settings before a node can be added: {exposed}").ToException();
+                $"cannot add a node until the node that you are connected to is restarted with different settings: {exposed}")
+                .ToException();
         try
         {
             int id = (int)request.NodeId;
@@ -100,7 +103,7 @@ internal sealed class NodeChanges(
             .FirstOrDefault(node => node.NodeId != added.NodeId && IsHiddenFrom(node, added));
         return hidden is null ? null
             : $"node {hidden.NodeId} has the address {hidden.Address}, which node {added.NodeId} at {added.Address} cannot reach: "
-                + $"restart it with raft.initial-members={hidden.NodeId}=HOST:PORT and a matching raft.address";
+                + $"restart node {hidden.NodeId} with raft.initial-members={hidden.NodeId}=HOST:PORT and a matching raft.address";
     }
 
     /// <summary>Whether <paramref name="other"/> cannot connect to the address of <paramref name="node"/>.</summary>

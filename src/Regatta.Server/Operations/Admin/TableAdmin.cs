@@ -59,7 +59,8 @@ internal sealed class TableAdmin(
     public async Task<ImmutableArray<CatalogueTable>> ListAsync(Call call)
     {
         if (call.IsFromSite)
-            throw new ServerException(ErrorKind.UnknownMethod, "this is the replication port; list tables at api.address");
+            throw new ServerException(ErrorKind.UnknownMethod,
+                "tables cannot be listed on the replication port; connect to the client API port (api.address)");
         access.AuthorizeListing(call);
         access.CheckTablesToken(call);
         served.ThrowUnlessListed();
@@ -141,7 +142,9 @@ internal sealed class TableAdmin(
         await table.Group.BarrierBeforeWriteAsync(deadline);
         if (table.Group.Reader.Staging.IsStaged)
         {
-            throw ServerError.Precondition($"table '{table.Name}' uses staged releases; run `regatta release remove {table.Name}` first")
+            throw ServerError.Precondition(
+                $"cannot delete the table while '{table.Name}' uses staged releases; "
+                + $"run `regatta release remove {table.Name}` first")
                 .ToException();
         }
     }

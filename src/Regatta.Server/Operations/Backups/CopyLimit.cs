@@ -21,10 +21,12 @@ internal sealed class CopyLimit
             if (_clients.Count(other => other == client) >= MostOfClient)
                 throw new ServerException(
                     ErrorKind.ResourceExhausted,
-                    $"you have {MostOfClient} table backups running on this node, which is the limit; wait for one to finish");
+                    $"cannot start another backup: you have {MostOfClient} table backups running on this node, "
+                    + "which is the limit per client; wait for one to finish");
             if (_clients.Count >= Most)
                 throw new ServerException(
-                    ErrorKind.ResourceExhausted, $"{Most} table backups are running on this node, which is the limit; try again later");
+                    ErrorKind.ResourceExhausted,
+                    $"cannot start another backup: {Most} table backups are running on this node, which is the limit; try again later");
             _clients.Add(client);
         }
 

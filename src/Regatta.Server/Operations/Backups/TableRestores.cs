@@ -27,7 +27,7 @@ internal sealed partial class TableRestores(
     HistoryBreaks breaks, NodeDirectory directory, ServerOptions options, StagedRestores staged, ILogger<TableRestores> logger)
 {
     private static readonly ServerError Elsewhere = ServerError.Precondition(
-        "tables are restored at the leader site and reach all sites from there: send this to one of its nodes that has tables.enabled");
+        "this node cannot restore tables; use a node of the leader site that has tables.enabled set to true");
 
     private static readonly ServerError Exists =
         new(ErrorKind.AlreadyExists,
@@ -50,7 +50,7 @@ internal sealed partial class TableRestores(
         call.AuditDetail = table.DryRun ? "dry run" : null;
         Admit(call, table.Name);
         SnapshotManifest manifest = CopyMessages.Read(table.Files ?? throw ServerError.Invalid(
-            "the table's backup has no files").ToException());
+            "the restore request does not list the backup's files; set the field 'files'").ToException());
         return await InstallAsync(table, manifest, read, cancellationToken);
     }
 
@@ -78,8 +78,9 @@ internal sealed partial class TableRestores(
         access.CheckTablesToken(call);
         if (StagedName.IsRing(name))
         {
-            throw ServerError.Invalid("a ring (the copy of a staged table for one group of sites) cannot be restored on its own; restore "
-                + "the staged table itself, or choose another name with --as")
+            throw ServerError.Invalid(
+                "cannot restore to a name of the form TABLE@RING, which is reserved for staged releases; "
+                + "restore the staged table itself, or choose another name with --as")
                 .ToException();
         }
 

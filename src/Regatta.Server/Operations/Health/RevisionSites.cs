@@ -97,8 +97,9 @@ internal sealed class RevisionSites(
         catch (ServerException e) when (e.Error.Kind == ErrorKind.Unavailable)
         {
             throw new ServerException(
-                ErrorKind.Unavailable, "cannot tell which sites will keep this revision: the leader site has not confirmed that it still "
-                    + "leads, so another site may have been promoted");
+                ErrorKind.Unavailable,
+                "cannot tell which sites will keep this revision: the leader site has not confirmed that it still leads, "
+                + "so another site may have been promoted; try again, or check `regatta status`");
         }
 
         // Check the sites again, because the confirmation might have come from a newly promoted leader site.

@@ -35,12 +35,12 @@ internal sealed partial class ImportLoads(
         if (first.Source.Length is 0 or > MostSourceLength)
             throw ServerError.Invalid($"the field 'source' must have 1 to {MostSourceLength} characters").ToException();
         if (first.Revision is < 1 or > HistoryBreak.HighestRequested)
-            throw ServerError.Invalid($"revision must be from 1 to {HistoryBreak.HighestRequested}").ToException();
+            throw ServerError.Invalid($"the import's revision must be from 1 to {HistoryBreak.HighestRequested}").ToException();
         if (first.Revision > catalogue.BreakAbove(0) + RevisionClock.Skew)
         {
             throw ServerError.Precondition(
-                $"revision {first.Revision} is too high to import: after a disaster recovery, revisions continue from a number based on "
-                + "the clock, which must be higher; check this node's clock, or copy the keys without their revisions").ToException();
+                $"revision {first.Revision} is too high to import: Regatta limits revisions to a maximum that grows with the current time; "
+                + "check this node's clock, and if it is correct, copy the keys with ordinary writes instead").ToException();
         }
 
         if (first is { Revision: 1 } and ({ More: true } or { Keys.Count: > 0 }))
@@ -63,11 +63,14 @@ internal sealed partial class ImportLoads(
         if (present is null || (present.IsImporting && present.Number == restarts))
             return null;
         if (present.IsImporting)
-            return new ServerError(ErrorKind.AlreadyExists, $"table '{present.Name}' is being imported already");
+            return new ServerError(ErrorKind.AlreadyExists,
+                $"table '{present.Name}' is being imported already; resume that import with `regatta migrate start`, "
+                + "or add --restart to start over");
         using CallDeadline deadline = deadlines.StartUnlimited(cancellationToken);
         ITableReader reader = (await imports.OpenAsync(present, deadline)).Group.Reader;
         if (reader.Staging.IsStaged)
-            return ServerError.Precondition($"table '{present.Name}' uses staged releases; import under another name");
+            return ServerError.Precondition(
+                $"cannot import into table '{present.Name}', because it uses staged releases; import under another name");
         using ITableView view = reader.OpenView();
         using ITableCursor keys = view.Scan(KeyRange.From(default));
         return keys.MoveNext()
@@ -117,7 +120,7 @@ internal sealed partial class ImportLoads(
             {
                 records.Add(ImportedKeys.Record(key, first.Revision, limits));
                 if (key.Kv.Key.Span.SequenceCompareTo(last.Span) <= 0)
-                    throw ServerError.Invalid("the keys must be in ascending order").ToException();
+                    throw ServerError.Invalid("the imported keys must be in ascending order, without duplicates").ToException();
                 last = key.Kv.Key;
             }
 

@@ -31,7 +31,7 @@ internal sealed partial class TableImports(
     private const int MostLeases = 1000;
 
     private static readonly ServerError Elsewhere = ServerError.Precondition(
-        "tables are imported at the leader site and reach all sites from there: send this to one of its nodes that has tables.enabled");
+        "this node cannot import tables; use a node of the leader site that has tables.enabled set to true");
 
     /// <param name="isAudited">
     /// If false, only denied calls go to the audit log. An entry for every imported revision would flood it.
@@ -70,7 +70,7 @@ internal sealed partial class TableImports(
             changes.AddRange((part = await next(cancellationToken)).Changes);
         if (bytes > MostBatchBytes)
             throw new ServerException(ErrorKind.OutOfRange,
-                $"one batch of changes is larger than {MostBatchBytes >> 20} MiB; send fewer revisions at a time");
+                $"a batch of imported changes is larger than {MostBatchBytes >> 20} MiB; send fewer revisions at a time");
 
         using CallDeadline deadline = deadlines.Start(call);
         (_, ServedTable table, ImportStatus status) = await FindAsync(first.Table, first.Incarnation, deadline);
@@ -93,7 +93,9 @@ internal sealed partial class TableImports(
     {
         Admit(call, request.Table, isAudited: true);
         if (request.Leases.Count > MostLeases || request.Leases.Any(static lease => lease.Id == 0 || !ImportedKeys.IsTtl(lease.TtlSeconds)))
-            throw ServerError.Invalid($"send at most {MostLeases} leases, each with an id and a valid ttl_seconds").ToException();
+            throw ServerError.Invalid(
+                "the request to finish the import has too many leases, or an invalid one; "
+                + $"send at most {MostLeases} leases, each with a non-zero id and a valid ttl_seconds").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         (CatalogueTable entry, ServedTable table, ImportStatus status) = await FindAsync(request.Table, request.Incarnation, deadline);
         if (status.FinishedRevision > 0)
@@ -107,12 +109,13 @@ internal sealed partial class TableImports(
         if (outcome.Result is not TxnResult finished)
             throw Failures.Proposal(outcome, deadline);
         if (!finished.Succeeded)
-            throw Changed("was finished or replaced meanwhile");
+            throw Changed("was replaced, or another client finished the import first");
         LogFinished(table.Name, request.Revision);
         status.FinishedRevision = request.Revision;
         return status;
 
-        ServerException Changed(string how) => new(ErrorKind.Aborted, $"table '{table.Name}' {how}: stop other imports of it");
+        ServerException Changed(string how) => new(ErrorKind.Aborted,
+            $"cannot finish the import: table '{table.Name}' {how}; stop other imports of this table, then try again");
     }
 
     /// <summary>Waits until this node has opened the given table and applied all its committed entries.</summary>
@@ -135,8 +138,8 @@ internal sealed partial class TableImports(
         if (leases.FirstOrDefault(lease => known.GetValueOrDefault(lease.Id, lease.TtlSeconds) != lease.TtlSeconds) is { } other)
         {
             throw ServerError.Precondition(
-                $"lease {other.Id:x} has a TTL of {known[other.Id]} seconds in the imported table, but {other.TtlSeconds} in etcd: "
-                + "restart the import").ToException();
+                $"cannot finish the import: lease {other.Id:x} has a TTL of {known[other.Id]} seconds in the imported table, "
+                + $"but {other.TtlSeconds} in etcd; restart the import with `regatta migrate start --restart`").ToException();
         }
 
         foreach (ProposalOutcome outcome in await Task.WhenAll(leases.Where(lease => !known.ContainsKey(lease.Id)).Select(
@@ -153,7 +156,8 @@ internal sealed partial class TableImports(
     {
         { Status.Obstacle: { Length: > 0 } obstacle } => throw ServerError.Precondition(obstacle).ToException(),
         { Entry.Import: not null } found when found.Entry.Number == incarnation => found,
-        _ => throw ServerError.Precondition($"table '{name}' was deleted or replaced during its import").ToException(),
+        _ => throw ServerError.Precondition(
+            $"table '{name}' was deleted or replaced during its import; to import it again, run `regatta migrate start`").ToException(),
     };
 
     /// <returns>Null if the table does not exist.</returns>
@@ -169,7 +173,7 @@ internal sealed partial class TableImports(
         ImportStatus status = new() { Incarnation = entry.Number, Revision = reader.Revision, Source = entry.Import?.Source ?? "" };
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         if (catalogue.Find(name) != entry)
-            throw ServerError.Unavailable($"table '{name}' changed while the call was running; try again").ToException();
+            throw ServerError.Unavailable($"table '{name}' changed while its import status was being read; try again").ToException();
         status.FinishedRevision = entry.Import?.Finished ?? 0;
         if (entry.IsImporting && (reader.Break != default || !leadership.IsNew(table)))
             status.Obstacle =

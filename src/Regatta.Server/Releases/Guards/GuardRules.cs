@@ -45,7 +45,8 @@ internal static class GuardRules
         if (keys.Count == 0)
             throw ServerError.Invalid("the hotfix is empty; name at least one key").ToException();
         if (keys.CountBy(static fix => fix.Key).FirstOrDefault(static key => key.Value > 1).Key is { } repeated)
-            throw ServerError.Invalid($"the hotfix names a key twice; remove one of them:\n  {Quoted(repeated)}").ToException();
+            throw ServerError.Invalid(
+                $"the hotfix names a key twice; remove the duplicate of this key:\n  {Quoted(repeated)}").ToException();
         if (plan.HotfixKeys.Count == 0)
             throw Refusal("the plan allows no hotfixes; use a release, or add hotfix-keys to the plan", []);
         if (keys.FirstOrDefault(fix => !plan.HotfixKeys.Any(prefix => fix.Key.Span.StartsWith(prefix.Span))) is { } outside)

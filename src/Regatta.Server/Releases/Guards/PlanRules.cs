@@ -23,7 +23,7 @@ internal static class PlanRules
     public static ServerError? Problem(string table, ReleasePlan? plan)
     {
         if (plan is null)
-            return ServerError.Invalid("the plan is missing; provide one with at least two rings");
+            return ServerError.Invalid("the plan is missing from the request; provide one with at least two rings");
         if (plan.CalculateSize() > MostBytes)
             return ServerError.Invalid($"the plan and its schemas are larger than {MostBytes >> 10} KiB; shorten the schemas");
         if (plan.Rings.Count < 2)
@@ -34,7 +34,8 @@ internal static class PlanRules
             return At(plan.Checks[MostChecks].Line, $"a plan can have at most {MostChecks} checks; combine some of them");
         if (StagedName.DraftOf(table).Length > TableName.MaxLength)
             return ServerError.Invalid(
-                $"the draft's name would be longer than {TableName.MaxLength} characters; use a table with a shorter name");
+                "the table's name is too long for staged releases: with '@draft' added, "
+                + $"it would be longer than {TableName.MaxLength} characters; use a table with a shorter name");
         return plan.Rings.Select((ring, index) => At(ring.Line, RingProblem(table, plan, index) ?? SitesProblem(plan, index)))
             .Concat(plan.Checks.Select(static check => At(check.Line, CheckProblem(check))))
             .Append(At(plan.Webhook?.Line, WebhookProblem(plan.Webhook)))
@@ -71,7 +72,8 @@ internal static class PlanRules
         { Approve: true } when index == 0 => "the first ring cannot wait for approval, because a person starts the release; remove approve",
         { BakeMs: > MostBakeDays * TimeSpan.MillisecondsPerDay } => $"the bake time is too long; use at most {MostBakeDays} days",
         { DeadlineMs: > MostBakeDays * TimeSpan.MillisecondsPerDay } => $"the deadline is too late; use at most {MostBakeDays} days",
-        { DeadlineMs: > 0 } ring when ring.DeadlineMs <= ring.BakeMs => "the deadline would end before the bake time; make it longer",
+        { DeadlineMs: > 0 } ring when ring.DeadlineMs <= ring.BakeMs =>
+            "the deadline would end before the bake time; make the deadline longer",
         _ => null,
     };
 

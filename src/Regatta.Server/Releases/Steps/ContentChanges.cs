@@ -51,8 +51,10 @@ internal static class ContentChanges
         string advice = $"choose one of {string.Join(", ", choices)}";
         throw (decision.Find(to) is { IsRolledBack: true }
             ? ServerError.Precondition(
-                $"cannot return to release {to}, because it was itself rolled back; {advice}, or release its changes again with --insist")
-            : ServerError.NotFound($"cannot roll back to release {to}; {advice}")).ToException();
+                $"cannot return to release {to}, because it was itself rolled back; "
+                + $"{advice}, or release its changes again with `regatta release start --insist`")
+            : ServerError.NotFound(
+                $"cannot roll back to release {to}, because it is not a recent completed release; {advice}")).ToException();
     }
 
     private static ByteString? ValueOf(KeyRecord? record) => record is null ? null : WireBytes.Bytes(record.Value);

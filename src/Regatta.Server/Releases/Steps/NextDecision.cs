@@ -85,8 +85,9 @@ internal sealed partial class NextDecision
         if (repeated is not null && !source.IsInsisted)
         {
             // The details can quote values, so they go on the second line, which the audit log omits.
-            throw ServerError.Precondition("these changes have failed before, in a release that was aborted or rolled back; correct them, "
-                + "or use `regatta release start --insist`"
+            throw ServerError.Precondition(
+                "the release was not started: these changes have failed before, in a release that was aborted or rolled back; "
+                + "correct the draft, or release them anyway with `regatta release start --insist`"
                 + (_actor.SeesValues ? $"\n  {repeated}" : "")).ToException();
         }
 
@@ -112,7 +113,9 @@ internal sealed partial class NextDecision
     {
         Hotfix?[] found = [.. keys.Select(key => Decision.Hotfixes.FirstOrDefault(fix => fix.Key == key))];
         if (found.Length == 0 || found.Contains(null))
-            throw ServerError.NotFound($"there is no such hotfix; `regatta release status {Decision.Table}` lists them").ToException();
+            throw ServerError.NotFound(
+                "there is no such hotfix to lift; "
+                + $"`regatta release status {Decision.Table}` lists the keys that have a hotfix").ToException();
         foreach (Hotfix? fix in found)
             fix!.IsLifted = true;
         Log(EventKind.Lifted);
@@ -122,7 +125,9 @@ internal sealed partial class NextDecision
     public void RequireRoomFor(IEnumerable<Hotfix> keys)
     {
         if (keys.UnionBy(Decision.Hotfixes, static fix => fix.Key).Sum(static fix => (long)fix.CalculateSize()) > MostHotfixBytes)
-            throw ServerError.Precondition($"a table's hotfixes are limited to {MostHotfixBytes >> 10} KiB; use a release").ToException();
+            throw ServerError.Precondition(
+                $"the hotfix is too large: a table's hotfixes are limited to {MostHotfixBytes >> 10} KiB in total; "
+                + "use a release instead").ToException();
     }
 
     public void RequireIdle()

@@ -23,7 +23,7 @@ internal static class WebhookSecrets
             string[] lines = text.Split('\n', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries);
             return lines.Length > 0 && lines.All(IsSecret)
                 ? [.. lines.Select(static line => Convert.FromBase64String(line[Prefix.Length..]))]
-                : throw Refusal("the file is malformed");
+                : throw Refusal("the secret file is malformed");
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
@@ -31,8 +31,9 @@ internal static class WebhookSecrets
         }
 
         ServerException Refusal(string reason) => ServerError.Precondition(
-            $"{options.EffectiveNodeName} has no secret for the webhook: {reason}; on every node of the leader site, "
-            + $"write \"{Prefix}$(openssl rand -base64 32)\", generated once, to the file '{table}' in webhook.secrets-dir").ToException();
+            $"{options.EffectiveNodeName} has no secret for the webhook in the release plan: {reason}; "
+            + $"generate one with `echo \"{Prefix}$(openssl rand -base64 32)\"`, "
+            + $"and save it as the file '{table}' in webhook.secrets-dir on every node of the leader site").ToException();
     }
 
     private static bool IsSecret(string line) => line.StartsWith(Prefix, StringComparison.Ordinal)

@@ -49,7 +49,7 @@ internal static class FeedMessages
     /// <exception cref="ServerException">The epoch's ids are not 16 bytes long.</exception>
     public static SiteEpoch Epoch(Protocol.Mvcc.SiteEpoch? epoch) => epoch is null or { Site.Length: 16, By.Length: 16 }
         ? CommandMessages.Read(epoch)
-        : throw ServerError.Invalid("invalid epoch: its ids must be 16 bytes").ToException();
+        : throw ServerError.Invalid("invalid epoch: the fields 'site' and 'by' must be 16 bytes each").ToException();
 
     /// <summary>
     /// Builds the part of a replication response that reports the table's state and any error. The changes are encoded separately.

@@ -50,10 +50,13 @@ internal sealed class FollowerStream(Call call, Authorizer access, AccessControl
             Subscription added = new(wanted.Id, wanted.Credit, MarkDue);
             if (_subscriptions.Count >= MostSubscriptions || !_subscriptions.TryAdd(wanted.Id, added))
                 throw ServerError.Invalid(
-                    $"a stream may have at most {MostSubscriptions} subscriptions, each with its own id").ToException();
+                    "cannot add a subscription: its id is already in use, or the stream has reached its limit "
+                        + $"of {MostSubscriptions} subscriptions").ToException();
             // Fail only this subscription and not the stream, because a follower can legitimately know more tables than this node.
             if (_subscriptions.Count > gate.TableCount + SpareSubscriptions)
-                added.Fail(ServerError.Unavailable("the follower site has subscribed to more tables than this node has"));
+                added.Fail(ServerError.Unavailable(
+                    "the upstream node cannot send this table now, because the follower site has subscribed "
+                        + "to more tables than the upstream node has"));
             else
                 added.Open(call, wanted.From ?? new ReplicateRequest(), gate, feeds);
         }

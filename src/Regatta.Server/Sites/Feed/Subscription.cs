@@ -128,8 +128,8 @@ internal sealed class Subscription(ulong id, long credit, Action<Subscription> m
         {
             throw new ServerException(
                 ErrorKind.ResourceExhausted,
-                $"revision {_position.Next} has {read.Commands.Length} bytes, which is too large to replicate; "
-                    + "raise replication.max-recv-message-size-bytes at this site");
+                $"revision {_position.Next} is too large to replicate ({read.Commands.Length} bytes); "
+                    + "raise replication.max-recv-message-size-bytes at the follower site");
         }
 
         TableUpdate update = new()

@@ -184,8 +184,8 @@ internal sealed class TableFeeds(
         ServedTable table = isForPromotion ? FindForPromotion(name) : Find(name, followed);
         if (asked != table.Incarnation)
             throw ServerError.Precondition(
-                "the site that was asked for a snapshot has a different table with the same name: its incarnation (table id) is "
-                + $"{table.Incarnation}, not {asked}").ToException();
+                "cannot send a snapshot: the sending site has a different table with the same name "
+                    + $"(table id {table.Incarnation}, but {asked} was requested)").ToException();
         try
         {
             ReadOnlyMemory<byte> reply = await groups.ServeFilesAsync(fetch, table.Group.GroupId, method, request, cancellationToken);

@@ -124,13 +124,15 @@ internal sealed class SiteFollower
                 + "Regatta");
         if (_leadership.Role == SiteRole.Recovered)
             return ServerError.Precondition(
-                "this site was recovered, and is becoming the leader site: there is nothing to adopt; see `regatta status`");
+                "there is nothing to adopt: only follower sites adopt tables, and this site was recovered "
+                    + "and is becoming the leader site; see `regatta status`");
         if (Gate.Refusal is { } refusal)
             return refusal;
         if (_followed.Value is null)
-            return ServerError.Unavailable("this site has not found its leader site yet; see `regatta status`");
+            return ServerError.Unavailable(
+                "cannot adopt the table, because this site has not found its leader site yet; see `regatta status`");
         if (_puller.Find(groupId) is not { } puller)
-            return new ServerError(ErrorKind.Unavailable, "the table's leader is changing; try again");
+            return new ServerError(ErrorKind.Unavailable, "cannot adopt the table while its Raft leader is changing; try again");
         return puller.Adopt() is { } obstacle ? new ServerError(ErrorKind.FailedPrecondition, obstacle) : null;
     }
 

@@ -104,8 +104,9 @@ internal sealed class SiteFollowing(
     /// </summary>
     /// <returns>Null if the adoption has started, otherwise the error.</returns>
     public ServerError? AdoptHere(ServedTable table) => leadership.Leads
-        ? new ServerError(ErrorKind.FailedPrecondition, "this is the leader site: there is nothing to adopt; `regatta table adopt` "
-            + "replaces a follower site's copy of a table, so run it at that site")
+        ? new ServerError(ErrorKind.FailedPrecondition,
+            "this is the leader site: there is nothing to adopt; "
+                + "run `regatta table adopt` at the follower site whose copy of the table you want to replace")
         : follower.Adopt(table.Group.GroupId);
 
     /// <summary>Asks the table's Raft leader, once, to replace the table with the leader site's copy.</summary>
@@ -120,7 +121,9 @@ internal sealed class SiteFollowing(
             return AdoptHere(table);
         if (puller == 0)
             return new ServerError(
-                ErrorKind.Unavailable, "the table has no Raft leader at this site, so no node is replicating it from the leader site");
+                ErrorKind.Unavailable,
+                "cannot adopt the table, because it has no Raft leader at this site; "
+                    + "check that a majority of the site's nodes are running, and try again");
         try
         {
             NodeRequest question = new() { Adopt = new AdoptRequest { Table = ByteString.CopyFromUtf8(table.Name) } };

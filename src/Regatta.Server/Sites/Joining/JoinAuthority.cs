@@ -58,8 +58,10 @@ internal sealed class JoinAuthority(CertificateStore sites, CertificateStore? cl
     private T WithAuthority<T>(Func<CertificateAuthority, T> use)
     {
         if (options.AuthorityKey.Length == 0)
-            throw ServerError.Precondition("this node has no join CA: create one with `regatta certs create --join-ca`, and set "
-                + "tls.join-ca and tls.join-ca-key on the nodes of the leader site").ToException();
+            throw ServerError.Precondition(
+                "this node has no join CA, so it cannot issue certificates to invited sites: "
+                    + "create the CA with `regatta certs create --join-ca`, "
+                    + "and set tls.join-ca and tls.join-ca-key on the nodes of the leader site").ToException();
         try
         {
             using CertificateAuthority authority = CertificateAuthority.Load(options.Authorities, options.AuthorityKey);

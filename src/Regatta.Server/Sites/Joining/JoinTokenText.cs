@@ -27,7 +27,8 @@ internal static class JoinTokenText
         if (text.StartsWith(Prefix, StringComparison.Ordinal) && Decode(text[Prefix.Length..]) is { HistoryId.Length: 16 } token
             && token.Issuers.Count > 0 && token.Issuers.All(static issuer => SiteAddress.TryRead(issuer, out _)))
             return token;
-        throw new JoinException("the join token is mistyped or incomplete: copy one whole line of what `regatta site invite` printed");
+        throw new JoinException(
+            "the join token is mistyped or incomplete: copy the token's whole line from the output of `regatta site invite`");
     }
 
     private static JoinToken? Decode(string text)

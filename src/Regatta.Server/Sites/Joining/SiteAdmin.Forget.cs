@@ -67,7 +67,7 @@ internal sealed partial class SiteAdmin
         if (new Placement(name, [AccessRule.AllTables]).Problem() is { } problem)
             return problem;
         if (name == ServerOptions.DefaultClusterName)
-            return $"every site without a name is called '{name}': use the id of one of them ({Names([.. named.Select(IdOf)])})";
+            return $"'{name}' is the default name of all unnamed sites: use the id of the site instead ({Names([.. named.Select(IdOf)])})";
         if (named.Any(site => CommandMessages.Id(site.Id) == leadership.Site))
             return $"'{name}' is the leader site: promote another site first";
         if (placements.Own.HasName(name))

@@ -63,9 +63,8 @@ internal sealed partial class SiteAdmin(
     {
         if (after.LimitOf(call) is not null)
             throw ServerError.Precondition(
-                "you are connected with the certificate of a site whose tables this change restricts, so you would lose the right "
-                + "to undo it: "
-                    + "use a client certificate").ToException();
+                "this change would limit the tables of the site whose certificate you are using, "
+                    + "so you would lose the right to undo it: use a client certificate instead").ToException();
     }
 
     private async Task<SiteChange> ChangeAsync(
@@ -86,8 +85,8 @@ internal sealed partial class SiteAdmin(
         {
             string name = placements.Own.Groups.FirstOrDefault(placements.Own.Name);
             throw ServerError.Precondition(
-                $"this limit would also apply to the leader site, which matches '{own.Sites}' but needs all tables: "
-                    + $"first run `regatta limit set site-tables {name} '*'`")
+                $"the limit for '{own.Sites}' would also apply to the leader site, which needs all tables: "
+                    + $"to exempt the leader site, first run `regatta limit set site-tables {name} '*'`")
                 .ToException();
         }
 

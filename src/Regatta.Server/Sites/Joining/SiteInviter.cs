@@ -41,7 +41,9 @@ internal sealed class SiteInviter(
         if (Problem(request) is { } problem)
             throw ServerError.Invalid(problem).ToException();
         if (!leadership.Leads)
-            throw ServerError.Precondition("only the leader site can invite sites: send this to one of its nodes").ToException();
+            throw ServerError.Precondition(
+                "this node is not at the leader site, and only the leader site can invite sites: "
+                    + "use a node of the leader site").ToException();
         call.AuditDetail = request.ToString();
         using CallDeadline deadline = deadlines.Start(call);
         JoinToken common = new()
@@ -53,8 +55,8 @@ internal sealed class SiteInviter(
         };
         if (common.Issuers.Count == 0 || !common.Issuers.All(IsSiteAddress))
             throw ServerError.Precondition(
-                "a new site would have no address at which to reach this one: "
-                    + $"set replication.advertise-address to {Scheme}://HOST:PORT").ToException();
+                "cannot invite a site, because the leader site advertises no usable address for it to connect to: "
+                    + $"set replication.advertise-address to {Scheme}://HOST:PORT on each node of the leader site").ToException();
         bool hasReported = (await reports.AllAsync(deadline.Token)).Sites.Any(site => site.Name == request.Site);
         JoinToken[] tokens = [.. request.Nodes.Select(_ => new JoinToken(common) { Secret = NewSecret() })];
         await admin.ChangeAsync(
@@ -99,10 +101,12 @@ internal sealed class SiteInviter(
                 $"the site '{name}' has not been invited yet, and --add only adds nodes to an existing site: leave out --add");
         if (earlier.Any(static one => one.KeyHash.Length > 0))
             return new ServerError(ErrorKind.AlreadyExists,
-                $"the site '{name}' has already joined: use --add for another node, or run `regatta site forget {name}` first");
+                $"the site '{name}' has already joined: use --add to add a node to it. "
+                    + $"To replace the whole site, run `regatta site forget {name}` first");
         return earlier.Length == 0 && ((hasReported && !policy.IsForgotten(name)) || Identities(policy).Contains(name))
-            ? new ServerError(ErrorKind.AlreadyExists, $"the name '{name}' is taken by a site, a client or a group: choose another one, "
-                + $"or run `regatta site forget {name}` if it is a site that is gone")
+            ? new ServerError(ErrorKind.AlreadyExists,
+                $"the name '{name}' is taken by a site, a client or a group: choose another name. "
+                    + $"To reuse the name of a site that no longer exists, run `regatta site forget {name}` first")
             : null;
     }
 

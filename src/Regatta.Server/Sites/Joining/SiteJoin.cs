@@ -113,8 +113,8 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
             return;
         if (directory.Identity.History != CommandMessages.Id(token.HistoryId) || (stored is not null && stored.Token.Site != token.Site))
             throw new JoinException(
-                $"{directory.Root} belongs to another site or deployment, and does not match the join token for '{token.Site}': use an "
-                + "empty directory");
+                $"cannot join as site '{token.Site}': the data directory {directory.Root} belongs to another site or deployment; "
+                    + "use an empty directory");
     }
 
     private async Task RedeemPatientlyAsync(JoinedFiles files, IEnumerable<Uri> preferred, CancellationToken cancellationToken)
@@ -156,9 +156,9 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
                 if (files.UsesTls && Validity.Of(reply.Certificate) is var valid && !valid.Covers(time.GetUtcNow()))
                 {
                     throw ServerError.Unavailable(
-                        $"the node at {node.Authority} has issued a certificate for {valid.NotBefore:u} to {valid.NotAfter:u}, which is "
-                        + "not valid now: "
-                            + "correct its clock, or that of this node").ToException();
+                        $"the certificate just issued by {node.Authority} is not valid now, "
+                            + $"only from {valid.NotBefore:u} to {valid.NotAfter:u}: "
+                            + "check the clocks of this node and the issuing node").ToException();
                 }
 
                 files.Store(reply);

@@ -21,7 +21,7 @@ internal sealed class TokenRedemption(
     /// <summary>The <see cref="Call.Method"/> of the one call between sites that needs no certificate.</summary>
     public const string Method = "Invitations.Redeem";
 
-    private const string Remedy = "get a new one with `regatta site invite`";
+    private const string Remedy = "get a new token with `regatta site invite`";
 
     public async Task<RedeemResponse> RedeemAsync(Call call, RedeemRequest request)
     {

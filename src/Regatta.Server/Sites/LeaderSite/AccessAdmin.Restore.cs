@@ -11,8 +11,8 @@ namespace Regatta.Server.Sites.LeaderSite;
 internal sealed partial class AccessAdmin
 {
     private static readonly ServerError NoAdministrator = ServerError.Precondition(
-        "the backup has access rules, under which you are not an administrator; nothing was changed. Use the certificate or token of an "
-            + "administrator of the site that was backed up, or restore with --without-access-rules");
+        "cannot restore the backup, because you are not an administrator under its access rules; nothing was changed. "
+            + "Use the certificate or token of an administrator of the site that was backed up, or restore with --without-access-rules");
 
     /// <summary>Installs rules and tokens in one revision, if the site has no rules.</summary>
     /// <param name="isDryRun">Whether to run only the checks, without changing anything.</param>
@@ -21,7 +21,7 @@ internal sealed partial class AccessAdmin
     {
         access.AuthorizeAccessChange(call, isDryRun ? "the rules of a backup (dry run)" : "the rules of a backup");
         if (copy is not { Rules.Count: > 0 })
-            throw ServerError.Invalid("the backup has no access rules").ToException();
+            throw ServerError.Invalid("cannot restore access rules, because the backup has no access rules").ToException();
         using (CallDeadline deadline = deadlines.Start(call))
             await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         if (!Policy().IsOpen)

@@ -19,9 +19,9 @@ internal sealed partial class AccessAdmin
         if (Suffices(before) && !Suffices(after))
         {
             throw ServerError.Precondition(
-                "after this change, the leader site would lose its lease and stop accepting writes: it and a majority of its witness "
-                + "sites must be reachable and have the rights 'follow' and 'promote'; nothing was changed. First name other witnesses, "
-                + "or run `regatta site witnesses --off`")
+                "this change would make the leader site stop accepting writes; nothing was changed. The leader site and a majority "
+                    + "of the witness sites must stay reachable and keep the rights 'follow' and 'promote'. "
+                    + "First name other witnesses with `regatta site witnesses`, or run `regatta site witnesses --off`")
                 .ToException();
         }
 

@@ -25,9 +25,10 @@ internal sealed partial class AccessAdmin(
 
     private static readonly ServerError Elsewhere =
         new(ErrorKind.FailedPrecondition,
-            "rules are changed at the leader site and reach all sites from there; send this to a node of the leader site");
+            "this node is not at the leader site, so it cannot change access rules, tokens or sites; use a node of the leader site");
 
-    private static readonly ServerError NoRule = ServerError.NotFound("there is no such rule; `regatta access list` shows them");
+    private static readonly ServerError NoRule = ServerError.NotFound(
+        "there is no such rule; `regatta access list` shows all access rules");
 
     private static readonly ServerError NoTokens = ServerError.NotFound(
         "that identity has no tokens to delete (the token used for this call is never deleted)");
@@ -86,7 +87,9 @@ internal sealed partial class AccessAdmin(
         if (who.Length == 0 || who.Any(char.IsControl) || who.StartsWith(AccessRule.GroupPrefix, StringComparison.Ordinal))
             throw NoName.ToException();
         if (who.StartsWith(Caller.IssuerPrefix, StringComparison.Ordinal))
-            throw ServerError.Invalid($"names that begin with '{Caller.IssuerPrefix}' are reserved for sign-in").ToException();
+            throw ServerError.Invalid(
+                $"cannot create a token for this name: names that begin with '{Caller.IssuerPrefix}' "
+                    + "are reserved for sign-in through an identity provider; choose another name").ToException();
         string token = Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(TokenBytes));
         byte[] key = AccessRecords.KeyOfToken(AccessRecords.HashOf(token));
         await ChangeAsync(_ => [new TxnOp.Put(key, AccessRecords.EncodeToken(who, time.GetUtcNow()), WantPrevious: false)], call);
@@ -143,8 +146,8 @@ internal sealed partial class AccessAdmin(
         if (catalogue.SiteNodes().FirstOrDefault(node => node.Site == epoch.By && Loses(SitePlacements.IdentityOf(node))) is { } former)
         {
             string remedy = served.Snapshot.Faults.ContainsKey(awaited.Name)
-                ? "This node cannot open the table to check that: use another node, or delete the table"
-                : "Wait until this site is ready, or give up the missing writes with `regatta site promote --force`";
+                ? "This node cannot open the table to check for those writes: use another node, or delete the table if you do not need it"
+                : "Wait until the promotion has finished, or give up the missing writes with `regatta site promote --force`";
             throw ServerError.Precondition(
                 $"this change would make the former leader site '{former.SiteName}' erase table '{awaited.Name}', whose last writes may "
                 + "not have been copied here yet; nothing was changed. "

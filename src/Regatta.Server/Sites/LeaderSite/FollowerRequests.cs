@@ -49,7 +49,8 @@ internal sealed class FollowerRequests(
         served.ThrowUnlessListed();
         if (catalogue.FollowsGoRegatta)
             throw ServerError.Precondition(
-                "this site follows Go Regatta, so other sites cannot replicate from it until it is promoted").ToException();
+                "cannot replicate from a site that still follows Go Regatta: promote that site first, "
+                    + "or change replication.leader-address").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.BarrierAsync(deadline);
         CatalogueState state = catalogue.Read();
@@ -70,7 +71,8 @@ internal sealed class FollowerRequests(
         if (!leadership.Accepts(table))
             throw ServerError.NotLeaderSite.ToException();
         FreshnessWatermark own = FreshnessWatermark.Of(table.Group.Reader, received)
-            ?? throw new ServerException(ErrorKind.Unavailable, "the table changed while its position was being read; try again");
+            ?? throw new ServerException(ErrorKind.Unavailable,
+                "the leader site could not read the table's latest revision, because the table changed meanwhile; try again");
         table.Freshness.Confirm(own);
         return messages.Of([(table, own)], received);
     }
@@ -107,8 +109,8 @@ internal sealed class FollowerRequests(
         return request.HistoryId == CommandMessages.Id(catalogue.History)
             ? Task.FromResult(inventory.Local(access.TablesOf(call)))
             : throw ServerError.Precondition(
-                $"the calling site and the site it called belong to different deployments (history id {catalogue.History:N}): check "
-                + "replication.leader-address, and whether the leader site was recreated").ToException();
+                $"the two sites belong to different deployments (the answering site's deployment id is {catalogue.History:N}): "
+                    + "check replication.leader-address at the follower site, and whether the leader site was recreated").ToException();
     }
 
     public Task<VoteResponse> VoteAsync(Call call, VoteRequest request) => ReadableAsync(() =>
@@ -168,8 +170,8 @@ internal sealed class FollowerRequests(
     {
         if (CommandMessages.Id(history) != catalogue.History)
             throw ServerError.Precondition(
-                $"the calling site and the site it called belong to different deployments (history id {catalogue.History:N}): check "
-                + "replication.leader-address, and whether the leader site was recreated").ToException();
+                $"the two sites belong to different deployments (the answering site's deployment id is {catalogue.History:N}): "
+                    + "check replication.leader-address at the follower site, and whether the leader site was recreated").ToException();
     }
 
     /// <summary>Runs a request handler, and converts malformed ids in the request to an invalid-argument error.</summary>

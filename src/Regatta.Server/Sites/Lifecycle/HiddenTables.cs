@@ -165,7 +165,8 @@ internal sealed partial class HiddenTables(
         catch (Exception e) when (e is OperationCanceledException or TableClosedException)
         {
             throw new ServerException(
-                ErrorKind.Unknown, $"table '{name}' was restored, but this node does not serve it yet", WriteOutcome.Applied);
+                ErrorKind.Unknown,
+                $"table '{name}' was restored, but this node does not serve it yet; do not repeat the restore", WriteOutcome.Applied);
         }
     }
 
@@ -234,7 +235,8 @@ internal sealed partial class HiddenTables(
         catch (Exception) when (unknownAttempts > 0)
         {
             throw new ServerException(
-                ErrorKind.Unknown, $"table '{restore.Name}' may or may not have been restored: read it before you repeat the restore");
+                ErrorKind.Unknown,
+                $"table '{restore.Name}' may or may not have been restored: check its contents before you repeat the restore");
         }
     }
 

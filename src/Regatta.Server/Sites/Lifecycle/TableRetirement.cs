@@ -49,7 +49,7 @@ internal sealed class TableRetirement(
         }
 
         throw (refusal ?? ServerError.Unavailable(
-            $"table '{table.Name}' was not changed, because no majority of its nodes answered: start the nodes that are down, "
+            $"table '{table.Name}' was not changed, because too few nodes answered to form a majority: start the nodes that are down, "
                 + "wait until they are ready, and try again")).ToException();
     }
 

@@ -132,7 +132,7 @@ internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions optio
             // a broken connection also stops the hashing.
             if (e is OperationCanceledException)
                 _ = AskSoonAsync(nodeId, new NodeRequest { Withdrawn = question.Id }, CancellationToken.None);
-            string why = e is OperationCanceledException ? "it did not answer within the deadline" : e.Message;
+            string why = e is OperationCanceledException ? "the deadline passed" : e.Message;
             return NodeHashes.Failed(nodeId, revision, new ServerError(ErrorKind.Unavailable, $"node {nodeId} did not answer: {why}"));
         }
     }

@@ -15,7 +15,7 @@ internal sealed class TableHashing(ServerOptions options)
         ErrorKind.DeadlineExceeded, "the deadline passed before the whole table was read; use a longer timeout");
 
     private static readonly ServerError Closed = new(
-        ErrorKind.Unavailable, "the table was closed on this node while it was read; try again");
+        ErrorKind.Unavailable, "the table was closed on this node while its hash was being computed; try again");
 
     private SemaphoreSlim Turn { get; } = new(1);
 
@@ -90,15 +90,18 @@ internal sealed class TableHashing(ServerOptions options)
     }
 
     private static ServerError Past(long now, long revision) => new(
-        ErrorKind.OutOfRange, $"cannot hash revision {revision} of the table, because this node is already at revision {now}");
+        ErrorKind.OutOfRange,
+            $"cannot hash revision {revision} of the table, because this node is already at revision {now}; "
+            + "use revision 0 to hash the newest");
 
     private static ServerError Compacted(long revision, long oldest) => ServerError.Precondition(
-        $"revision {revision} is too old: this node's changelog starts at revision {oldest}; use that one, a later one, "
-            + "or 0 for the newest");
+        $"revision {revision} is too old: this node's changelog starts at revision {oldest}; use revision {oldest} or later, "
+        + "or 0 for the newest");
 
     private NodeHashes Missing(ServedTable table, long revision) => Failed(revision, new ServerError(
         ErrorKind.Unavailable,
-        $"this node has revision {table.Group.Reader.Revision} of the table, not {revision}; it did not catch up within the deadline"));
+        $"this node has revision {table.Group.Reader.Revision} of the table, not {revision}; it did not catch up within the deadline. "
+        + "Check the revision, or try again later"));
 
     private NodeHashes Failed(long revision, ServerError failure) => NodeHashes.Failed(options.RaftNodeId, revision, failure);
 }

@@ -42,7 +42,7 @@ internal sealed class GoComparison(GoLeaderSite leader, TimeProvider time)
 
     private static ServerException Differs(ServedTable table, string how) => ServerError.Precondition(
         $"table '{table.Name}' differs from the leader site's: {how}; this site was not promoted. "
-            + "Start its nodes with empty data directories, so that they fetch all tables again").ToException();
+        + "Restart this site's nodes with empty data directories, so that they fetch all tables again").ToException();
 
     /// <summary>Reads the revisions in <c>(after, last]</c> from the changelog, and returns their combined effect.</summary>
     private async Task<Changes> ChangesAsync(ServedTable table, long after, long last, CancellationToken cancellationToken)
@@ -62,7 +62,9 @@ internal sealed class GoComparison(GoLeaderSite leader, TimeProvider time)
         }
 
         throw new ServerException(
-            ErrorKind.Aborted, $"table '{table.Name}' was replaced by a snapshot during the comparison; repeat the command");
+            ErrorKind.Aborted,
+                $"table '{table.Name}' could not be compared with the leader site's, "
+                + "because this site's copy was replaced by a snapshot during the comparison; repeat the command");
     }
 
     /// <summary>Summarizes a table's content as a key count and an order-independent hash of all key-value pairs.</summary>

@@ -116,8 +116,8 @@ internal sealed class GoHandover(
         if (missing.FirstOrDefault(table => !givenUp.Contains(table.Name)) is { } first)
         {
             throw ServerError.Precondition(
-                $"this site lacks one of the leader site's tables: {first.Missing}; {NotPromoted}. "
-                    + "Name it in --give-up-tables to go on without it")
+                $"a table of the leader site cannot be replicated, because its name is not valid here ({first.Missing}); {NotPromoted}. "
+                + "To promote this site without the table, name the table in --give-up-tables")
                 .ToException();
         }
 

@@ -45,10 +45,11 @@ internal sealed partial class Promotion(
     private static readonly TimeSpan Settling = TimeSpan.FromSeconds(2);
 
     private static readonly ServerError NoAddress = ServerError.Precondition(
-        "other sites could not follow this one, because they have no address for it: set replication.address on its nodes, "
-            + "and replication.advertise-address if it is 0.0.0.0");
+        "this site cannot be promoted, because other sites have no address for it: set replication.address on this site's nodes "
+        + "(if that address is 0.0.0.0, also set replication.advertise-address)");
 
-    private static readonly ServerError Replaced = new(ErrorKind.Aborted, "another site was promoted meanwhile, and this one follows it");
+    private static readonly ServerError Replaced = new(ErrorKind.Aborted,
+        "this site is not the leader site, because another site was promoted meanwhile; see `regatta status`");
 
     private static readonly ServerError Unleased = ServerError.Precondition(
         "this site was promoted, but refuses writes until a majority of its witnesses confirms it as the leader site; see "
@@ -154,8 +155,8 @@ internal sealed partial class Promotion(
         // site still needs their last writes.
         if (placements.OwnAsFollower is { } limit)
             throw ServerError.Precondition(
-                "the promotion was refused: the current leader site would have to erase tables once it becomes a follower, because "
-                + $"{limit}; see `regatta limit set`").ToException();
+                "the promotion was refused: the current leader site would have to erase tables once it becomes a follower, "
+                + $"because {limit}; first allow that site all tables with `regatta limit set site-tables`").ToException();
         // Register the address before the epoch begins, so that every site that learns of the successor can reach it.
         await gossip.RegisterAsync(node, identity, deadline.Token);
         if (successor == leadership.Site || gossip.AddressesOf(successor).IsEmpty)
@@ -262,7 +263,8 @@ internal sealed partial class Promotion(
         if (outcome.Result is not ReplicatedResult begun)
             throw Failures.Proposal(outcome, deadline);
         if (!begun.IsApplied)
-            throw new ServerError(ErrorKind.Aborted, "the leader site has changed meanwhile; see `regatta status`").ToException();
+            throw new ServerError(ErrorKind.Aborted,
+                "the promotion was aborted, because the leader site has changed meanwhile; see `regatta status`").ToException();
         LogBegun(epoch.Number, epoch.Site, begun.Revision);
     }
 
@@ -301,8 +303,9 @@ internal sealed partial class Promotion(
             string subject = lagging.Name == LeaderSiteTables.Catalogue ? "this site" : $"table '{lagging.Name}'";
             string reason = lagging.Following.Reason.Length > 0 ? $": {lagging.Following.Reason}" : "";
             throw ServerError.Precondition(
-                $"{subject} is not up to date with the leader site{reason}. Wait until `regatta status` shows no lag. "
-                    + "If the leader site is lost, use --force, which discards its unreplicated writes").ToException();
+                $"the promotion was refused, because {subject} is not up to date with the leader site{reason}. "
+                + "Try again when `regatta status` shows no lag. If the leader site is lost, use --force, "
+                + "which discards its unreplicated writes").ToException();
         }
     }
 
@@ -329,8 +332,8 @@ internal sealed partial class Promotion(
             catch (LeaderSiteException e)
             {
                 throw ServerError.Precondition(
-                    $"{e.Message}. `regatta status` shows which site leads. If that site is lost, use --force, "
-                        + "which discards its unreplicated writes").ToException();
+                    $"the leader site did not confirm the promotion: {e.Message}. `regatta status` shows which site leads. "
+                    + "If the leader site is lost, use --force, which discards its unreplicated writes").ToException();
             }
         }
     }

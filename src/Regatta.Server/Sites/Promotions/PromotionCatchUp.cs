@@ -39,9 +39,9 @@ internal sealed partial class PromotionCatchUp(
         if (await group.ReadBarrierAsync(deadline.Token) is { Succeeded: false } failed)
         {
             throw ServerError.Precondition(
-                $"this site has no majority of its nodes ({failed.Reason?.TrimEnd('.')}); {NotPromoted}. Start the other nodes, or "
-                    + "promote another site. If they are lost for good, stop this node and run `regatta site recover` "
-                    + "on its data directory").ToException();
+                $"this site has no majority of its nodes available ({failed.Reason?.TrimEnd('.')}); {NotPromoted}. "
+                + "Start the missing nodes, or promote another site. If the nodes are lost for good, "
+                + "stop this node and run `regatta site recover` on its data directory").ToException();
         }
     }
 
@@ -116,8 +116,9 @@ internal sealed partial class PromotionCatchUp(
         if (all.FirstOrDefault(table => !request.GiveUpTables.Contains(table.Name)) is { } first)
         {
             throw ServerError.Precondition(
-                $"table '{first.Name}' is missing: {first.Missing}; {NotPromoted}. Promote another site, or go on without it: "
-                    + $"--give-up-tables {string.Join(',', all.Select(static table => table.Name))}").ToException();
+                $"table '{first.Name}' is missing: {first.Missing}; {NotPromoted}. Promote another site, "
+                + "or accept the loss of the missing tables with --give-up-tables "
+                + $"{string.Join(',', all.Select(static table => table.Name))}").ToException();
         }
 
         Dictionary<string, PlannedTable> now = plan.Tables.ToDictionary(static table => table.Name);
@@ -130,8 +131,8 @@ internal sealed partial class PromotionCatchUp(
                 && (table.BestRevision < planned.BestRevision || table.Missing.Length > 0))
             {
                 throw ServerError.Precondition(
-                    $"the plan expected revision {planned.BestRevision} of '{planned.Name}', but no reachable site has it now; "
-                        + $"{NotPromoted}. Repeat the command for a new plan").ToException();
+                    $"revision {planned.BestRevision} of '{planned.Name}' was available when the promotion was planned, "
+                    + $"but no reachable site has it now; {NotPromoted}. Repeat the command to see what is still available").ToException();
             }
         }
     }
@@ -174,11 +175,9 @@ internal sealed partial class PromotionCatchUp(
                 if (keepsOwn && status.State == PullState.Snapshot)
                 {
                     throw ServerError.Precondition(
-                        $"site {node.Site} followed a promotion that this site missed, so catching up from it could undo this site's "
-                        + "changes to the table list and access "
-                            + $"rules; {NotPromoted}. Promote {node.Site} instead (which may lose those changes), or discard the writes "
-                            + "that only that site has: "
-                            + $"--skip-sites {node.Site}").ToException();
+                        $"{NotPromoted}: it missed an earlier promotion, so catching up from site {node.Site} could undo changes made here "
+                        + $"to the table list and access rules. Promote {node.Site} instead (which may lose those changes), "
+                        + $"or discard the writes that only {node.Site} has by adding --skip-sites {node.Site}").ToException();
                 }
 
                 if (status.State == PullState.Fenced)
@@ -186,10 +185,10 @@ internal sealed partial class PromotionCatchUp(
                     // The histories have diverged, so a retry cannot help. Suggest skipping the other sites too, because they usually share
                     // the conflicting history.
                     throw ServerError.Precondition(
-                        $"site {node.Site} and this site have conflicting writes in '{name}': one of the two sites was restored from "
-                        + "older copies; "
-                            + $"{NotPromoted}. To keep that site's writes, promote {node.Site}. To keep this site's writes instead, "
-                            + $"add --skip-sites {string.Join(',', others.Select(static one => one.Site).Distinct())}").ToException();
+                        $"site {node.Site} and this site have conflicting writes in '{name}': "
+                        + $"one of the two sites was restored from older copies; {NotPromoted}. To keep the writes of site {node.Site}, "
+                        + $"promote {node.Site}. To keep this site's writes instead, "
+                        + $"add --skip-sites {string.Join(',', others.Select(static one => one.Site).Distinct())}").ToException();
                 }
 
                 if (status.State is PullState.LeaderBehind or PullState.Refused || pulling.IsCompleted
@@ -197,10 +196,11 @@ internal sealed partial class PromotionCatchUp(
                     || deadline.Token.IsCancellationRequested)
                 {
                     throw ServerError.Precondition(
-                        $"site {node.Site} has revision {best.Position.Revision} of '{name}', and this site got only "
-                            + $"{group.Reader.Revision} ({(status.Reason.Length > 0 ? status.Reason : "the deadline passed")}); "
-                            + $"{NotPromoted}. Repeat the command to continue, or discard the writes that only that site has: "
-                            + $"--skip-sites {node.Site}").ToException();
+                        $"site {node.Site} has revision {best.Position.Revision} of '{name}', "
+                        + $"but this site could catch up only to revision {group.Reader.Revision} "
+                        + $"({(status.Reason.Length > 0 ? status.Reason : "the deadline passed")}); {NotPromoted}. "
+                        + "Repeat the command to continue catching up, or discard the writes that only that site has: "
+                        + $"--skip-sites {node.Site}").ToException();
                 }
 
                 await next.WaitAsync(NextChange.Unsignalled, time, deadline.Token);

@@ -122,9 +122,9 @@ internal sealed class SiteInventory(
             return trust.UntrustedName(address) is not null
                 ? new AskedNode(address, site, null, $"it refuses this site ({e.Message})")
                 : throw ServerError.Precondition(
-                    $"site {site} is running and refuses this site ({e.Message}); nothing was changed. That site would not accept this one "
-                    + "as the leader site, so two sites could accept writes. Promote another site, or go on without that one: "
-                    + $"`regatta site promote --force --skip-sites {site}`").ToException();
+                    $"site {site} is running and refuses this site ({e.Message}); nothing was changed. "
+                    + $"Site {site} would not follow this site after the promotion, so two sites could accept writes. "
+                    + $"Promote another site, or accept that risk with `regatta site promote --force --skip-sites {site}`").ToException();
         }
         catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException)
         {

@@ -64,12 +64,13 @@ internal sealed class RelayGate(
     /// <summary>Converts a refusal to the error that the calling site receives.</summary>
     public ServerError Explain(RelayRefusal refusal, string table) => refusal switch
     {
-        RelayRefusal.NotArrived => ServerError.Unavailable($"the relay '{options.ClusterName}' does not have table '{table}'"),
+        RelayRefusal.NotArrived => ServerError.Unavailable(
+            $"the relay '{options.ClusterName}' does not have table '{table}'; run `regatta status` at the relay to see why"),
         RelayRefusal.Fenced => ServerError.Unavailable(
-            $"table '{table}' is fenced at the relay '{options.ClusterName}' (replication stopped, because its copy conflicts with the "
-            + "leader site's); see `regatta status` there"),
+            $"table '{table}' is fenced at the relay '{options.ClusterName}': replication has stopped, "
+            + "because the relay's copy conflicts with the leader site's; run `regatta status` at the relay"),
         RelayRefusal.Behind => ServerError.Unavailable(
-            $"the relay '{options.ClusterName}' is behind this site in replicating table '{table}'"),
+            $"the relay '{options.ClusterName}' is behind this site in replicating table '{table}'; wait for the relay to catch up"),
         _ => ServerError.NotLeaderSite,
     };
 

@@ -29,6 +29,7 @@ internal sealed class RelayedCalls(Authorizer access, SiteLeadership leadership,
         return relays < MostRelays
             ? true
             : throw ServerError.Unavailable(
-                $"the call was forwarded through {MostRelays} relays without reaching the leader site; see `regatta status`").ToException();
+                $"the call was forwarded through {MostRelays} relays without reaching the leader site; "
+                + "use `regatta status` to check whether the relays follow each other in a loop").ToException();
     }
 }

@@ -33,7 +33,8 @@ internal static class SitePatterns
         string[] eligible = [.. all.Where(static site => site.Presence != Presence.Excluded).Select(static site => site.Name)];
         if (FirstUnmatched(patterns, eligible) is { } useless)
             throw ServerError.Precondition(
-                $"no site that matches '{useless}' is allowed to replicate table '{table}'; see `regatta limit set`")
+                $"no site that matches '{useless}' is allowed to replicate table '{table}'; name other sites, "
+                + "or allow the table with `regatta limit set site-tables`")
                 .ToException();
 
         RevisionSitesResponse reply = new() { Sites = { all.Where(site => Include(patterns, site.Name)) } };

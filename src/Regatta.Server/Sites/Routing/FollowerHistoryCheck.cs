@@ -18,7 +18,7 @@ internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler 
 {
     private const string RolledBack = "the leader site was restored from an older backup";
 
-    private const string NothingWritten = "nothing was written; `regatta status` at this site shows what the table is waiting for";
+    private const string NothingWritten = "nothing was written; `regatta status` at this site shows the table's replication problem";
 
     /// <summary>Refuses the write if the follower site's revision and chain hash are not part of this table's history.</summary>
     /// <exception cref="ServerException">The histories differ, or the check did not finish in time.</exception>
@@ -37,12 +37,14 @@ internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler 
         if (reader.Revision < theirs.Revision)
             await table.Group.BarrierBeforeWriteAsync(deadline);
         if (reader.Revision < theirs.Revision)
-            throw Refused($"this site has revision {theirs.Revision} of the table, and the leader site {reader.Revision}: {RolledBack}");
+            throw Refused(
+                $"this site has revision {theirs.Revision} of the table, but the leader site has only revision {reader.Revision}: "
+                + $"{RolledBack}");
         ChainRead ours = reader.ReadChain(theirs.Revision);
         if (ours.Found && ours.Chain != theirs.Chain)
             throw Refused(
                 $"the leader site's changes up to revision {theirs.Revision} differ from this site's: {RolledBack}, "
-                    + "and was written to since");
+                + "and has accepted other writes since");
     }
 
     private async Task<ServedTable> FindAsync(ByteString name, long incarnation, CallDeadline deadline)

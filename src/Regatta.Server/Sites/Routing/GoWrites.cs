@@ -39,7 +39,8 @@ internal sealed class GoWrites(
         // Go Regatta allows table names that are invalid here. Refuse writes to such tables, because this site could never read them back.
         if (TableName.Problem(call.Table.ToStringUtf8()) is { } problem)
             throw ServerError.NotFound(
-                $"this site does not replicate a table of that name, which is not valid here: {problem}; write to the leader site directly")
+                $"the table name is not valid at this site ({problem}); if the leader site, which runs Go Regatta, has such a table, "
+                + "write to the leader site directly")
                 .ToException();
         if (Volatile.Read(ref _heldSince) is not 0 and var since && time.GetElapsedTime(since) < LongestHold)
             throw ServerError.NotLeaderSite.ToException();
@@ -85,7 +86,8 @@ internal sealed class GoWrites(
             deadline.ThrowIfCancellationRequested();
         HistoryBreak jump = table.Group.Reader.Break;
         if (jump.Earlier > 0)
-            throw new ServerException(ErrorKind.Unknown, $"this site was promoted meanwhile: {Failures.FateUnknown}");
+            throw new ServerException(ErrorKind.Unknown,
+                $"this site was promoted while it was forwarding the write to the old leader site: {Failures.FateUnknown}");
         // Revision 0 means that a transaction ran no operations. If this site was promoted meanwhile, the transaction must run again,
         // because its conditions might have depended on writes that never arrived here.
         return header.Revision > 0 ? !jump.Skips(header.Revision) : catalogue.FollowsGoRegatta;

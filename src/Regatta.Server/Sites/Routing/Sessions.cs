@@ -38,8 +38,9 @@ internal sealed class Sessions(
             return;
         call.Session = session.Instead(name.Span, new SeenTable(_history, SeenTable.NoIncarnation, 0));
         throw ServerError.Precondition(
-            $"the forwarding site holds data of another deployment (history id {other:N}, but its upstream has {_history:N}): check its "
-            + "replication.leader-address, and whether the leader site was recreated").ToException();
+            "the follower site that forwarded this request and the leader site belong to different deployments "
+            + $"(ids {other:N} and {_history:N}); check replication.leader-address at the follower site, "
+            + "and whether the leader site was recreated").ToException();
     }
 
     /// <summary>
@@ -144,9 +145,8 @@ internal sealed class Sessions(
         {
             throw Refused(
                 call, name, here,
-                $"the session has seen the table with history id {other:N}, but here it has {_history:N}: the session token is from "
-                + "another deployment, "
-                    + "or the leader site was created again");
+                "the session token is from another deployment, or the leader site was created again "
+                + $"(the token has deployment id {other:N}, but this site has {_history:N})");
         }
 
         return found?.Revision ?? 0;
@@ -225,7 +225,7 @@ internal sealed class Sessions(
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
-            throw deadline.NotArrived("the session has seen a newer table of that name than this node knows");
+            throw deadline.NotArrived("the session has seen a newly created table of that name, which this node does not have yet");
         }
     }
 
@@ -256,7 +256,8 @@ internal sealed class Sessions(
         ServedTable source = call.IsFromSite ? table : alias.Serving(table);
         SeenTable restart = new(_history, table.Incarnation.Number, source.Group.Reader.Break.Revision);
         call.Session = call.Session!.Instead(name.Span, restart);
-        return ServerError.Precondition($"{why}; to continue, use the token in the trailer {SessionToken.MetadataName} of this reply")
+        return ServerError.Precondition(
+            $"{why}; start a new session, or continue with the session token in the trailer {SessionToken.MetadataName} of this reply")
             .ToException();
     }
 }

@@ -61,7 +61,8 @@ internal sealed partial class Candidacy(
         if (!isOrdered && promised > leadership.Latest && promised.Site != leadership.Site)
         {
             throw ServerError.Precondition(
-                "a witness has already voted to promote another site; if that site is lost, run `regatta site promote --force`")
+                $"{NotPromoted}, because a witness has already voted to promote another site; if the other site is lost, "
+                + "run `regatta site promote --force`")
                 .ToException();
         }
 
@@ -94,8 +95,8 @@ internal sealed partial class Candidacy(
         await poll.UntilAsync(() => poll.Quorum is not null || poll.NewerSet is not null, Patience, cancellationToken);
         return poll.Quorum?.Since ?? throw new ServerException(
             ErrorKind.Aborted,
-            $"no majority of the witnesses agrees ({string.Join("; ", poll.Problems())}); {NotPromoted}. "
-                + "Repeat the command, unless `regatta status` shows that another site was promoted");
+            $"no majority of the witnesses voted for the promotion ({string.Join("; ", poll.Problems())}); {NotPromoted}. "
+            + "Repeat the command, unless `regatta status` shows that another site was promoted");
     }
 
     private async Task<(WitnessSet? Set, SiteEpoch Promised)> QueryAsync(CancellationToken cancellationToken)
@@ -115,9 +116,9 @@ internal sealed partial class Candidacy(
     }
 
     private static ServerError NoMajority(Poll poll) => ServerError.Precondition(
-        $"no majority of the witnesses answers ({string.Join("; ", poll.Problems())}); {NotPromoted}. Reconnect them, or promote a site "
-            + "that reaches them. If they are lost for good, run `regatta site promote --force --without-witnesses`: "
-            + "two sites can then accept writes at the same time");
+        $"no majority of the witnesses answers ({string.Join("; ", poll.Problems())}); {NotPromoted}. "
+        + "Restore the connection to the witnesses, or promote a site that reaches them. If they are lost for good, "
+        + "run `regatta site promote --force --without-witnesses`, at the risk that two sites accept writes at the same time");
 
     [LoggerMessage(LogLevel.Warning, "Site lease reserved for a forced promotion: no other site accepts writes")]
     private partial void LogReserved();

@@ -50,7 +50,7 @@ internal sealed class Voter(
 
     private static VoterRecord? Read(string path)
     {
-        const string Remedy = "Delete it; the leader site then admits this node as a new voter.";
+        const string Remedy = "Delete the file; the leader site then admits this node as a new voter.";
         try
         {
             if (!File.Exists(path))

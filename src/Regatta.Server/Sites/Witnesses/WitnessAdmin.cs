@@ -79,11 +79,11 @@ internal sealed class WitnessAdmin(
     {
         if (request.Off ? names.Length > 0 : names.Length is not (3 or 5))
             throw ServerError.Invalid(
-                "name three or five different sites, or turn witnesses off; if you have only two sites, add a third first")
+                "wrong number of witnesses: name three or five different sites, or use --off without any sites")
                 .ToException();
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         if (!leadership.Leads)
-            throw Refusal("witnesses are changed at the leader site: send this to one of its nodes");
+            throw Refusal("this site cannot change the witnesses: run the command at the leader site");
         leadership.ThrowIfHeld();
         (WitnessSet Set, long Written) present = lease.Record;
         bool isNew = !present.Set.Sites.Names().SequenceEqual(names);
@@ -106,7 +106,9 @@ internal sealed class WitnessAdmin(
             time, deadline.Token);
         return lease.Record.Set is { IsChanging: false } done && done.Sites.Names().SequenceEqual(names)
             ? PlanOf(names)
-            : throw new ServerException(ErrorKind.Unknown, "the leader site or the witnesses have changed meanwhile; repeat the command");
+            : throw new ServerException(ErrorKind.Unknown,
+                "your change of witnesses may not have taken effect, because the leader site or the witnesses have changed meanwhile; "
+                + "repeat the command");
     }
 
     private async Task BeginAsync((WitnessSet Set, long Written) present, Witness[] sites, CallDeadline deadline)
@@ -157,7 +159,7 @@ internal sealed class WitnessAdmin(
         if (names.Except(named.Select(static node => node.Name)).FirstOrDefault() is { } unfit)
         {
             throw Refusal(catalogue.AllSiteNodes().Any(node => node.Name == unfit)
-                ? $"site '{unfit}' cannot be a witness: that needs the right 'promote', and an address (replication.address)"
+                ? $"site '{unfit}' cannot be a witness: a witness needs the right 'promote' and an address (replication.address)"
                 : $"there is no site '{unfit}', or it is new and has not registered its address yet: check its name or ID in "
                     + "`regatta site list`, and try again");
         }
@@ -171,20 +173,20 @@ internal sealed class WitnessAdmin(
         if (poll.Nodes.Select(static node => node.Name).Except(names).FirstOrDefault(site => poll.AnswersOf(site) is []) is { } silent)
         {
             throw Refusal(
-                $"site {silent} does not answer, and must learn of the witnesses, or it could later be promoted without their consent: "
-                + "start it. If it will never run again, use `regatta site forget`");
+                $"site {silent} does not answer, and must learn of the witnesses so that it cannot be promoted without their consent. "
+                + $"Start site {silent}, or if it is gone for good, run `regatta site forget`");
         }
 
         if (names.SelectMany(poll.AnswersOf).FirstOrDefault(static one => one.Refusal.Length > 0) is { } refusing)
         {
             throw Refusal(
-                $"site {refusing.Node.SiteName} would not vote for this leader site as a witness, because {refusing.Refusal}: unless "
-                + "another site is the leader site now, promote this one again with "
+                $"site {refusing.Node.SiteName} would not vote for this leader site as a witness, because {refusing.Refusal}: "
+                + "unless another site is the leader site now, promote the leader site again with "
                 + $"`regatta site promote --force --bump-revision {catalogue.Bump + 1}`");
         }
 
         return [.. names.Select(name => poll.VotersOf(name) ?? throw Refusal(
-            $"not all nodes of site {name} answer, so it cannot become a witness: check `regatta status`, and that this site has the "
-            + "rights 'follow' and 'promote'"))];
+            $"not all nodes of site {name} answer, so it cannot become a witness: check `regatta status`, "
+            + "and that the leader site has the rights 'follow' and 'promote'"))];
     }
 }
