@@ -358,7 +358,10 @@ type Operator(fleet: Fleet, oracle: Oracle, witnesses: Witnesses, team: Releases
 
             if history.Entries |> List.exists _.Event.IsSplit then do! renewIfAsked ()
 
-            if journal.Reached.Contains "rolled back" then
+            // An adoption waits for the leader site, and a recovered one may in turn be waiting for the operator.
+            let isRecovering = (leader ()).Nodes[0].NotReadyReasons |> Seq.exists _.Contains("was recovered, and is being promoted")
+
+            if journal.Reached.Contains "rolled back" && not isRecovering then
                 do!
                     Task.WhenAll
                         [ for site in fleet.Sites do
