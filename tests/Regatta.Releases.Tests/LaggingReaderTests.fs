@@ -112,5 +112,33 @@ let private missedRelease (megabytes: int) (needsSnapshot: bool) =
                 Expect.equal compacted retraction "the compact revision"
         })
 
+let private revivedRing =
+    simulated "a ring can be watched again after a forced promotion has undone its removal" (fun fleet ->
+        task {
+            let! lab, edge = twoSites fleet
+            do! lab.Init(bothInCanary ())
+            use! before = relist lab
+            do! lab.Hotfix("kill/x", "on")
+            do! before.Sees [ "kill/x=on" ]
+
+            for table in [ "default"; "default@canary"; "default@world"; "default@draft" ] do
+                do! edge.Gets(table, "a=1 kill/x=on")
+
+            // The node must keep running: a restart would make it forget the ring's first watch.
+            lab.Link.Close()
+            do! succeeds (lab.Run "release remove default --yes --discard-draft")
+            do! eventually "the ring is gone" (fun read -> read.Code <> 0) (fun () -> lab.Run "kv get a --table default@canary")
+            do! succeeds (edge.Run "site promote --force --yes")
+            lab.Reconnect()
+            do! edge.Hotfix("kill/x", "back")
+            do! lab.Gets("default@canary", "a=1 kill/x=back")
+            do! lab.Gets("default", "a=1 kill/x=back")
+            use! after = relist lab
+            do! edge.Hotfix("kill/x", "off")
+            do! after.Sees [ "kill/x=off" ]
+        })
+
 let tests =
-    testList "readers that lag" (List.map Tier.medium [ lateNews; missingRing; restored; missedRelease 2 false; missedRelease 5 true ])
+    testList
+        "readers that lag"
+        (List.map Tier.medium [ revivedRing; lateNews; missingRing; restored; missedRelease 2 false; missedRelease 5 true ])

@@ -12,6 +12,7 @@ using Regatta.Server.Kv.Readers;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
 using Regatta.Storage;
+using Regatta.Tables;
 
 namespace Regatta.Server.Kv.Watches;
 
@@ -25,7 +26,8 @@ internal sealed class WatchHub(
 {
     private const string ReadAgain = "read the table, then watch from the revision after that read";
 
-    private readonly ConcurrentDictionary<long, TableWatches> _tables = new();
+    // Not keyed by group id: if a recovery undoes a table's deletion, a new group is opened under the same id.
+    private readonly ConcurrentDictionary<ITableGroup, TableWatches> _tables = new();
     private readonly WatchLimit _limit = new(options.MaxWatches);
 
     /// <summary>The maximum total size, in bytes, of one revision's events when they must be sent in a single message.</summary>
@@ -264,10 +266,10 @@ internal sealed class WatchHub(
         // Forgets deleted tables. Their watches have already ended.
         if (_tables.Count > tables.Snapshot.Tables.Count)
         {
-            foreach (long deleted in _tables.Keys.Except(tables.Snapshot.Tables.Select(static served => served.Group.GroupId)))
+            foreach (ITableGroup deleted in _tables.Keys.Except(tables.Snapshot.Tables.Select(static served => served.Group)))
                 _tables.TryRemove(deleted, out _);
         }
 
-        return _tables.GetOrAdd(table.Group.GroupId, static (_, own) => new TableWatches(own.Group, own.time), (table.Group, time));
+        return _tables.GetOrAdd(table.Group, static (group, clock) => new TableWatches(group, clock), time);
     }
 }
