@@ -215,5 +215,40 @@ let private restarted =
             do! follows relay shop
         })
 
+let private superseded =
+    simulated "a site prefers a leader site that holds writes to a relay whose table is in an earlier epoch" (fun fleet ->
+        task {
+            let uplink, across = fleet.Link(), fleet.Link()
+            let! home = fleet.Leader(named "home")
+            let! next = below fleet "next" [ home ] (by uplink home)
+            let! relay = below fleet "relay" [ home ] (by across next)
+            let! shop = below fleet "shop" [ relay ] []
+            do! knows next [ "home"; "relay"; "shop" ]
+            do! knows shop [ "next"; "relay" ]
+            do! spreads home [ next; shop ]
+            do! shop.Stop()
+            uplink.Close()
+            across.Close()
+            do! spreads home [ relay ]
+            do! home.Stop()
+            relay.Link.Close()
+            do! next.Run "site promote --force --yes" |> succeeds
+            do! shop.Start(upstreams [ relay ])
+            do! spreads next [ shop ]
+            do! shop.Stop()
+            let! missed = next.Put("key", "missed")
+            do! next.Stop()
+            next.Launch(upstreams [ home ] @ [ "--replication.start-wait"; "10m" ])
+            across.LeadTo(Some next.Ports.Replication)
+            relay.Reconnect()
+            do! waitsBecause "whether another site was promoted" relay
+            do! shop.Start(upstreams [ relay ])
+            do! shop.Reaches missed
+            do! sleep 5000.
+            do! follows next shop
+        })
+
 let tests =
-    testList "relays" (List.map Tier.medium [ faults; restarted; behind; cycle; fenced; planned; forced "relay"; forced "leaf" ])
+    testList
+        "relays"
+        (List.map Tier.medium [ superseded; faults; restarted; behind; cycle; fenced; planned; forced "relay"; forced "leaf" ])

@@ -63,6 +63,10 @@ internal sealed class Offers(
                 reply.StalenessMs[table.Group.GroupId] = (ulong)Freshness.Milliseconds(Staleness(table));
             else if (isFed && refusal is RelayRefusal.NotArrived or RelayRefusal.BeforeEpoch)
                 reply.Fetching.Add(table.Group.GroupId);
+            // This relay refuses the table until it has caught up with a promotion. Report the catalogue's staleness as unknown, so that a
+            // value from before the promotion does not make the relay look like the best upstream.
+            else if (refusal is RelayRefusal.BeforeEpoch && reply.StalenessMs.ContainsKey(CatalogueKeys.CatalogueGroup))
+                reply.StalenessMs[CatalogueKeys.CatalogueGroup] = (ulong)Freshness.Milliseconds(UpstreamOffer.Unknown);
         }
 
         return reply;
