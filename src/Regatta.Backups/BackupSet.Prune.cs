@@ -89,7 +89,7 @@ public sealed partial class BackupSet
         BackupList found = await ListAsync(token);
         return found.Unreadable is [var first, ..]
             ? throw new BackupException(
-                "nothing was pruned, because pruning could delete files that an unreadable backup needs; "
+                "no data files were pruned, because pruning could delete files that an unreadable backup needs; "
                     + $"make that backup readable, or delete its manifest file if it is damaged. Cause: {first.Problem}")
             : found.All;
     }

@@ -474,7 +474,7 @@ let private encrypted =
             do! node.Run $"backup restore {place} --as x" |> refused "is encrypted"
             do! node.Run $"backup restore {place} --as x --encryption-key-file {other}" |> refused "another key"
             do! node.Run $"backup create {place}" |> refused "use another location"
-            do! regatta $"backup prune {place} --keep 1" |> refused "nothing was pruned"
+            do! regatta $"backup prune {place} --keep 1" |> refused "no data files were pruned"
 
             for file in Directory.GetFiles(forged, "*", SearchOption.AllDirectories) do
                 File.Copy(file, Path.Combine(place, Path.GetRelativePath(forged, file)))

@@ -151,7 +151,12 @@ let private fencing =
           task {
               do! back.Start()
               let! _ = untilState follower "default" State.LeaderBehind
-              do! refusedBecause "this site has revision 3 of the table, but the leader site has only revision 2" (put follower "k" "not written")
+
+              do!
+                  refusedBecause
+                      "this site has revision 3 of the table, but the leader site has only revision 2"
+                      (put follower "k" "not written")
+
               let! there = read back 0L
               Expect.equal there "1" "nothing was written"
               do! stillHere follower

@@ -65,7 +65,11 @@ let tests =
               store.Database.Flush()
               File.Delete(Path.Combine(directory, "FLUSHED"))
               Directory.CreateDirectory(Path.Combine(directory, "FLUSHED")) |> ignore
-              Expect.stringContains (Failing.message<StorageException, _>(fun () -> store.Flushed)) "Cannot write a metadata file" "an error")
+
+              Expect.stringContains
+                  (Failing.message<StorageException, _>(fun () -> store.Flushed))
+                  "Cannot write a metadata file"
+                  "an error")
 
           test "a directory with an incomplete table is refused" (fun directory environment ->
               Directory.CreateDirectory directory |> ignore

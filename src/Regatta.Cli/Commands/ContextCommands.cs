@@ -38,7 +38,8 @@ internal static class ContextCommands
                 && saved.WithDevSites(context.Environment).FirstOrDefault(one => one.Key == wanted).Value is { } known)
                 given = given.Over(known);
             if (given != new SavedContext())
-                saved.All[wanted] = wanted.Length > 0 ? given : throw CommandException.Usage("NAME is empty", "name the context to save");
+                saved.All[wanted] = wanted.Length > 0 ? given : throw CommandException.Usage(
+                    "the context name is empty", "give a name to save the context under, such as prod");
             else if (wanted.Length > 0)
                 saved.Find(wanted, context.Environment);
             (saved with { Current = wanted }).Save(context.Environment);

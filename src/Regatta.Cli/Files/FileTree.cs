@@ -13,8 +13,8 @@ internal sealed class FileTree
     private const long MaxBytes = 1 << 30;
 
     /// <summary>
-    /// The overhead that each file or directory adds to the total size, even if it is empty. This makes the size limit also bound the
-    /// number of entries, since symbolic links can cause one directory to be read many times.
+    /// Each file or directory counts as this many extra bytes, even if it is empty, so the size limit also caps the number of entries.
+    /// The cap is needed because symbolic links can cause one directory to be read many times.
     /// </summary>
     private const int EntryBytes = 1 << 10;
 

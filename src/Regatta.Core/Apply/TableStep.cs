@@ -149,7 +149,7 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
             RevokeLeaseCommand revoke => Revoke(revoke, wantResult),
             DummyCommand => wantResult ? new DummyResult(Revision) : null,
             EpochCommand epoch => Write(epoch),
-            // A valid InstallCommand never gets here. It replaces the whole store with a snapshot, which is done outside the state machine.
+            // An InstallCommand that is alone in its entry is handled before the state machine runs, so this one shares its entry.
             InstallCommand => throw new InvalidDataException("a snapshot installation must be the only command in its entry"),
             _ => throw new InvalidOperationException($"{command.GetType().Name} is not executed here."),
         };

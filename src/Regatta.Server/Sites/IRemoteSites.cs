@@ -42,8 +42,8 @@ internal interface IRemoteSites : ILeaderSite
     Task<TraceResponse> TraceAsync(Uri node, TraceRequest request, CancellationToken cancellationToken);
 
     /// <summary>
-    /// Requests freshness watermarks. A request for all tables goes to the upstream. A request for one table goes to the leader site, which
-    /// creates a new watermark.
+    /// Requests watermarks, from which staleness is calculated. A watermark is a table's revision at the leader site at a known time. A
+    /// request for all tables gets those that the upstream already has. A request for one table gets a new one from the leader site.
     /// </summary>
     Task<ProbeResponse> ProbeAsync(ProbeRequest request, TimeSpan timeout, CancellationToken cancellationToken);
 

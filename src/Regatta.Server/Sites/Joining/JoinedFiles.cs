@@ -110,7 +110,8 @@ internal sealed class JoinedFiles(string dataDirectory, JoinToken token)
         }
         catch (Exception e) when (e is CryptographicException or ArgumentException)
         {
-            throw new JoinException($"'{path}' is damaged: start the node with a new token from `regatta site invite --add`");
+            throw new JoinException(
+                $"'{path}' is damaged: run `regatta site invite --add` at the leader site, and pass the new token to --join");
         }
     }
 

@@ -155,7 +155,8 @@ internal sealed partial class TableReconciler(
     /// tables, because the local catalogue might be outdated.
     /// </summary>
     /// <returns>
-    /// False if nothing is served, because the catalogue on disk might lack changes that this node had applied, such as access rules.
+    /// False if the catalogue on disk might be older than the one that this node used before it restarted. Nothing is served then, because
+    /// that could bring back old access rules.
     /// </returns>
     public async Task<bool> TryServeLocalAsync(CancellationToken cancellationToken)
     {

@@ -39,7 +39,8 @@ internal sealed class RelayConsents(
     }
 
     /// <summary>
-    /// Whether the caller is allowed to submit a report: it is trusted, is the reporting site itself, or has that site's signed consent.
+    /// Whether the caller is allowed to submit a report. The caller must be a trusted site, be the site that the report describes, or have
+    /// that site's signed consent.
     /// </summary>
     /// <exception cref="InvalidDataException">The site's id is malformed.</exception>
     public bool Allows(Call call, SiteReport report)
