@@ -358,15 +358,15 @@ type Operator(fleet: Fleet, oracle: Oracle, witnesses: Witnesses, team: Releases
 
             if history.Entries |> List.exists _.Event.IsSplit then do! renewIfAsked ()
 
-            // An adoption waits for the leader site, and a recovered one may in turn be waiting for the operator.
-            let isRecovering = (leader ()).Nodes[0].NotReadyReasons |> Seq.exists _.Contains("was recovered, and is being promoted")
-
-            if journal.Reached.Contains "rolled back" && not isRecovering then
-                do!
+            if journal.Reached.Contains "rolled back" then
+                let adopting =
                     Task.WhenAll
                         [ for site in fleet.Sites do
                               for struct (table, _) in site.Nodes[0].Tables do
                                   if table <> "the catalogue" then run site $"table adopt {table} --yes" ]
+
+                // An adoption waits for the leader site, and a recovered one may in turn be waiting for the operator.
+                do! Task.WhenAny(adopting, fleet.Sleep 30.0) :> Task
         }
 
     member _.NoteAgreement() =
