@@ -59,7 +59,7 @@ let private screen =
                   "us          follower   silent   ?       15s         ?     not scheduled   none"
                   ""
                   "NODE   RAFT ADDRESS   STATE   LEADS"
-                  "1      eu:8445        up      1"
+                  "1      -              up      1"
                   ""
                   "TABLE   STATE   REVISION   SIZE    LEADER   STALENESS"
                   "a       ok      7          2 KiB   1        -" ]

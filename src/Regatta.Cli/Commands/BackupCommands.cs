@@ -70,6 +70,8 @@ internal static class BackupCommands
                 table.StalenessMs == BackedUpTable.UnknownStaleness ? null : table.StalenessMs, Complete(backup),
                 BackupPlace.DataTime(backup),
             ]));
+            foreach (StoredBackup empty in found.All.Where(static one => one.Manifest.Tables is []))
+                run.Warn($"backup {empty.Id} has no rows above, because the site had no tables when it was made");
             return found.Unreadable.Count == 0
                 ? ExitCode.Ok
                 : throw new CommandException(
