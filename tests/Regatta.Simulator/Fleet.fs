@@ -88,7 +88,8 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
 
         site.Nodes[0].Tables
         |> Seq.tryPick (fun (struct (name, store)) ->
-            if (name = Layout.recreated || name.StartsWith "new-") && store.Revision = 0L && isNamed name then Some name else None)
+            let isNew = name = Layout.recreated || name = "scratch" || name.StartsWith "new-"
+            if isNew && store.Revision = 0L && isNamed name then Some name else None)
 
     member _.Sleep(seconds: float) = Task.Delay(TimeSpan.FromSeconds seconds, world.Clock)
 
