@@ -159,7 +159,7 @@ let private mistakes =
         inDirectory (fun directory ->
             task {
                 let terminal = Terminal directory
-                do! terminal.Ends ExitCode.Unreachable "dev set * up" "is not running in .*\n  start it"
+                do! terminal.Ends ExitCode.Unreachable "dev set * up" "is not running in .*\n  start `regatta dev`"
                 do! terminal.Ends ExitCode.Usage "dev --sites eu,eu" "different names"
                 do! terminal.Ends ExitCode.Usage "dev set eu 150" "try 150ms"
 

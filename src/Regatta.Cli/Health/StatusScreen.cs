@@ -50,7 +50,10 @@ internal sealed class StatusScreen(StatusView view, OutputSink output, bool show
 
     // A site's only node has no peers, so it does not use its Raft address.
     private object?[] Row(SiteNode node) =>
-        [node.NodeId, node.Address.Length > 0 && view.Health.Nodes.Count > 1 ? node.Address : null, view.StateOf(node), view.TablesLedBy(node)];
+    [
+        node.NodeId, node.Address.Length > 0 && view.Health.Nodes.Count > 1 ? node.Address : null, view.StateOf(node),
+        view.TablesLedBy(node),
+    ];
 
     private void WriteFindings(string heading, FindingView[] findings, int most) => WriteSection(findings, most, shown =>
     {
