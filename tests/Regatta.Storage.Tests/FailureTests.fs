@@ -39,13 +39,16 @@ let tests =
               Expect.stringContains first directory "the directory is named"
               Expect.equal store.BackgroundError first "kept"
 
-              Expect.stringContains (Failing.message<StorageException, _>(fun () -> Store.put store "a" "3")) "accepts no writes" "write"
+              Expect.stringContains
+                  (Failing.message<StorageException, _>(fun () -> Store.put store "a" "3"))
+                  "has stopped accepting writes"
+                  "write"
 
-              Expect.stringContains (Failing.message<StorageException, _> store.Flush) "accepts no writes" "flush"
+              Expect.stringContains (Failing.message<StorageException, _> store.Flush) "has stopped accepting writes" "flush"
 
               Expect.stringContains
                   (Failing.message<StorageException, _>(fun () -> store.CompactChangelog(ChangelogLimits.Unlimited)))
-                  "accepts no writes"
+                  "has stopped accepting writes"
                   "trim"
 
               Expect.equal (Store.tryGet store "written", store.Revision) (Some "2", 2L) "reads go on")
@@ -57,7 +60,10 @@ let tests =
               let error = store.BackgroundError |> Option.ofObj |> Option.defaultValue "no error"
               Expect.stringContains error directory "the directory is named"
 
-              Expect.stringContains (Failing.message<StorageException, _>(fun () -> Store.put store "a" "3")) "accepts no writes" "write")
+              Expect.stringContains
+                  (Failing.message<StorageException, _>(fun () -> Store.put store "a" "3"))
+                  "has stopped accepting writes"
+                  "write")
 
           test "a flush is only reported when it is in the manifest" (fun directory environment ->
               use store = Store.openAt directory environment
