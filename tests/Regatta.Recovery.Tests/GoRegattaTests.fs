@@ -104,7 +104,9 @@ let private compact (draw: Random) (api: CallInvoker) (replication: CallInvoker)
     until $"revision {revision} is compacted" (fun () ->
         task {
             do! scramble draw api table 50
-            let! messages = GoWire.replicate replication table revision
+            // Do not set Follow: our node would keep the stream open if it has not compacted the revision yet.
+            let request = ReplicateRequest(Table = bytes table, LeaderIndex = revision)
+            let! messages = GoWire.readAll (Log.LogClient(replication).Replicate(request, patiently ()))
             return messages.Head.ResponseCase = ReplicateResponse.ResponseOneofCase.ErrorResponse
         })
 
