@@ -154,4 +154,21 @@ let private leased =
         Expect.stringContains (shell.Run "export ~/keys.jsonl").Errors "ignoring 1 key with a lease" "the warning"
         shell.Fails(ExitCode.Usage, "import ~/keys.jsonl --from-line 2", "the input ends at line 1"))
 
-let all = testList "regatta diff and export" [ paths; roundTrip; exportAgain; spared; leased; text; revisions ]
+let private recreated =
+    oneSite "import fails if its table is recreated between two records" (fun shell ->
+        shell.Do "table create t"
+        let pipe = Pipelines.Pipe()
+        let send key = pipe.Writer.AsStream().Write(ReadOnlySpan(Bytes.ofText $"{{\"key\":\"{key}\",\"value\":\"1\"}}\n"))
+        use errors = new StringWriter()
+        let context = Run.contextWith (pipe.Reader.AsStream()) shell.Setup Stream.Null errors
+        let import = Regatta.Cli.CommandLine.RunAsync("import - -t t --concurrency 1".Split ' ', context, CancellationToken.None)
+        // Once b is in the table, the import has received the reply for a.
+        List.iter send [ "a"; "b" ]
+        shell.Do "kv get b -t t --min-revision 2"
+        List.iter shell.Do [ "table delete t --yes"; "table create t" ]
+        send "c"
+        pipe.Writer.Complete()
+        Expect.equal (wait import) ExitCode.Failed "the exit code"
+        Expect.stringContains (string errors) "already imported may be lost" "the error")
+
+let all = testList "regatta diff and export" [ paths; roundTrip; exportAgain; spared; leased; recreated; text; revisions ]

@@ -34,7 +34,10 @@ internal static class ImportCommand
             string source = run.Get(file);
             await using Stream input = source == "-" ? run.Context.Input : UserFile.OpenRead(source);
             RecordReader reader = new(input, run.Get(from), run.Get(skip));
-            PutPipeline pipeline = new(run.Client, run.Table, run.Get(concurrency))
+            // The client restarts its session when the table has lost earlier writes. The import cannot succeed after that.
+            using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(token);
+            using RegattaClient client = new(run.Connection with { SessionRestarted = _ => ending.Cancel() });
+            PutPipeline pipeline = new(client, run.Table, run.Get(concurrency))
             {
                 RetryFor = Duration.Parse(run.Get(retryFor), retryFor.Name),
             };
@@ -42,7 +45,9 @@ internal static class ImportCommand
                 run.Context,
                 input.CanSeek ? input.Length : null,
                 () => (reader.BytesRead, pipeline.Written),
-                () => pipeline.RunAsync(reader.ReadAsync(token), run.Get(skip), token));
+                () => pipeline.RunAsync(reader.ReadAsync(ending.Token), run.Get(skip), ending.Token));
+            if (ending.IsCancellationRequested && !token.IsCancellationRequested)
+                throw RecordsLost(run.Table);
             if (!result.Cancelled && run.Get(from) > Math.Max(reader.Lines, 1))
                 throw CommandException.Usage($"--from-line is too high: the input ends at line {reader.Lines}; nothing was written");
             LoadReport report = new(result, reader);
@@ -57,4 +62,9 @@ internal static class ImportCommand
             return report.Code;
         });
     }
+
+    private static CommandException RecordsLost(string table) => new(
+        ExitCode.Failed,
+        $"records that were already imported may be lost, because table {table} was recreated, restored or recovered during the import",
+        "the table may now have only some of the records; import the file again from its first line");
 }
