@@ -137,6 +137,7 @@ let private operations =
               expectError 2 "del takes" [ ""; "del a b --prefix" ]
               expectError 2 "RANGE_END is empty" [ ""; "get a ''" ]
               expectError 2 "unexpected text after the closing quote" [ ""; "put \"a\"b c" ]
+              expectError 2 "at column 9 is not closed" [ ""; "    put 'a" ]
               expectError 2 "is not an escape" [ ""; "put \"\\q\" c" ]) ]
 
 let private sections =

@@ -31,7 +31,7 @@ internal static class TxnText
             else if (withHeadings && Array.IndexOf(Headings, line) is >= 0 and int heading)
                 section = heading;
             else
-                Add(request, section, line, i + 1);
+                Add(request, section, lines[i], i + 1);
         }
         return request;
     }
