@@ -79,6 +79,20 @@ let private staged =
             Expect.equal [ for one in steps.Events -> string one.Release.Kind ] [ "Aborted"; "Started"; "Planned" ] "the timeline"
         })
 
+let private laterTables =
+    simulated "a table that is created and staged after a promotion has no promotion in its log" (fun fleet ->
+        task {
+            let! home = fleet.Leader(named "home" @ withoutEtcd)
+            let! edge = fleet.Follower(home, named "edge" @ withoutEtcd)
+            let plan = fleet.Path "plan.yaml"
+            File.WriteAllText(plan, "rings: [{ name: canary, sites: [edge], bake: 1h }, { name: world }]")
+            do! runAll edge.Run [ "site promote"; "table create later"; "kv put a 1 -t later"; $"release init later --plan {plan}" ]
+            do! says "the leader site is edge" edge.Run "table log default"
+            let! log = edge.Run "table log later" |> output
+            Expect.stringContains log "put a" "the write"
+            Expect.isFalse (log.Contains "the leader site is") log
+        })
+
 let private bounded =
     drill "the log continues past an empty page and a restore, and ends at a purge" (fun fleet ->
         task {
@@ -123,4 +137,4 @@ let private promotions =
             Expect.isFalse there.LacksOlderPromotions "nothing is missing"
         })
 
-let tests = testList "log" [ following; rights; staged; Tier.medium bounded; promotions ]
+let tests = testList "log" [ following; rights; staged; laterTables; Tier.medium bounded; promotions ]

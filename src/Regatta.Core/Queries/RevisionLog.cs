@@ -106,19 +106,24 @@ public sealed class RevisionLog(ITableReader table, ReadOnlyMemory<byte> prefix,
                 Add(_removed, removed.Position, new LoggedKey(one.Key, IsDeleted: true));
         }
 
-        public RevisionSummary Summarize() => new(
-            First.Revision, ChangeCodec.ReadOrigin(First.Record),
-            [.. _named.Concat(_removed).OrderBy(static one => one.Position).Take(MostKeys).Select(static one => one.Key)], _count)
+        public RevisionSummary Summarize()
         {
-            BreakAfter = _changes is [Change.Break skip] ? skip.Previous : null,
-            Epoch = _changes switch
+            (SiteEpoch epoch, Incarnation incarnation) = _changes switch
             {
-                [Change.Epoch epoch] => epoch.Begun,
-                [Change.Break jump] => jump.Begun,
-                [Change.Release { Command.Records: [] } release] => release.Command.Epoch,
+                [Change.Epoch marker] => (marker.Begun, marker.Incarnation),
+                [Change.Break jump] => (jump.Begun, jump.Incarnation),
+                [Change.Release { Command.Records: [] } release] => (release.Command.Epoch, release.Command.Incarnation),
                 _ => default,
-            },
-        };
+            };
+            return new RevisionSummary(
+                First.Revision, ChangeCodec.ReadOrigin(First.Record),
+                [.. _named.Concat(_removed).OrderBy(static one => one.Position).Take(MostKeys).Select(static one => one.Key)], _count)
+            {
+                BreakAfter = _changes is [Change.Break skip] ? skip.Previous : null,
+                Epoch = epoch,
+                Incarnation = incarnation,
+            };
+        }
 
         private void Add(List<(int, LoggedKey)> keys, int position, LoggedKey key)
         {
@@ -140,10 +145,11 @@ public sealed record RevisionSummary(long Revision, CommandOrigin? Origin, Immut
     /// <summary>If this revision is a history break, the last revision before the break. Otherwise null.</summary>
     public long? BreakAfter { get; init; }
 
-    /// <summary>
-    /// The epoch that began at this revision. If the leader site did not change here, this is the default value, with number 0.
-    /// </summary>
+    /// <summary>The epoch that the table entered at this revision. For all other revisions, its number is 0.</summary>
     public SiteEpoch Epoch { get; init; }
+
+    /// <summary>The incarnation of the table that entered <see cref="Epoch"/>.</summary>
+    public Incarnation Incarnation { get; init; }
 }
 
 /// <summary>A key that a revision has put or deleted.</summary>

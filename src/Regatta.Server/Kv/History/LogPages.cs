@@ -34,7 +34,7 @@ internal sealed class LogPages(TableCatalogue catalogue, ReadScheduler scheduler
         {
             // Skip revisions that changed no key under the requested prefix, because the caller might not be allowed to see their commit
             // messages. History breaks and promotions affect all keys, so they are always listed.
-            if (found.Changes > 0 || found.BreakAfter is not null || found.Epoch.Number > 0)
+            if (found.Changes > 0 || found.BreakAfter is not null || IsPromotion(found))
             {
                 page.Entries.Add(Entry(found, times));
                 bytes += page.Entries[^1].CalculateSize();
@@ -75,6 +75,9 @@ internal sealed class LogPages(TableCatalogue catalogue, ReadScheduler scheduler
         }
     }
 
+    // A new or restored table also records the current epoch, although the leader site has not changed.
+    private static bool IsPromotion(RevisionSummary found) => found.Epoch.Number > CatalogueKeys.EpochOf(found.Incarnation.Number);
+
     private TableLogEntry Entry(RevisionSummary found, IReadOnlyList<RevisionTime> times) => new()
     {
         Revision = (ulong)found.Revision,
@@ -91,7 +94,7 @@ internal sealed class LogPages(TableCatalogue catalogue, ReadScheduler scheduler
 
     private IEnumerable<string> Explain(RevisionSummary found)
     {
-        if (found.Epoch.Number > 0)
+        if (IsPromotion(found))
             yield return $"the leader site is {catalogue.NameOf(found.Epoch.Site)} from here on";
         if (found.BreakAfter is { } previous)
         {
