@@ -78,7 +78,7 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
             // Read the format version on its own first, because the other fields depend on it.
             int version = JsonSerializer.Deserialize(json, ManifestJson.Default.ManifestVersion)?.Format ?? 0;
             return FormatVersion.Mismatch(name, version) is { } mismatch
-                ? throw new BackupException($"{mismatch}: {FormatVersion.HowToMove}") { IsOfOtherVersion = true }
+                ? throw new BackupException($"{mismatch}: to restore this backup, {FormatVersion.HowToMove}") { IsOfOtherVersion = true }
                 : JsonSerializer.Deserialize(json, ManifestJson.Default.BackupManifest)!;
         }
         catch (JsonException e)

@@ -89,8 +89,8 @@ public sealed partial class BackupSet
         BackupList found = await ListAsync(token);
         return found.Unreadable is [var first, ..]
             ? throw new BackupException(
-                "no data files were pruned, because pruning could delete files that an unreadable backup needs; "
-                    + $"make that backup readable, or delete its manifest file if it is damaged. Cause: {first.Problem}")
+                $"no data files were pruned, because backup {first.Id} cannot be read and might need them ({first.Problem}); "
+                    + "use the encryption key and Regatta version that made this backup, or delete its manifest file if it is damaged")
             : found.All;
     }
 }

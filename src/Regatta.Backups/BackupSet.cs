@@ -272,8 +272,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             {
                 if (e.IsOfOtherVersion)
                     throw new BackupException(
-                        "cannot add a backup to a location that another Regatta version wrote; use another location for new backups "
-                        + $"(about the old backups: {e.Message})", e);
+                        "cannot add a backup to this location, because it holds backups in the format of another Regatta version; "
+                        + $"use another location for new backups. Details: {e.Message}", e);
                 // The new backup can proceed without this unreadable manifest. If the cause is a wrong encryption key, save the error for
                 // the check after the loop.
                 otherKey = e.IsOfOtherKey ? e : otherKey;
@@ -284,8 +284,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         // as damaged.
         if (otherKey is not null && sending.Earlier.Count == 0)
             throw new BackupException(
-                $"cannot add a backup to this location: {otherKey.Message}; all backups in one location must have the same key, or none, "
-                + "so correct the encryption key setting or use another location", otherKey);
+                $"cannot add a backup to this location: {otherKey.Message}. Backups in one location must all use the same "
+                + "encryption key, or all be unencrypted. Correct the encryption key setting, or use another location", otherKey);
     }
 
     /// <summary>Reads a backup's manifest from the given folder and verifies its hash.</summary>
@@ -378,7 +378,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     {
         if (FormatVersion.Mismatch("the node", copy.Files.FormatVersion) is { } mismatch)
             throw new BackupException(
-                $"this regatta program cannot back up the node: {mismatch}; use the same Regatta version as the node");
+                $"cannot back up the node, because this regatta executable uses a different data format ({mismatch}); "
+                + "run the backup with the same Regatta version as the node");
         BackedUpTable table = BackedUpTable.Of(name, copy.Files, file => sending.Names.GetValueOrDefault(file, $"{file}-{sending.Id}"));
         if (sending.HistoryId is { } known)
             ThrowIfOther(known, table.HistoryId);
@@ -425,7 +426,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         }
 
         if (Convert.ToHexStringLower(hash.GetCurrentHash()) != file.Hash)
-            throw new BackupException($"the backup failed: file {file.Name} was damaged in transit from the node; start the backup again");
+            throw new BackupException(
+                $"the backup failed: file {file.Name} arrived with a wrong checksum; try again, and use another node if this persists");
     }
 
     /// <summary>The state of a backup in progress: which files the storage already has, and how many bytes were uploaded.</summary>

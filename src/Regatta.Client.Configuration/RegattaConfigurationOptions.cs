@@ -78,7 +78,7 @@ public sealed class RegattaConfigurationOptions
             // If the whole section is stored in one key, its value must be a JSON object or array. The configuration binder would silently
             // ignore any other text and use the defaults.
             if (configuration[section] is { } text && Settings.Parse(text, out string error) is null)
-                throw new FormatException($"the configuration section {section} is not valid JSON: {error}");
+                throw new FormatException($"the value of the configuration section {section} is not valid JSON: {error}");
             TOptions bound = new();
             (section.Length == 0 ? configuration : configuration.GetSection(section)).Bind(bound);
             ValidateOptionsResult result = new DataAnnotationValidateOptions<TOptions>(name: null).Validate(section, bound);

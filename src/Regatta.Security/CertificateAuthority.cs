@@ -87,7 +87,7 @@ public sealed class CertificateAuthority : IDisposable
         {
             throw new CertificateException(
                 $"the CA in tls.join-ca cannot sign certificates ({e.Message}); "
-                + "replace it with a new CA from `regatta certs create --join-ca`", e);
+                + "move its certificate and key files away, then create a new CA with `regatta certs create --join-ca`", e);
         }
     }
 

@@ -168,9 +168,11 @@ public sealed class Certificates
         chain.ChainPolicy.ExtraStore.AddRange(_own?.IntermediateCertificates.ToArray() ?? []);
         return _own is not null && chain.Build(_own.TargetCertificate)
             ? chain.ChainElements[^1].Certificate.RawData
-            : throw new CertificateException(
-                "the node's own certificate is missing, expired, or not signed by a CA that the node trusts for replication; "
-                + "check tls.cert and tls.ca (or replication.cert-filename and replication.ca-filename, if set)");
+            : throw new CertificateException(_own is null
+                ? "this node has no certificate for replication; set tls.cert or replication.cert-filename"
+                : "this node's replication certificate failed verification "
+                    + $"({string.Join(", ", chain.ChainStatus.Select(static one => one.Status))}); "
+                    + "check tls.cert and tls.ca (or replication.cert-filename and replication.ca-filename, if set)");
     }
 
     internal bool Trusts(byte[] authorityKey) => _authorityKeys?.Any(key => key.AsSpan().SequenceEqual(authorityKey)) ?? true;
@@ -226,7 +228,7 @@ public sealed class Certificates
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            throw new CertificateException($"the key '{keyFile}' cannot be read: {e.Message}", e);
+            throw new CertificateException($"the private key file '{keyFile}' cannot be read: {e.Message}", e);
         }
 
         if (RemoteCertificate.ValidityProblem(certificate, now) is { } problem)

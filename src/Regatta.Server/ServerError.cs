@@ -21,10 +21,10 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
     public static readonly ServerError TableClosed = Unavailable("the table was closed while the call ran");
 
     public static readonly ServerError NotLeaderSite =
-        new(ErrorKind.NotLeaderSite, "the leader site is changing; nothing was written, try again");
+        new(ErrorKind.NotLeaderSite, "leadership is moving, or has moved, to a different site; nothing was written; try again");
 
     public static readonly ServerError NoLeader = new(ErrorKind.NoLeader,
-        "the table has no leader that this node can reach; try again, and check `regatta status` if this persists");
+        "this node cannot reach a Raft leader for the table; try again, and check `regatta status` if this persists");
 
     public static readonly ServerError LeaseNotFound = new(ErrorKind.LeaseNotFound,
         "there is no such lease; it may have expired or been revoked");
@@ -58,8 +58,8 @@ internal sealed record ServerError(ErrorKind Kind, string Message)
 
     public static ServerError OtherRing(long revision) =>
         new(ErrorKind.Compacted,
-            $"revision {revision} is not available in this site's ring: the table uses staged releases, "
-            + "where each ring of sites has its own revisions; read the table at its latest revision");
+            $"revision {revision} does not belong to this site's ring: in a staged table, each ring has its own revision numbers; "
+            + "use a revision that you read at this site, or the latest one");
 
     public static ServerError GivenUp(long revision, HistoryBreak jump) => Precondition(jump.Skips(revision)
         ? $"a recovery has discarded or skipped revision {revision}: revisions jumped to {jump.Revision}, "

@@ -28,7 +28,7 @@ let private basics =
     oneSite "writes one revision after confirmation, and nothing without changes" (fun shell ->
         shell.Write [ "in/a", "1"; "in/db/url", "x"; "in/.git/config", "hidden" ]
         Expect.equal (shell.Output(0, "apply ~/in --prefix app/ --dry-run")) "+ app/a\n    + 1\n+ app/db/url\n    + x\n" "the plan"
-        shell.Fails(ExitCode.Usage, "apply ~/in --prefix app/", "needs confirmation; nothing was changed\n  read the plan, then add --yes")
+        shell.Fails(ExitCode.Usage, "apply ~/in --prefix app/", "a terminal; nothing was changed\n  read the plan above, then add --yes")
         Expect.equal (shell.Output(0, "apply ~/in --prefix app/ -y")) "revision 1\ncreated 2\nupdated 0\ndeleted 0\n" "the first run"
         Expect.equal (shell.Output(0, "apply ~/in --prefix app/")) "revision 1\ncreated 0\nupdated 0\ndeleted 0\n" "the second run"
         Expect.equal shell.Keys "app/a=1 app/db/url=x" "the keys"
@@ -68,14 +68,14 @@ let private badInput =
               "~/deep", "the nesting is too deep"
               "~/link", "secret is a symbolic link"
               "~/pipe", "fifo is not a regular file"
-              "~/blank", "defines an empty key"
+              "~/blank", "has an entry with an empty key"
               "~/blank --prefix ", "--prefix is empty"
               "~/blank --prefix app", "write --prefix app/"
               "", "the path is empty"
               "~/list.yaml", "line 2: b is a list"
               "~/null.yaml", "a has no value"
               "~/twice.yaml", "a/b is defined twice"
-              "~/loop.yaml", "a YAML anchor refers to itself"
+              "~/loop.yaml", "a YAML alias (*name) inside its own anchor"
               "~/cut.json", "cut.json, line 1"
               "~/list.yaml", "apply its directory"
               "~/json", "json/a.json, line 2: invalid JSON"
@@ -188,7 +188,7 @@ let private atFollower =
                 follower.Do $"kv get b --session ~/{shell.Endpoint}"
 
             let code, errors = shell.Confirm("apply ~/in", replace)
-            Expect.stringContains errors "the table was replaced or recovered after the plan" "the reason"
+            Expect.stringContains errors "the table was replaced, or went through disaster recovery" "the reason"
             Expect.equal (code, leader.Keys) (ExitCode.Failed, "b=1") "nothing is written"
 
         follower.Do "status --wait 60s"

@@ -159,9 +159,9 @@ let private mistakes =
         inDirectory (fun directory ->
             task {
                 let terminal = Terminal directory
-                do! terminal.Ends ExitCode.Unreachable "dev set * up" "is not running in .*\n  start `regatta dev`"
+                do! terminal.Ends ExitCode.Unreachable "dev set * up" "is not running with the data directory .*\n  start `regatta dev`"
                 do! terminal.Ends ExitCode.Usage "dev --sites eu,eu" "different names"
-                do! terminal.Ends ExitCode.Usage "dev set eu 150" "try 150ms"
+                do! terminal.Ends ExitCode.Usage "dev set eu 150" "such as 150ms"
 
                 do!
                     running terminal "dev --nodes 1 --sites eu" (fun _ ->

@@ -83,7 +83,7 @@ let private exportAgain =
         Expect.equal (shell.Files "out") [ "a", "1"; "b", "1"; "mine/notes", "mine" ] "without --prune"
 
         List.iter shell.Do [ "kv put a/x 2"; "kv put mine 3" ]
-        shell.Fails(ExitCode.Usage, "export --dir ~/out -y", "mine/notes matches no key in the table, but the export needs")
+        shell.Fails(ExitCode.Usage, "export --dir ~/out -y", "mine/notes is in the way of an exported file, and matches no key")
         shell.Do "export --dir ~/out --prune -y"
         Expect.equal (shell.Files "out") [ "a/%value", "1"; "a/x", "2"; "b", "1"; "mine", "3" ] "files and folders trade places"
         Expect.isTrue (File.Exists(shell.Path "out/.git/HEAD")) ".git stays"
@@ -91,9 +91,9 @@ let private exportAgain =
         shell.Link("out/link", "b")
         List.iter shell.Do [ "kv put link 1"; "kv put c 1"; "export --dir ~/out" ]
 
-        for key in [ "link"; "b" ] do
+        for key, reason in [ "link", "it is a symbolic link"; "b", "a symbolic link points to it" ] do
             shell.Do $"kv put {key} 2"
-            shell.Fails(ExitCode.Usage, "export --dir ~/out -y", $"{key} cannot be updated: it is a symbolic link or the target of one")
+            shell.Fails(ExitCode.Usage, "export --dir ~/out -y", $"{key} cannot be updated, because {reason}")
             shell.Do $"kv put {key} 1")
 
 let private text =

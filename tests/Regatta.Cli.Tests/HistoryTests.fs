@@ -48,8 +48,8 @@ let private reverting =
                 for arguments, code, reason in
                     [ [ "--to"; "8" ], ExitCode.Failed, "the table is at revision 7, and has no revision 8 yet"
                       [ "--to"; "1h" ], ExitCode.Failed, "the changelog "
-                      [ "--to"; "2999-01-01T00:00:00Z" ], ExitCode.Failed, "must be between 1970 and now"
-                      [ "--to"; "soon" ], ExitCode.Usage, "--to must be a revision or a time"
+                      [ "--to"; "2999-01-01T00:00:00Z" ], ExitCode.Failed, "the requested time is in the future"
+                      [ "--to"; "soon" ], ExitCode.Usage, "--to must be a revision, a time or a duration"
                       [], ExitCode.Usage, "specify either --to or --like"
                       [ "--to"; "1"; "--like"; "other" ], ExitCode.Usage, "specify either --to or --like"
                       [ "--like"; "none" ], ExitCode.Failed, "table not found" ] do

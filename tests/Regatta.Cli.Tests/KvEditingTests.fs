@@ -94,8 +94,8 @@ let private reverting =
             do! shell.Run $"table revert default --dry-run --to {(List.last history)[1]}" |> ends ExitCode.Ok "content of revision 7"
             do! shell.Do [ "table revert default a --to 5" ]
             do! shell.Run "kv ls" |> prints [ "b" ]
-            do! shell.Run "table revert default a --to 1" |> ends ExitCode.Failed "no value before revision 2"
-            do! shell.Run "table revert default a --to 5h" |> ends ExitCode.Failed "no value before revision 2"
+            do! shell.Run "table revert default a --to 1" |> ends ExitCode.Failed "history starts at revision 2"
+            do! shell.Run "table revert default a --to 5h" |> ends ExitCode.Failed "history starts at revision 2"
             do! shell.Run "table revert default a --to 99" |> ends ExitCode.Failed "in the future"
             do! shell.Run "table revert default c" |> ends ExitCode.NotFound "no history"
             do! shell.Do [ "kv put lock 1 --ttl 1h"; "kv rm lock" ]

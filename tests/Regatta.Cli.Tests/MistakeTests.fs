@@ -50,7 +50,7 @@ let private mistakes directory =
       node [ "--data-dir"; "a\000b" ], ExitCode.Usage, "data-dir must be text without NUL characters"
       [ "leader"; "--config"; at "none.yaml" ], ExitCode.Usage, $"""{at "none.yaml"} cannot be read: it does not exist"""
       [ "leader"; "--config"; at "full" ], ExitCode.Usage, $"""{at "full"} cannot be read: it is a directory"""
-      [ "dev"; "--data-dir"; "" ], ExitCode.Usage, "--data-dir is empty"
+      [ "dev"; "--data-dir"; "" ], ExitCode.Usage, "--data-dir must not be an empty string"
       [ "dev"; "--nodes"; "1"; "--base-port"; "0"; "--data-dir"; at "file" ], ExitCode.Failed, "cannot be created"
 
       for name, reason in

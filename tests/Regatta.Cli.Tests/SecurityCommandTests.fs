@@ -50,7 +50,7 @@ let private refused =
     [ [], "no certificates were requested"
       [ "--nodes"; "10.0.0.1:8445" ], "\"10.0.0.1:8445\" is not a valid host name or address"
       [ "--clients"; "a/b" ], "\"a/b\" is not a valid file name for a certificate"
-      [ "--clients"; "ca" ], "\"ca\" is not a valid file name for a certificate"
+      [ "--clients"; "ca" ], "\"ca\" is reserved for a certificate authority"
       [ "--clients"; "a"; "--days"; "0" ], "--days must be from 1 to 3650, not 0" ]
 
 let private mistakes =

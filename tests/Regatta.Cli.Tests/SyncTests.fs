@@ -66,7 +66,7 @@ let private following =
         Expect.hasLength (Directory.GetFileSystemEntries(shell.Path "out")) 3 "only the snapshot, ..data and ..regatta are left"
         after "backup restore ~/backups --tables default --replace -y" "synced 2 keys" [ "a", "1"; "d/b", "1" ]
         after "table delete default -y" "keeping the current files" [ "a", "1"; "d/b", "1" ]
-        after "table create default" "is now empty" [ "a", "1"; "d/b", "1" ]
+        after "table create default" "now has no keys" [ "a", "1"; "d/b", "1" ]
         after "kv put p/d 3" "synced 1 key" [ "d", "3" ]
         Expect.hasLength (Directory.GetFiles(shell.Path "out/..regatta")) 2 "only the lock and one state are left")
 

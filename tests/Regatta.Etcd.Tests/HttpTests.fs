@@ -125,8 +125,8 @@ let private badRequests =
 
             for (status, reply), expected, wanted in
                 [ post address "kv/put" """{"key":"not base64!"}""", 400, "base64"
-                  post address "watch" "{", 400, "not JSON"
-                  curl [ $"http://{address}/v3/watch"; "-d"; "@" + scratch.Sub "many" ], 400, "at most 10000 requests"
+                  post address "watch" "{", 400, "not valid JSON"
+                  curl [ $"http://{address}/v3/watch"; "-d"; "@" + scratch.Sub "many" ], 400, "at most 10000 per call"
                   post address "auth/user/list" "{}", 501, "regatta access"
                   post address "cluster/member/add" "{}", 501, "regatta node"
                   post address "kv/get" "{}", 501, "/v3/kv/range"

@@ -60,7 +60,7 @@ let private behind =
             do! shop.Stop()
             direct.Close()
             do! shop.Start(upstreams [ relay ])
-            do! waitsBecause "the relay 'relay' is behind this site in replicating table 'default'" shop
+            do! waitsBecause "the relay 'relay' has an older copy of table 'default' than this site" shop
             let! added = below fleet "added" [ relay ] (blindTo [ home ])
             let! values = Task.WhenAll [| for site in [ shop; added ] -> site.Run "kv get key" |> output |]
             Expect.equal values [| "later"; "earlier" |] "the values"
@@ -136,7 +136,7 @@ let private fenced =
                                 let! _ = call.ResponseStream.MoveNext CancellationToken.None
                                 return false
                             with :? RpcException as e ->
-                                return e.Status.Detail.Contains "is fenced at the relay"
+                                return e.Status.Detail.Contains "(the table is fenced)"
                         })
 
             do! relay.Head.Run "table adopt --yes default" |> succeeds

@@ -93,7 +93,7 @@ let private fencing =
                   Expect.equal value (Some "v") "what it had"
                   let! status = Status.ofCall (follower.Put("t", "k", "there"))
                   Expect.equal status.StatusCode StatusCode.Unknown status.Detail
-                  Expect.stringContains status.Detail "applied at a leader site that this site does not follow" "a write through it"
+                  Expect.stringContains status.Detail "but will not appear at this site, which does not replicate" "a write through it"
                   relay.LeadTo(portOf own)
                   relay.Break()
                   let! revision = own.Put("t", "k", "w")
@@ -140,7 +140,7 @@ let private fencing =
                   Expect.isFalse (List.init 1000 (fun _ -> Guid.NewGuid()) |> List.exists GoHistory.Is) "a leader site's"
                   let listing = follower.Clients.Metadata.GetAsync(Regatta.Protocol.Replication.MetadataRequest())
                   let! status = Status.ofCall listing.ResponseAsync
-                  Expect.stringContains status.Detail "cannot replicate from a site that still follows Go Regatta" "refused"
+                  Expect.stringContains status.Detail "cannot replicate from the upstream site, because it still follows Go Regatta" "refused"
               })) ]
 
 let tests = testList "A follower site of a Go Regatta leader site:" fencing

@@ -227,7 +227,7 @@ let private writing =
 
                   Expect.stringStarts
                       status.Detail
-                      "leader error: timeout: the write was accepted and may or may not have been applied"
+                      "leader error: timeout; the write may or may not have been applied"
                       "its words"
 
                   Expect.equal table.Applied 2UL "once"

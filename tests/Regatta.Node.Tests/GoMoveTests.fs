@@ -57,7 +57,7 @@ let private refusals =
           following (fun leader table follower ->
               task {
                   leader.State.BeforeChanges <- fun () -> put table "k" "of another client" |> ignore
-                  do! isRefused "other clients still write to table 't'" (takeOver follower)
+                  do! isRefused "clients still write to table 't'" (takeOver follower)
                   leader.State.BeforeChanges <- ignore
                   let! revision = follower.Put("t", "through", "the follower")
                   Expect.isLessThanOrEqual revision table.Applied "a write goes to Go Regatta"

@@ -54,7 +54,7 @@ let tests =
                 2UL,
                 "elsewhere:8445",
                 StatusCode.FailedPrecondition,
-                "cannot add a node until the node that you are connected to is restarted with different settings: raft.address 0.0.0.0:18445 can be reached from other machines, and has no TLS"
+                "adding a node would leave a port unprotected; first restart the node that you are connected to with secure settings: raft.address 0.0.0.0:18445 can be reached from other machines, and has no TLS"
                 "the only node stays", at, 1UL, "", StatusCode.FailedPrecondition, "node 1 is the only node of the site"
                 "DotNext's engine cannot do it",
                 at @ [ "raft.engine", "dotnext" ],

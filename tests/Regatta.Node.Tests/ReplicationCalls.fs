@@ -172,7 +172,7 @@ let private fileCalls =
           Plain
           "the table has another incarnation"
           StatusCode.FailedPrecondition
-          "cannot send a snapshot: the sending site has a different table with the same name (table id ..., but .../7 was requested)"
+          "cannot send a snapshot: incarnation .../7 of table '...' was requested, but the sending site has incarnation ...; it may have been recreated or restored"
           (files (fun request -> request.Incarnation <- 7UL))
       refused "`call` is not a call for files" "Call 5 is not a call for files." (asks 5u [||])
       refused "`call` is unknown" "Call 255 is not a call for files." (asks UInt32.MaxValue [||])

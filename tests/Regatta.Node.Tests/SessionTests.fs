@@ -367,7 +367,7 @@ let private globals =
               let! status = Status.ofCall (follower.Clients.Kv.RangeAsync(request, deadline = within 30.0).ResponseAsync)
               Expect.equal status.StatusCode StatusCode.Unavailable "away"
               Expect.stringContains status.Detail "no node of the leader site answers" "why"
-              Expect.stringContains status.Detail "local reads still work" "what to do"
+              Expect.stringContains status.Detail "reads from this site's own copy still work" "what to do"
               use pages = follower.Clients.Kv.IterateRange(request, deadline = within 30.0)
               let! status = Status.ofCall (pages.ResponseStream.MoveNext())
               Expect.equal status.StatusCode StatusCode.Unavailable "a stream"

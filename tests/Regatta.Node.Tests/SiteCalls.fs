@@ -67,21 +67,21 @@ let private hashes =
           ShortDeadline
           "no node reached `revision` before the deadline"
           StatusCode.Unavailable
-          "this node has revision ... of the table, not 1000000; it did not catch up within the deadline. Check the revision, or try again later"
+          "this node did not reach revision 1000000 of the table within the deadline (it is at ...); check that the revision exists, or try again later"
           (hash (TableHashRequest(Table = t, Revision = 1000000UL)))
       row
           "TableHash"
           (Table Endless)
           "no node could hash the whole table before the deadline"
           StatusCode.DeadlineExceeded
-          "the deadline passed before the whole table was read; use a longer timeout"
+          "the deadline passed before this node finished hashing the table; use a longer timeout"
           (hash (TableHashRequest(Table = t)))
       row
           "TableHash"
           (Table RunsAhead)
           "the newest revision, and the table changes too fast to hash all nodes at one revision"
           StatusCode.Unavailable
-          "the table changes too fast to compare the nodes' copies at the same revision (8 attempts failed, the last one after revision ...); try again when there are fewer writes"
+          "cannot compare the nodes' copies, because the table changes too fast: 8 attempts to hash them at the same revision failed; try again when there are fewer writes"
           (hash (TableHashRequest(Table = t)))
       row
           "TableHash"
@@ -115,7 +115,7 @@ let private adoptions =
           Plain
           "at the leader site"
           StatusCode.FailedPrecondition
-          "this is the leader site: there is nothing to adopt; run `regatta table adopt` at the follower site whose copy of the table you want to replace"
+          "`regatta table adopt` works only at a follower site, but this is the leader site; run it at the site whose copy of the table you want to replace with the leader site's"
           (adopt t)
       row "Adopt" WithToken "without the token" StatusCode.Unauthenticated "Request unauthenticated with bearer" (adopt t) ]
     @ siteCalls "Adopt" adopt

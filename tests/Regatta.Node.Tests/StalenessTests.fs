@@ -211,7 +211,7 @@ let private asking =
 
                   Expect.stringContains
                       status.Detail
-                      "ms stale on this node, but max_staleness_ms is 1; newer changes did not arrive within the deadline"
+                      "ms stale on this node, but max_staleness_ms is 1 (cause: newer changes did not arrive within the deadline)"
                       "why"
 
                   let! reply, told = answered (range follower (atMost 1UL) [ "regatta-forward", "true" ])

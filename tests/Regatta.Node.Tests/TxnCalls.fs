@@ -154,7 +154,7 @@ let rows: Row list =
           SmallLimits
           "it writes, and its compares and ranges hold more than 64 MiB, or more than about 100,000 records, counted once for each; nothing was written"
           tooLong
-          "the transaction reads too much: a transaction that writes can scan at most about 100,000 small records, or 64 MiB; nothing was written; use smaller ranges, or read the ranges in a separate request"
+          "the transaction reads too much; nothing was written. In a transaction that writes, compares and reads can scan at most 64 MiB, or about 100,000 small keys. Use smaller ranges, or read them in a separate request"
           (fun node ->
               let request = TxnRequest()
               request.Success.Add(opPut a a)

@@ -59,7 +59,7 @@ let rows: Row list =
           Plain
           "an empty message"
           invalid
-          "each message on a watch stream must set one of the fields create, cancel and progress"
+          "each message on a watch stream must set one of these fields: 'create', 'cancel' or 'progress'"
           (send [ WatchRequest() ])
       row "Watch" Plain "`watch_id` is less than 1" invalid "watch_id must be 1 or more" (watch (fun request -> request.WatchId <- 0L))
       row
@@ -97,7 +97,7 @@ let rows: Row list =
           Plain
           "`chain_hash` is not that of the revision before `start_revision`"
           StatusCode.FailedPrecondition
-          "the watch cannot continue: the table was replaced, and its history no longer matches the events that you received; read the table, then watch from the revision after that read"
+          "the watch cannot continue: the events that you received earlier do not match this table's history; read the table again, then watch from that read's revision + 1"
           (fun node ->
               task {
                   let! revision = node.Put("t", "a", "once more")
@@ -145,7 +145,7 @@ let rows: Row list =
           Plain
           "the table is not the one that the client has watched"
           StatusCode.FailedPrecondition
-          "the watch cannot continue: it began on a different table of the same name (id ..., but this node has id ...). The original table was deleted, was lost in a recovery, or belongs to another deployment; read the table, then watch from the revision after that read"
+          "the watch cannot continue: it began on table id ..., but on this node the table of that name has id .... The original table was deleted, was lost in a recovery, or belongs to another deployment; read the table again, then watch from that read's revision + 1"
           (watch (fun request ->
               request.HistoryId <- ByteString.CopyFrom(Guid.NewGuid().ToByteArray())
               request.Incarnation <- 1UL))
@@ -154,14 +154,14 @@ let rows: Row list =
           Plain
           "the client has watched a newer table of that name than this node knows"
           StatusCode.Unavailable
-          "cannot start the watch: the table was recreated (new id ...), and this node does not have the new table yet; try again at the same revision"
+          "cannot start the watch: it is for a newer incarnation of the table (id ...), which has not reached this node yet; try again"
           watchLater
       row
           "Watch"
           ShortChangelog
           "the next revision was compacted; `oldest_revision` is the oldest one left"
           StatusCode.OutOfRange
-          "the changes up to revision ... were compacted; read the table, then watch from the revision after that read"
+          "the watch cannot continue: the changes up to revision ... were compacted; read the table again, then watch from that read's revision + 1"
           (watch ignore)
       row
           "Watch"

@@ -107,7 +107,7 @@ let private endings =
 
                   Expect.equal
                       reason
-                      "the changes up to revision 2 were compacted; read the table, then watch from the revision after that read"
+                      "the watch cannot continue: the changes up to revision 2 were compacted; read the table again, then watch from that read's revision + 1"
                       "the reason"
 
                   Expect.equal message.End.OldestRevision 3UL "the least"

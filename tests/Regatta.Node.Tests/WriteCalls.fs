@@ -45,14 +45,14 @@ let refusedWrites call (send: RunningNode -> Task) =
           (Table(Refuses(GroupFailure.Unknown, "leadership was lost")))
           "the write was proposed, and its outcome is unknown"
           StatusCode.Unknown
-          "leadership was lost: the write was accepted and may or may not have been applied, now or later; check with a read before you retry"
+          "leadership was lost; the write may or may not have been applied, and could still be applied later; check with a read before you retry"
           send
       row
           call
           (Table Hangs)
           "the deadline passed after the write was proposed"
           StatusCode.DeadlineExceeded
-          "the deadline passed: the write was accepted and may or may not have been applied, now or later; check with a read before you retry"
+          "the deadline passed: the write may or may not have been applied, and could still be applied later; check with a read before you retry"
           send
       row
           call

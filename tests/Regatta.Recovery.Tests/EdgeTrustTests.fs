@@ -126,7 +126,7 @@ let private trusted =
         task {
             let! ca, standby, _ = edgeIsAhead fleet
             let! refused = ca.Root standby "site promote --force --yes --trust-sites vault"
-            Expect.stringContains refused.Errors "no site 'vault'" "the name that the edge has chosen"
+            Expect.stringContains refused.Errors "'vault', which is not among the sites" "the name that the edge has chosen"
             do! ca.Root standby "site promote --force --yes --trust-sites edge" |> succeeds
             let! tea = ca.Root standby "kv get tea" |> output
             Expect.equal tea "newest" "the edge's write"
@@ -144,7 +144,7 @@ let private hint =
             do! ca.Root home grant |> succeeds
             do! ca.Root edge $"kv put tea 4 --token={token}" |> succeeds
             let! asRoot = ca.Root edge "kv put tea 5"
-            Expect.stringContains asRoot.Errors "only as an administrator" "a write in the name of an administrator"
+            Expect.stringContains asRoot.Errors "relies on the 'admin' right" "a write in the name of an administrator"
             let! secret = ca.Root edge "kv get -t secret key"
             Expect.stringContains secret.Errors "is not at this site" "another table"
         })
@@ -157,7 +157,7 @@ let private revoked =
             do! ca.Root home "access revoke standby *" |> succeeds
             do! standby.Start()
             let! refused = ca.Root standby "site promote --force --yes"
-            Expect.stringContains refused.Errors "site home is running and refuses this site" "the error"
+            Expect.stringContains refused.Errors "site home is running, but refused to list its tables" "the error"
             do! ca.Root standby "site promote --force --yes --skip-sites home" |> succeeds
         })
 

@@ -229,7 +229,7 @@ let private fencing =
                   task {
                       let! status = fullStatusOf call
                       Expect.equal status.StatusCode StatusCode.FailedPrecondition what
-                      Expect.stringContains status.Detail "a different leader site, or was recreated" $"{what}: why"
+                      Expect.stringContains status.Detail "is wrong, or the leader site was recreated" $"{what}: why"
                   }
 
               // The first calls may find that the link to the old one is gone.

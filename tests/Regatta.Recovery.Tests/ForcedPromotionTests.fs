@@ -128,7 +128,7 @@ let private missing =
                 let! _ = V1Ext.Site.SiteClient(next.V1).PromoteAsync(V1Ext.PromoteRequest(Force = true), patiently ())
                 failtest "promoted through the API without its tables"
             with :? Grpc.Core.RpcException as e ->
-                Expect.stringContains e.Status.Detail "table 'copied' is missing" "the node checks, too"
+                Expect.stringContains e.Status.Detail "would lose table 'copied'" "the node checks, too"
 
             do! third.Start()
             do! knows next "third"
@@ -267,7 +267,7 @@ let private unfinished =
 
             for command in $"backup restore {backups} --tables default --as copy --token={token}" :: commands do
                 let! refused = next.Run command
-                Expect.stringContains refused.Errors "erase table 'default', whose last writes" command
+                Expect.stringContains refused.Errors "its last writes (for example, to table 'default')" command
 
             do! succeeds promoting
             do! runAll next.Run commands

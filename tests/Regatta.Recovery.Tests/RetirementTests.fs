@@ -91,7 +91,7 @@ let private abort =
             do! fleet.Logs "Aborted"
             do! node.Run $"backup restore {place} --replace --yes" |> succeeds
             let! outcome = aborting
-            Expect.stringContains outcome.Errors "the release step could not be confirmed" "the abort"
+            Expect.stringContains outcome.Errors "could not confirm that the command took effect" "the abort"
         })
 
 let private draft =

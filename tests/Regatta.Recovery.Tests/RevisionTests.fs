@@ -145,10 +145,10 @@ let private forcedPromotion =
 
             do! follower.Run $"kv get --session {early} lock" |> succeeds
             let! refused = follower.Run $"kv get --session {late} key"
-            Expect.stringContains refused.Errors "discarded in a recovery" "a session that has seen a lost write"
+            Expect.stringContains refused.Errors "discarded in a history break" "a session that has seen a lost write"
             do! follower.Run $"kv get --session {late} key" |> succeeds
             let! refused = follower.Run $"""kv put --session {fleet.Path "writer"} key unaware"""
-            Expect.stringContains refused.Errors "discarded in a recovery" "a write of such a session"
+            Expect.stringContains refused.Errors "discarded in a history break" "a write of such a session"
             let! revert = follower.Run $"table revert default --dry-run --to {lost}"
             Expect.stringContains revert.Errors "discarded" "a lost revision has no content"
 

@@ -157,7 +157,7 @@ let private recoveredRefused =
             home.Launch()
             do! expectNoLead ca home "site promote --force --skip-sites standby"
             let! adopted = ca.Root home "table adopt default --yes --timeout 5s"
-            Expect.stringContains adopted.Errors "nothing to adopt" "a command that needs a leader site"
+            Expect.stringContains adopted.Errors "works only at a follower site" "a command that needs a leader site"
             do! runAll (ca.Root home) [ $"{promote} --skip-sites standby"; "kv put tea 4" ]
             do! standby.Stop()
         })

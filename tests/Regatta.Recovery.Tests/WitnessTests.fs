@@ -195,7 +195,7 @@ let private unleasedCandidate (isReplaced: bool) =
                 do! fleet.Logs "after Promote"
                 [ eu; asia ] |> List.iter _.Link.Close()
                 if isReplaced then do! asia.Run force |> succeeds
-                do! promotion |> fails (if isReplaced then "promoted meanwhile" else unleased)
+                do! promotion |> fails (if isReplaced then "promoted during this promotion" else unleased)
             })
 
 let private handover =
@@ -212,7 +212,7 @@ let private handover =
             Expect.isLessThan after (before + 10L) "the next revision"
             let! lab = fleet.Follower(eu, named "lab")
             [ us; asia ] |> List.iter _.Link.Close()
-            do! lab.Run "site promote" |> fails "no majority of the witnesses"
+            do! lab.Run "site promote" |> fails "a majority of the witnesses ("
         })
 
 let private lostDisk =
@@ -251,8 +251,8 @@ let private ignorantCandidate =
             do! standby.Start()
             do! ca.Root standby force |> succeeds
             [ home; edge ] |> List.iter _.Reconnect()
-            do! untilPrints "that this site has missed" (fun () -> ca.Root standby "kv put tea lost --timeout 1s")
-            do! ca.Root standby force |> fails "that this site has missed"
+            do! untilPrints "while this site was out of date" (fun () -> ca.Root standby "kv put tea lost --timeout 1s")
+            do! ca.Root standby force |> fails "while this site was out of date"
             do! untilPrints "--bump-revision 1` at the leader site" (fun () -> ca.Root home "status")
             do! runAll (ca.Root home) [ "kv put milk 1"; $"{force} --bump-revision 1" ]
             do! untilPrints "confirmed" (fun () -> ca.Root standby "kv get tea")
@@ -263,7 +263,7 @@ let private ignorantLeader =
         task {
             let! ca, home, standby, _ = withOldCopy fleet true
             do! home.Start()
-            do! ca.Root home "kv put tea lost --timeout 1s" |> fails "that this site has missed"
+            do! ca.Root home "kv put tea lost --timeout 1s" |> fails "while this site was out of date"
             do! runAll (ca.Root home) [ $"{force} --without-witnesses --skip-sites standby,edge"; "kv put tea later" ]
             do! untilPrints "later" (fun () -> ca.Root standby "kv get tea")
         })
@@ -301,7 +301,7 @@ let private forgottenCandidate =
             do! lab.Start()
             do! lab.Run force |> succeeds
             [ eu; us; asia ] |> List.iter _.Reconnect()
-            do! untilPrints "that this site has missed" (fun () -> lab.Run "kv put tea lost --timeout 1s")
+            do! untilPrints "while this site was out of date" (fun () -> lab.Run "kv put tea lost --timeout 1s")
             do! untilPrints "confirmed" (fun () -> us.Run "kv get tea --consistency global")
             do! eu.Run "kv put milk 1 --wait-for us,asia" |> succeeds
         })
@@ -357,7 +357,7 @@ let private recovered =
             do! Task.WhenAll(eu.Stop() :> Task, us.Stop())
             do! eu.Recover()
             eu.Launch()
-            do! untilPrints "no majority of the witnesses" (fun () -> eu.Run "status")
+            do! untilPrints "a majority of the witnesses (" (fun () -> eu.Run "status")
             do! us.Start()
             do! eu.Ready()
             do! eu.Run "kv put tea 4" |> succeeds
@@ -376,7 +376,7 @@ let private changedSet =
             do! runAll eu.Run [ "site witnesses eu,north,south --yes"; "site witnesses south,north,eu --yes" ]
             [ north; south ] |> List.iter _.Link.Close()
             do! us.Start()
-            do! us.Run force |> fails "no majority of the witnesses answers"
+            do! us.Run force |> fails "cannot reach a majority of the witnesses"
             do! Task.WhenAll(us.Stop() :> Task, asia.Stop())
             north.Reconnect()
             do! runAll eu.Run [ "kv put tea 4"; "site witnesses --off --yes" ]

@@ -99,7 +99,7 @@ let private applied =
         let apply = "apply ~/keys.yaml --release -y"
         user.Write("keys.yaml", "a: 1")
         user.Sees(apply, "nothing to release")
-        user.Exits(ExitCode.Failed, "apply ~/keys.yaml -y", "may have a different release")
+        user.Exits(ExitCode.Failed, "apply ~/keys.yaml -y", "cannot apply files directly")
         user.Write("keys.yaml", "a: 2")
         user.Exits(ExitCode.Failed, "apply ~/keys.yaml -y", "add --release")
         let put, delete = "kv put -t default@draft theirs 1", "kv del -t default@draft theirs"

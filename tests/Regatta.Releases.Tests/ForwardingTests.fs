@@ -61,7 +61,7 @@ let private largest =
             for key in keys do
                 do! node.Draft(key, value)
 
-            do! refused "at most 100000 keys, or 16 MiB" (node.Release("k10", value + "x"))
+            do! refused "old and new values exceed 16 MiB" (node.Release("k10", value + "x"))
             do! node.Release("k10", value)
             do! node.Complete()
 
@@ -87,7 +87,7 @@ let private mostKeys =
                 let! _ = kv.TxnAsync(request, patiently ())
                 ()
 
-            do! refused "at most 100000 keys" (node.Release("a", "2"))
+            do! refused "more than 100000 keys" (node.Release("a", "2"))
             do! node.Release("a", "1")
 
             do!

@@ -99,12 +99,12 @@ let private nothingStarted =
         task {
             let! node = fleet.Leader(named "lab" @ [ "--limits.max-tables"; "4" ])
             do! refused "at least two rings" (node.Init(ringsOf 1))
-            do! refused "count as a table, so it needs 4 more" (node.Init(ringsOf 3))
+            do! refused "needs 4 more table(s) for its draft and rings" (node.Init(ringsOf 3))
             do! refused "line 1: ring 'r1' matches no known site; start the site first, or use one of: lab" (node.Init(ringsOf 2))
 
             do!
                 refused
-                    "sets second-person (a release's author cannot approve it), which needs authenticated callers"
+                    "you must be authenticated to set a plan with second-person"
                     (node.Init(ReleasePlan(twoRings (), SecondPerson = true)))
 
             let! _ = node.Put("a", "1")

@@ -145,7 +145,7 @@ let private races =
             do! init.Value
 
             let! error = interrupted node (fun () -> node.Hotfix("kill/x", "on"))
-            Expect.stringContains error "the restore was cancelled" "during a hotfix"
+            Expect.stringContains error "cancelled by a concurrent operation" "during a hotfix"
             do! node.Has("default", "a=1 kill/x=on")
         })
 

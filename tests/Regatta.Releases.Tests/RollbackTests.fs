@@ -81,7 +81,7 @@ let private killSwitch =
             do! node.Hotfix("kill", "on")
             do! job fleet node commit |> exits 0 "leaving out 'kill'"
             do! job fleet node commit |> exits 0 "(?s)the hotfix of kill stays.*nothing to release"
-            do! node.Run "release hotfix default pay --lift" |> exits 1 "no such hotfix"
+            do! node.Run "release hotfix default pay --lift" |> exits 1 "has no hotfix, so nothing was lifted"
             do! succeeds (node.Run "release hotfix default kill --lift")
             do! node.Has("default", "kill=on pay=200")
             do! succeeds (job fleet node commit)

@@ -120,7 +120,7 @@ let private failures =
             use closed = Ports.Take()
             let! node = fleet.Leader(options fleet "lab")
             do! refused "the webhook's URL is not valid" (node.Init(planWith "http://$ring/"))
-            do! refused "has no secret for the webhook" (node.Init(planWith receiver.Url))
+            do! refused "cannot load the webhook secret" (node.Init(planWith receiver.Url))
             store fleet [ "c2hvcnQ=" ]
             do! refused "malformed" (node.Init(planWith receiver.Url))
             let former = String('A', 32)

@@ -21,7 +21,8 @@ type Witnesses(fleet: Fleet, oracle: Oracle) =
     let complaint () =
         task {
             let! status = fleet.Run(oracle.Leaders.Head, "status --all")
-            return Some status.Output |> Option.filter (Regex "no majority of (its|the) witnesses|a witness has already voted").IsMatch
+            let complains = Regex "no majority of its witnesses|(reach|from) a majority of the witnesses|a witness has already voted"
+            return Some status.Output |> Option.filter complains.IsMatch
         }
 
     let name (choice: int) =

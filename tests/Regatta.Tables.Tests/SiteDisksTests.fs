@@ -102,7 +102,7 @@ let tests =
 
               Expect.equal
                   (nonNull (site.Disks.Shortage false))
-                  "node 2 (100 MiB free) and node 3 (100 MiB free) below disk.low-water-bytes (256 MiB)"
+                  "node 2 (100 MiB free) and node 3 (100 MiB free) are below disk.low-water-bytes (256 MiB)"
                   "the clause"
 
           testCase "a report is valid for ten seconds"

@@ -43,7 +43,7 @@ internal sealed class EtcdForwardedService(EtcdServices services, FollowerReques
         ServedTable table = tables.Find(request.Table)
             ?? throw new ServerException(
                 ErrorKind.Unknown,
-                $"the leader site's node stopped serving the table during the call: {Failures.FateUnknown}");
+                $"a node at the leader site stopped serving the table while it handled this call; {Failures.FateUnknown}");
         // Omit the revision from an error reply, because the client might not be authorized to see it.
         reply.Header = V1Replies.Header(reply.Error is null ? table.Header() : table.Header(0));
         return reply;

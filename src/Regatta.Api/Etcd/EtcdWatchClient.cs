@@ -54,7 +54,7 @@ internal sealed class EtcdWatchClient(
     private ServerError TooLarge =>
         new(ErrorKind.ResourceExhausted,
             $"the watch cannot continue, because one revision has more than {MostBytes >> 20} MiB of events; "
-                + "watch again with the fragment option, without prev_kv, or from a later revision");
+                + "watch again and either set fragment, turn off prev_kv, or skip those events by starting after that revision");
 
     private static readonly ByteString Zero = ByteString.CopyFrom(0);
 

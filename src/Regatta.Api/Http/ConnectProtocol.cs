@@ -23,7 +23,7 @@ internal sealed class ConnectProtocol : IJsonProtocol
 
     private static readonly ServerError BadFrame =
         ServerError.Invalid(
-            "malformed stream: each message needs a 5-byte prefix, a zero byte followed by the message's length (big endian)");
+            "malformed stream: each message must consist of a zero byte, a length (4 bytes, big endian), and that many bytes of JSON");
 
     public static ConnectProtocol Instance { get; } = new();
 

@@ -125,7 +125,7 @@ internal sealed class EtcdGatewayProtocol : IJsonProtocol
         }
         catch (JsonException e)
         {
-            throw ServerError.Invalid($"the request is not JSON: {JsonErrors.Describe(e)}").ToRpcException();
+            throw ServerError.Invalid($"the request body is not valid JSON: {JsonErrors.Describe(e)}").ToRpcException();
         }
     }
 

@@ -8,7 +8,7 @@ internal static class HttpAdmission
 {
     private static readonly ServerError NoName = new(
         ErrorKind.Unauthenticated,
-        "the request has no token, and this port does not accept client certificates; create a token with "
+        "the request needs a token (client certificates do not work on the HTTP port); create one with "
             + "`regatta access token create NAME`, and send the header `authorization: Bearer TOKEN`");
 
     /// <summary>

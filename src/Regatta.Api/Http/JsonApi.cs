@@ -134,7 +134,7 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
                 TRequest[] sent = [.. texts.Select(json => Parse(method.RequestMarshaller, json))];
                 if (sent.Length > MostRequests)
                     throw ServerError.Invalid(
-                        $"the HTTP body has too many messages; send at most {MostRequests} requests per call").ToRpcException();
+                        $"the HTTP body has too many messages; send at most {MostRequests} per call").ToRpcException();
                 await serve(sent, new Replies<TResponse>(http, protocol), call);
                 await protocol.EndAsync(http, error: null, call.ResponseTrailers);
             }
@@ -186,8 +186,8 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
         }
         catch (Exception e) when (e is InvalidProtocolBufferException or InvalidJsonException or JsonException or FormatException)
         {
-            throw ServerError.Invalid(
-                $"the body is not a valid {type.FullName}: {JsonErrors.Describe(e)} (bytes fields must be base64)").ToRpcException();
+            string hint = e.GetBaseException() is FormatException ? "; fields of type bytes, such as keys and values, must be base64" : "";
+            throw ServerError.Invalid($"the request body is not a valid {type.FullName}: {JsonErrors.Describe(e)}{hint}").ToRpcException();
         }
     }
 

@@ -67,6 +67,6 @@ internal sealed partial class LeaderSiteCalls
         string cause = $"the call failed at a relay site: {LeaderSiteEndpoints.Describe(e, route.Address)}";
         return mayRepeat
             ? new ServerException(ErrorKind.Unavailable, cause)
-            : new ServerException(ErrorKind.Unknown, $"{cause}: {Failures.FateUnknown}");
+            : new ServerException(ErrorKind.Unknown, $"{cause}; {Failures.FateUnknown}");
     }
 }

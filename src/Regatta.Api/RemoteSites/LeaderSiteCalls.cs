@@ -22,7 +22,7 @@ namespace Regatta.Api.RemoteSites;
 /// </remarks>
 internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeadership leadership, TimeProvider time)
 {
-    private const string HereInstead = "local reads still work";
+    private const string HereInstead = "reads from this site's own copy still work";
 
     /// <summary>Forwards a write to the leader site. Never retries a write that might have been applied.</summary>
     /// <exception cref="ServerException">The call failed. The error says whether the write might have been applied anyway.</exception>
@@ -158,22 +158,22 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
     {
         string cause = LeaderSiteEndpoints.Describe(e, route.Address);
         if (BrokenCall.NeverSent(e))
-            return new ServerException(ErrorKind.Unavailable, $"{cause}; {Failures.NothingHappened}; reads still work");
+            return new ServerException(ErrorKind.Unavailable, $"{cause}; {Failures.NothingHappened}; {HereInstead}");
         if (WriteOutcomes.Of(e) != WriteOutcome.Unknown)
             return Refusal(e, route, call);
         if (IsLate(e, deadline))
             return deadline.Expired("the leader site did not answer in time; " + Failures.FateUnknown);
         if (BrokenCall.Broke(e) || IsClosedHere(e))
-            return new ServerException(ErrorKind.Unknown, $"{cause}: {Failures.FateUnknown}");
+            return new ServerException(ErrorKind.Unknown, $"{cause}; {Failures.FateUnknown}");
         return e.StatusCode == StatusCode.Unavailable
-            ? new ServerException(ErrorKind.Unknown, $"leader error: {e.Status.Detail}: {Failures.FateUnknown}")
+            ? new ServerException(ErrorKind.Unknown, $"leader error: {e.Status.Detail}; {Failures.FateUnknown}")
             : Refusal(e, route, call);
     }
 
     private static ServerException DoneElsewhere(ChannelRoute route) => new(
         ErrorKind.Unknown,
-        "the write will not be visible at this site, because it was applied at a leader site that this site does not follow "
-            + $"({route.Address.Authority}); check this site's replication.leader-address",
+        $"the write was applied at {route.Address.Authority}, but will not appear at this site, "
+            + "which does not replicate from that server; check this site's replication.leader-address",
         WriteOutcome.Applied);
 
     private static ServerException ReadFailed(RpcException e, ChannelRoute route, ForwardedCall call) =>
@@ -193,9 +193,9 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
             if (theirs.OtherHistory(call.History, call.Table.Span) is { } other)
             {
                 return ServerError.Precondition(
-                    $"the leader site at {route.Address.Authority} refused the request, and nothing was written there: that site is "
-                        + $"a different leader site, or was recreated (its deployment id is {other:N}, but this site follows "
-                        + $"deployment {call.History:N}); check this site's replication.leader-address").ToException();
+                    $"the leader site at {route.Address.Authority} belongs to deployment {other:N}, "
+                        + $"but this site follows deployment {call.History:N}; nothing was written there. "
+                        + "Either this site's replication.leader-address is wrong, or the leader site was recreated").ToException();
             }
 
             // If the leader site has recreated the table, or discarded writes that the client has seen, the client's session is out of

@@ -155,8 +155,8 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
         {
             throw new ServerError(
                 ErrorKind.ResourceExhausted,
-                $"this connection has too much request data in progress to accept the request ({Requests.Taken} of "
-                    + $"{all.Limits.Bytes / RequestShare} bytes in use); nothing was written; "
+                $"the request needs {bytes} bytes, but requests in progress already use {Requests.Taken} of this connection's "
+                    + $"{all.Limits.Bytes / RequestShare} bytes; nothing was written; "
                     + "send fewer large requests at a time").ToRpcException();
         }
 

@@ -76,7 +76,8 @@ internal static class SiteMetadata
     {
         null => [],
         { Length: > MostSitesLength } => throw ServerError.Invalid(
-            $"the header {SitesName}, which lists the sites that forwarded this call, is too long").ToException(),
+            $"the list of sites that forwarded this call (header {SitesName}) is longer than {MostSitesLength} characters; "
+                + "use fewer relays, or shorter names in the sites' certificates").ToException(),
         var text => text.Split('\n').SkipLast(1).Select(Parse),
     };
 

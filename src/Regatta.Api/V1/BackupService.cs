@@ -14,9 +14,10 @@ namespace Regatta.Api.V1;
 internal sealed class BackupService(TableCopies copies, TableRestores restores, AccessAdmin access, OpenStreams streams, TimeProvider time)
     : Backup.BackupBase
 {
-    private static readonly ServerError TableFirst = ServerError.Invalid(
-        "the stream has a missing or unexpected message: the first message must set the field 'table', "
-            + "and each later one 'part' (in Copy) or 'data' (in Restore)");
+    private static readonly ServerError TableFirst = ServerError.Invalid("the first message of the stream must set the field 'table'");
+    private static readonly ServerError NoPart = ServerError.Invalid("every message after the first must set the field 'part'");
+    private static readonly ServerError NoData = ServerError.Invalid("every message after the first must set the field 'data'");
+    private static readonly ServerError EndedEarly = ServerError.Invalid("the client ended the stream while the node expected a message");
 
     public override Task Copy(IAsyncStreamReader<CopyRequest> requestStream, IServerStreamWriter<CopyResponse> responseStream,
         ServerCallContext context) => streams.RunTransferAsync(context, async token =>
@@ -54,11 +55,11 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
         IAsyncStreamReader<CopyRequest> requests, [EnumeratorCancellation] CancellationToken token)
     {
         while (await requests.MovesOnAsync(time, token))
-            yield return requests.Current.Part ?? throw TableFirst.ToException();
+            yield return requests.Current.Part ?? throw NoPart.ToException();
     }
 
     private static async Task<T> NextAsync<T>(IAsyncStreamReader<T> requests, TimeProvider time, CancellationToken token) =>
-        await requests.MovesOnAsync(time, token) ? requests.Current : throw TableFirst.ToException();
+        await requests.MovesOnAsync(time, token) ? requests.Current : throw EndedEarly.ToException();
 
     /// <summary>
     /// Reads a backup's files from the client during a restore, by requesting one byte range at a time over the call's stream.
@@ -83,7 +84,7 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
                     new RestoreResponse { Part = new FilePart { File = (uint)file, Offset = (ulong)offset, Count = (uint)count } }, token);
                 RestoreRequest answer = await NextAsync(requests, time, token);
                 _isBroken = false;
-                return answer.RequestCase == RestoreRequest.RequestOneofCase.Data ? answer.Data.Memory : throw TableFirst.ToException();
+                return answer.RequestCase == RestoreRequest.RequestOneofCase.Data ? answer.Data.Memory : throw NoData.ToException();
             }
             finally
             {

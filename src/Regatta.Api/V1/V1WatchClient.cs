@@ -28,7 +28,7 @@ internal sealed class V1WatchClient(IAsyncStreamReader<WatchRequest> requests, I
             { HasCancel: true } cancel => new WatchCommand.Cancel(cancel.Cancel),
             { HasProgress: true } progress => new WatchCommand.Progress(progress.Progress),
             _ => throw ServerError.Invalid(
-                "each message on a watch stream must set one of the fields create, cancel and progress").ToException(),
+                "each message on a watch stream must set one of these fields: 'create', 'cancel' or 'progress'").ToException(),
         };
 
     public Task SendAsync(WatchMessage message, CancellationToken cancellationToken) =>

@@ -94,8 +94,8 @@ internal static class BackupCommands
                 ? await backups.FindAsync(run.Get(id), token)
                 : Newest(await backups.ListAsync(token)) ?? throw new CommandException(
                     ExitCode.Failed, "there are no backups to verify in this location",
-                    "check the location and this machine's clock: backups dated in the future "
-                        + "are ignored");
+                    "check the location; if it does hold backups, check this machine's clock, "
+                        + "because backups dated in the future are ignored");
             IReadOnlyList<string> problems = await BackupProgressDisplay.ShowAsync(
                 run.Context, progress => backups.VerifyAsync(backup, progress, token));
             if (problems.Count > 0)

@@ -35,7 +35,8 @@ internal sealed class BackupPlace
             throw CommandException.Usage("the backup location " + problem, "");
         // Reject an empty file name, so that an unset variable in a script cannot silently turn encryption off.
         return run.Get(_key) is ""
-            ? throw CommandException.Usage($"{_key.Name} was given an empty file name; name the key file, or omit the option")
+            ? throw CommandException.Usage(
+                $"{_key.Name} was given an empty file name; name the key file, or omit the option for unencrypted backups")
             : BackupStorage.Open(run.Get(_place), run.Get(_key) ?? "", run.Context.Clock);
     }
 }

@@ -90,10 +90,11 @@ internal static class CertsCommand
             if (hosts.FirstOrDefault(static host => Uri.CheckHostName(
                 host.StartsWith("*.", StringComparison.Ordinal) ? host[2..] : host) == UriHostNameType.Unknown) is { } host)
                 throw CommandException.Usage($"\"{host}\" is not a valid host name or address", "list the hosts in --nodes without ports");
-            if (name is Authority or JoinAuthority or "." or ".." || name.AsSpan().IndexOfAny(Path.GetInvalidFileNameChars()) >= 0)
+            if (name is Authority or JoinAuthority)
+                throw CommandException.Usage($"\"{name}\" is reserved for a certificate authority; choose another node or client name");
+            if (name is "." or ".." || name.AsSpan().IndexOfAny(Path.GetInvalidFileNameChars()) >= 0)
                 throw CommandException.Usage(
-                    $"\"{name}\" is not a valid file name for a certificate; choose a node or client name that has no special characters "
-                    + $"and is not {Authority} or {JoinAuthority}");
+                    $"\"{name}\" is not a valid file name for a certificate; choose another node or client name");
             if (Files(root, name).FirstOrDefault(File.Exists) is { } existing)
                 throw CommandException.Usage(
                     $"{existing} already exists, so no certificates were created", "remove the old files first, or use a different --dir");

@@ -156,7 +156,7 @@ internal sealed class CommonOptions(CommandContext context)
         if (bearer.Any(character => character is < ' ' or > '~'))
             throw CommandException.Usage(
                 "the access token contains a line break or another character that is not printable ASCII",
-                "give --token or --token-file the token exactly as `regatta access token create` printed it");
+                "check that the --token value or the --token-file contents are exactly what `regatta access token create` printed");
         CertificateFiles files = new()
         {
             Certificate = parsed.GetValue(Certificate) ?? "",

@@ -48,7 +48,9 @@ internal sealed class Confirmation
         if (run.Get(_yes))
             return true;
         if (!run.Context.InputIsTerminal)
-            throw CommandException.Usage("this command needs confirmation; nothing was changed", "read the plan, then add --yes");
+            throw CommandException.Usage(
+                "this command needs confirmation, but standard input is not a terminal; nothing was changed",
+                "read the plan above, then add --yes");
         await run.Context.Error.WriteAsync($"Type {answer} to confirm: ");
         using StreamReader reader = new(run.Context.Input, leaveOpen: true);
         return (await reader.ReadLineAsync(token))?.Trim() == answer

@@ -74,8 +74,8 @@ internal static class LimitCommands
     // Rejects 0: the API treats it as "no limit", whereas an operator who types 0 wants to stop all writes.
     private static long ParseSize(string text) => ByteSize.TryParse(text, out long size, out _) && size > 0
         ? size
-        : throw CommandException.Usage($"\"{text}\" is not a size greater than 0",
-            $"write a whole number with a unit, such as 500MiB, or {Unlimited}");
+        : throw CommandException.Usage($"\"{text}\" is not a valid size",
+            $"use a whole number above 0 with a unit, such as 500MiB; for no limit, use \"{Unlimited}\"");
 
     private static WriteRate ParseRate(string who, string text)
     {
@@ -89,8 +89,9 @@ internal static class LimitCommands
                 rate.WritesPerSecond = writes;
             else
                 throw CommandException.Usage(
-                    $"\"{text}\" is not a rate greater than 0",
-                    $"specify writes per second (100/s), bytes per second (1MiB/s), both (100/s,1MiB/s), or {Unlimited}");
+                    $"\"{text}\" is not a valid write rate",
+                    "specify writes per second (100/s), bytes per second (1MiB/s) or both (100/s,1MiB/s), in whole numbers above 0; "
+                    + $"for no limit, use \"{Unlimited}\"");
         }
         return rate;
     }

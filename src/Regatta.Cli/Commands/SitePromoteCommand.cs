@@ -65,12 +65,14 @@ internal static class SitePromoteCommand
             if (request.FromGoRegatta && (request.Force || request.SkipSites.Count > 0))
                 throw CommandException.Usage(
                     "--from-go-regatta cannot be used with --force or --skip-sites",
-                    "remove --force and --skip-sites; if the Go Regatta leader site is lost, remove --from-go-regatta instead");
+                    "if the Go Regatta leader site is running, omit --force and --skip-sites; if it is lost, "
+                    + "use --force instead of --from-go-regatta");
             if (!hasPlan && (confirmation.IsDryRun(run) || request.GiveUpTables.Count + request.SkipSites.Count > 0))
-                throw CommandException.Usage("--dry-run, --give-up-tables and --skip-sites need --force",
-                    "omit these options for a planned promotion, which loses no writes; add --force only if the leader site is lost");
+                throw CommandException.Usage("--dry-run, --give-up-tables and --skip-sites cannot be used in a planned promotion",
+                    "omit them: a planned promotion loses no writes; add --force only if the leader site is lost");
             if (!request.Force && request.TrustSites.Count > 0)
-                throw CommandException.Usage("--trust-sites needs --force", "only a forced promotion catches up from other sites");
+                throw CommandException.Usage("--trust-sites needs --force",
+                    "omit --trust-sites for a planned promotion; add --force only if the leader site is lost");
             if (request is { Force: false, WithoutWitnesses: true })
                 throw CommandException.Usage(
                     "--without-witnesses needs --force",
@@ -154,11 +156,13 @@ internal static class SitePromoteCommand
         {
             Confirmation.Show(run, lines);
             (string problem, string remedy) = request.FromGoRegatta
-                ? ("this site cannot take over these tables from Go Regatta:", "copy the data to a table with another name")
-                : ("cannot promote: no reachable site has a complete copy of these tables:", "start a site that has the data");
+                ? ("cannot promote: these Go Regatta tables have names that are not valid in Regatta:",
+                    "at the leader site, copy any data that you need to tables with valid names; then skip the old tables")
+                : ("cannot promote: no reachable site has a complete copy of these tables:",
+                    "start a site that has the data, or remove these tables and lose their data");
             throw new CommandException(
                 ExitCode.Failed, $"{problem} {string.Join(", ", missing)}; nothing was changed",
-                $"{remedy}, or abandon these tables with --give-up-tables {string.Join(',', missing)}");
+                $"{remedy} with --give-up-tables {string.Join(',', missing)}");
         }
 
         request.Planned.AddRange(plan.Tables);

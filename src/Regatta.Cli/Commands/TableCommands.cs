@@ -53,9 +53,11 @@ internal static class TableCommands
             string[] plan = [$"delete table {table}, which has {keys}, at every site", "only a backup can bring it back"];
             if (!await confirmation.ConfirmAsync(run, plan, table, token))
                 return;
-            if (await FindIdAsync() != id)
-                throw new CommandException(ExitCode.Failed, "the table was replaced or deleted after the plan was shown; "
-                    + "nothing was changed", "repeat the command");
+            string? current = await FindIdAsync();
+            if (current != id)
+                throw new CommandException(ExitCode.Failed,
+                    $"table '{table}' was {(current is null ? "deleted" : "replaced")} by someone else before you confirmed; "
+                    + "nothing was changed", current is null ? "" : "to delete the new table, repeat the command");
             await run.Client.Tables.DeleteAsync(table, token);
             await run.PrintFieldsAsync(("deleted", table));
 

@@ -46,7 +46,9 @@ internal static class TablePurgeCommand
                 await run.PrintRowsAsync(["site", "node", "remnant"],
                     reply.Remnants.Select(static one => (object?[])[one.Site, one.NodeId > 0 ? one.NodeId : null, one.What]));
                 throw new CommandException(ExitCode.Applied, "the purge is not complete: the sites listed above may still have the data",
-                    $"delete any listed backups and quarantine directories; {RunAgain}");
+                    reply.Remnants.Any(static one => one.NeedsOperator)
+                        ? $"you must delete any listed backups and directories yourself; {RunAgain}"
+                        : RunAgain);
             }
 
             await run.PrintFieldsAsync(("purged", check.Table), ("through", reply.HasRevision ? reply.Through : null));

@@ -53,7 +53,7 @@ internal static class DevCommand
         string Root(ParseResult parsed) => (parsed.GetValue(directory) ?? DevManifest.DefaultDirectory(context.Environment)) switch
         {
             null => throw CommandException.Usage("cannot find your home directory to store the data in", "pass --data-dir"),
-            "" => throw CommandException.Usage("--data-dir is empty", "name a directory, or leave the option out"),
+            "" => throw CommandException.Usage("--data-dir must not be an empty string", "name a directory, or leave the option out"),
             string root => Path.GetFullPath(root),
         };
     }

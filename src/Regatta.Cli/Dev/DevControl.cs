@@ -31,7 +31,7 @@ internal sealed class DevControl : IDisposable
         return reply switch
         {
             null => throw new CommandException(
-                ExitCode.Unreachable, $"`regatta dev` is not running in {directory}",
+                ExitCode.Unreachable, $"`regatta dev` is not running with the data directory {directory}",
                 $"start `regatta dev` in another terminal; if it uses another data directory, set --data-dir or {DevManifest.Variable}"),
             { Code: ExitCode.Ok } => reply.Text,
             _ => throw new CommandException(reply.Code, reply.Text, reply.Hint),

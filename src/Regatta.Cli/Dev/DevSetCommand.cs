@@ -34,6 +34,7 @@ internal static class DevSetCommand
         "cut" => new(DevAction.Cut, site),
         "up" => new(DevAction.Heal, site),
         _ when Duration.TryParse(state, out TimeSpan delay) && delay <= MaxDelay => new(DevAction.Delay, site, delay),
-        _ => throw CommandException.Usage($"STATE must be down, cut, up or a delay from 1ms to 5s, not {state}", "for a delay, try 150ms"),
+        _ => throw CommandException.Usage(
+            $"'{state}' is not a valid STATE", "use 'down', 'cut', 'up', or a delay from 1ms to 5s, such as 150ms"),
     };
 }

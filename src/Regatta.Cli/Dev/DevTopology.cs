@@ -34,11 +34,15 @@ internal sealed record DevTopology(int Nodes, IReadOnlyList<string> Names)
                 ? new DevTopology(nodes, [.. Enumerable.Range(0, count).Select(static site => $"site-{site}")])
                 : throw CommandException.Usage($"--sites must be from 1 to {MaxSites}, not {count}");
         string[] names = CommaList.Split(sites);
-        return names.Length is >= 1 and <= MaxSites && names.Distinct().Count() == names.Length && names.All(IsName)
-            ? new DevTopology(nodes, names)
-            : throw CommandException.Usage(
-                $"--sites must be a number or up to {MaxSites} different names, not \"{sites}\"",
-                "names start with a letter and contain letters, digits and dashes: --sites eu,us,asia");
+        if (names.Length is 0 or > MaxSites)
+            throw CommandException.Usage($"--sites must list 1 to {MaxSites} names, not {names.Length}");
+        if (names.Distinct().Count() != names.Length)
+            throw CommandException.Usage($"--sites must list different names, but '{sites}' repeats one");
+        if (names.FirstOrDefault(static name => !IsName(name)) is { } invalid)
+            throw CommandException.Usage(
+                $"--sites: '{invalid}' is not a valid site name",
+                "start with a letter, and use only letters, digits and dashes; for example, --sites eu,us,asia");
+        return new DevTopology(nodes, names);
     }
 
     private static bool IsName(string name) =>

@@ -78,7 +78,7 @@ internal sealed class FileTree
             // The value is unchanged, but the file must move: the new layout needs a directory where there is now a file, or the reverse.
             writes[key] = layout.ContainsKey(key)
                 ? Values[key]
-                : throw Refused(path, "matches no key in the table, but the export needs its path", "delete it, or add --prune");
+                : throw Refused(path, "is in the way of an exported file, and matches no key in the table", "delete it, or add --prune");
         }
 
         ThrowOnLinks(writes.Keys.Select(key => layout.GetValueOrDefault(key) ?? _paths[key]));
@@ -184,8 +184,10 @@ internal sealed class FileTree
     {
         foreach (string path in written.SelectMany(static file => KeyPaths.Folders(file).Prepend(file)).Distinct())
         {
-            if (_targets.Contains(path) || new FileInfo(Path.Join(_root, path)).LinkTarget is not null)
-                throw Refused(path, "cannot be updated: it is a symbolic link or the target of one", "delete the link, and export again");
+            if (_targets.Contains(path))
+                throw Refused(path, "cannot be updated, because a symbolic link points to it", "delete the link, and export again");
+            if (new FileInfo(Path.Join(_root, path)).LinkTarget is not null)
+                throw Refused(path, "cannot be updated, because it is a symbolic link", "delete the link, and export again");
         }
     }
 

@@ -17,7 +17,9 @@ internal static class KeyDocument
     public static Dictionary<ByteString, ByteString> Read(string path)
     {
         Dictionary<ByteString, ByteString> values = [];
-        Add(Parse(path) as ConfigMap ?? throw CommandException.Usage($"{path} must contain a map of keys to values"), "", values);
+        ConfigMap map = Parse(path) as ConfigMap ?? throw CommandException.Usage(
+            $"{path} must contain a map of keys to values, in YAML or JSON", "to store the file as one value, name its directory instead");
+        Add(map, "", values);
         return values;
     }
 

@@ -19,7 +19,7 @@ internal sealed class SyncHook(string command, TimeSpan timeout, TimeProvider cl
         catch (TimeoutException)
         {
             throw new CommandException(
-                ExitCode.Failed, $"the --exec command timed out after revision {revision} was synced",
+                ExitCode.Failed, $"revision {revision} was synced, but the --exec command timed out after {timeout.TotalSeconds} s",
                 "allow more time with --exec-timeout");
         }
         finally

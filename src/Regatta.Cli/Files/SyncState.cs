@@ -15,7 +15,7 @@ namespace Regatta.Cli.Files;
 internal sealed record SyncState(string Table, string Prefix, ulong Revision, string Session, bool ExecPending)
 {
     /// <exception cref="CommandException">The file is damaged.</exception>
-    public static SyncState Load(string path)
+    public static SyncState Load(string path, string syncedDirectory)
     {
         try
         {
@@ -28,7 +28,7 @@ internal sealed record SyncState(string Table, string Prefix, ulong Revision, st
         {
             throw new CommandException(
                 ExitCode.Failed, $"cannot read the sync state file {path}: {JsonErrors.Describe(e)}",
-                "delete the synced directory and run `regatta sync` again");
+                $"delete the directory {syncedDirectory}, and run `regatta sync` again to recreate it");
         }
     }
 

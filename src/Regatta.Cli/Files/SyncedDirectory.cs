@@ -78,7 +78,7 @@ internal sealed class SyncedDirectory : IDisposable
 
     public static bool IsAt(string root) => Directory.Exists(Path.Join(root, StateName));
 
-    public SyncState? LoadState() => Current is { } snapshot ? SyncState.Load(Path.Join(States, snapshot)) : null;
+    public SyncState? LoadState() => Current is { } snapshot ? SyncState.Load(Path.Join(States, snapshot), Root) : null;
 
     public void SaveState(SyncState state) => state.Save(Path.Join(States, Current));
 

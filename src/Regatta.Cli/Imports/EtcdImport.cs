@@ -229,7 +229,7 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
                 }
                 catch (RegattaException e) when (e.Status == StatusCode.OutOfRange)
                 {
-                    throw new HistoryLostException($"etcd's revision {last} is too large: {e.Message}");
+                    throw new HistoryLostException($"the data that etcd changed in revision {last} is too large to import: {e.Message}");
                 }
 
                 _retries = MostFailures;

@@ -19,6 +19,7 @@ internal static class PastArgument
         return DateTimeOffset.TryParse(to, CultureInfo.InvariantCulture, DateTimeStyles.AssumeLocal, out DateTimeOffset time)
             ? new PastState { TimeMs = time.ToUnixTimeMilliseconds() + (to.Contains('.', StringComparison.Ordinal) ? 0 : 999) }
             : throw CommandException.Usage(
-                $"--to must be a revision or a time, not {to}", "try 1234, 2026-12-24T18:00:00Z, or 90m for 90 minutes ago (at most 24h)");
+                $"--to must be a revision, a time or a duration, not '{to}'",
+                "give a revision (1234), a time (2026-12-24T18:00:00Z), or a duration of up to 24h (90m means 90 minutes ago)");
     }
 }

@@ -113,7 +113,7 @@ internal static partial class ConfigSyntax
         ConfigNode read = node switch
         {
             _ when !RuntimeHelpers.TryEnsureSufficientExecutionStack() =>
-                throw new FormatException($"{place}: a YAML anchor refers to itself, or the nesting is too deep"),
+                throw new FormatException($"{place}: the nesting is too deep; look for a YAML alias (*name) inside its own anchor (&name)"),
             YamlMappingNode map => new ConfigMap(
                 place, [.. map.Children.Select(one => KeyValuePair.Create(KeyOf(path, one.Key), OfYaml(path, one.Value, one.Key.Start)))]),
             YamlSequenceNode list => new ConfigList(place, [.. list.Children.Select(item => OfYaml(path, item, item.Start))]),

@@ -43,7 +43,7 @@ internal static class TxnLexer
         while (end < line.Length && line[end] != quote)
             end += quote == '"' && line[end] == '\\' ? 2 : 1;
         if (end >= line.Length)
-            throw new FormatException($"the quote {quote} at column {at + 1} is not closed");
+            throw new FormatException($"the string that starts at column {at + 1} is not closed; add the closing quote ({quote})");
         string inner = line[(at + 1)..end];
         at = end + 1;
         if (at < line.Length && !char.IsWhiteSpace(line[at]) && !CompareSigns.Contains(line[at], StringComparison.Ordinal))

@@ -71,7 +71,7 @@ internal static class TxnOperationLine
     {
         bool prefix = options.ContainsKey("--prefix");
         if (operands.Count is 0 or > 2 || (operands.Count == 2 && prefix))
-            throw new FormatException($"wrong number of arguments: {verb} takes KEY, KEY RANGE_END or --prefix PREFIX");
+            throw new FormatException($"wrong number of arguments; use `{verb} KEY`, `{verb} KEY RANGE_END` or `{verb} --prefix PREFIX`");
         if (prefix && verb == "del" && Bytes(operands[0]).IsEmpty)
             throw new FormatException("del --prefix needs a non-empty prefix; an empty one would delete every key");
         if (prefix)

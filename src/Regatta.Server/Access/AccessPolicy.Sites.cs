@@ -57,9 +57,11 @@ internal sealed partial record AccessPolicy
         if (limit is null || (isOfNoTable ? !limit.IsForgotten : limit.Covers(access.Table)))
             return null;
         string what = limit.IsForgotten ? "connect" : access.Right == AccessRights.Promote ? "be promoted" : access.ToString();
-        string command = limit.IsForgotten ? "regatta limit set site-tables SITE unlimited" : "regatta limit set site-tables";
-        return new(ErrorKind.PermissionDenied, $"the site is not allowed to {what}: {limit}; "
-            + $"an administrator can allow this with `{command}` at the leader site");
+        string remedy = limit.IsForgotten
+            ? $"admit it again with `regatta limit set site-tables {limit.Sites} unlimited`"
+            : "change that list with `regatta limit set site-tables`";
+        return new(ErrorKind.PermissionDenied, $"the site is not allowed to {what}, because {limit}; "
+            + $"an administrator can {remedy} at the leader site");
     }
 
     /// <summary>
@@ -72,8 +74,8 @@ internal sealed partial record AccessPolicy
         && sites.FirstOrDefault(site => !Grants(site, AccessRights.Promote)) is { } untrusted
             ? new ServerError(
                 ErrorKind.RightMissing,
-                $"the node {untrusted} is not trusted to forward administrators' calls (it lacks the right 'promote'), "
-                + $"and {client} may {access} only as an administrator; send the call to the leader site instead")
+                $"{client} relies on the 'admin' right to {access}, but the node {untrusted} is not trusted to forward administrators' "
+                + "calls, because it lacks the right 'promote'; send the call directly to the leader site")
             : null;
 
     /// <summary>Whether a rule gives a site this right.</summary>

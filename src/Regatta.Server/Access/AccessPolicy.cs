@@ -59,7 +59,7 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
             return new ServerError(ErrorKind.PermissionDenied, caller.Problem ?? SiteLacks(caller, access.Right));
         return caller.IsKnown
             ? new ServerError(ErrorKind.RightMissing,
-                $"{caller} may not {access}; an administrator can add a rule with `regatta access grant`")
+                $"{caller} may not {access}; an administrator can allow it with `regatta access grant`")
             : Unidentified(caller, access.ToString());
     }
 

@@ -43,7 +43,8 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
         if (name.Length > 0 && control.OwnerOf(password).Name == name)
             return;
         ServerError refusal = new(
-            ErrorKind.WrongPassword, "wrong password or user name; as the password, use a token from `regatta access token create USER`");
+            ErrorKind.WrongPassword,
+            "wrong password or user name; the password must be a token of that user, created with `regatta access token create USER`");
         // Leave the user name out of the audit log, in case the user typed the password into that field.
         audit?.AddRefused(Entry(call, [], subject: null).With(refusal));
         throw refusal.ToException();

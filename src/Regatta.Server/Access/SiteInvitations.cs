@@ -31,8 +31,12 @@ internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord 
     public ServerError? Objection(Caller? site) => site is null || Admits(site)
         ? null
         : new ServerError(
-            ErrorKind.PermissionDenied, $"the certificate of {site} was revoked, or is too new for the contacted site to know; "
-            + "if the error persists, get a new join token with `regatta site invite` and restart the refused node with --join");
+            ErrorKind.PermissionDenied,
+            (site.JoinedKey is null
+                ? $"the certificate of {site} was revoked when a join token was created for its site name; "
+                : $"the certificate of {site} was revoked, or the node has just joined and its record has not been replicated yet; "
+                    + "if the error persists, ")
+            + "get a new join token with `regatta site invite` and restart that node with --join");
 
     public bool AdmitsSameAs(SiteInvitations other) => Keys.ToHashSet().SetEquals(other.Keys);
 

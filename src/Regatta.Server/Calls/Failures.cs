@@ -11,7 +11,7 @@ internal static class Failures
     public const string NothingHappened = "nothing was written, trying again is safe";
 
     public const string FateUnknown =
-        "the write was accepted and may or may not have been applied, now or later; check with a read before you retry";
+        "the write may or may not have been applied, and could still be applied later; check with a read before you retry";
 
     /// <summary>
     /// Creates the error for a write that was abandoned before it had any effect, because of its deadline or a disconnect.
@@ -25,7 +25,7 @@ internal static class Failures
         { Result: TxnRefusedResult refused } => Of(refused.Reason).ToException(),
         { Failure: GroupFailure.Unknown } when deadline.Token.IsCancellationRequested => deadline.Expired(FateUnknown),
         { Failure: GroupFailure.Unknown } =>
-            new(ErrorKind.ProposalLost, outcome.Reason is { } reason ? $"{reason.TrimEnd('.')}: {FateUnknown}" : FateUnknown),
+            new(ErrorKind.ProposalLost, outcome.Reason is { } reason ? $"{reason.TrimEnd('.')}; {FateUnknown}" : FateUnknown),
         { Failure: GroupFailure.Cancelled } => GivenUp(deadline),
         _ => Of(outcome.Failure, outcome.Reason),
     };

@@ -31,7 +31,8 @@ internal static class Validation
     public static string Message(string message) => Encoding.UTF8.GetByteCount(message) <= MaxMessageBytes
         ? message
         : throw ServerError.Invalid(
-            $"the note attached to this write (--message) is too long; use at most {MaxMessageBytes} bytes").ToException();
+            "the message that describes this write (--message, or the regatta-message header) is too long; "
+            + $"use at most {MaxMessageBytes} bytes").ToException();
 
     public static void ThrowIfEmpty(ByteString table)
     {

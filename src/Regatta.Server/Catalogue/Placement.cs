@@ -28,8 +28,8 @@ internal sealed record Placement(string Sites, ImmutableArray<string> Tables)
     /// <summary>Returns the error for a request to a table that this placement excludes, or null if the table is allowed.</summary>
     public ServerError? Exclusion(string table) => Covers(table) ? null : new ServerError(
         ErrorKind.PermissionDenied,
-        $"table '{table[..Math.Min(table.Length, TableName.MaxLength)]}' is not at this site: {this}; use another site, "
-        + "or change this site's list of tables with `regatta limit set site-tables` at the leader site");
+        $"table '{table[..Math.Min(table.Length, TableName.MaxLength)]}' is not at this site, because {this}; use another site"
+        + (IsForgotten ? "" : ", or allow the table with `regatta limit set site-tables` at the leader site"));
 
     /// <summary>Returns why the placement is invalid, or null if it is valid.</summary>
     public string? Problem()
@@ -51,5 +51,5 @@ internal sealed record Placement(string Sites, ImmutableArray<string> Tables)
     /// <summary>Formats the placement for error messages and the audit log.</summary>
     public override string ToString() => IsForgotten
         ? $"site '{Sites}' was forgotten (removed with `regatta site forget`)"
-        : $"'{Sites}' is limited to the tables {string.Join(',', Tables.Take(MostShown))}{(Tables.Length > MostShown ? ",..." : "")}";
+        : $"site '{Sites}' is limited to the tables {string.Join(',', Tables.Take(MostShown))}{(Tables.Length > MostShown ? ",..." : "")}";
 }

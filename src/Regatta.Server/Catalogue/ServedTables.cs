@@ -74,7 +74,8 @@ internal sealed class ServedTables
     {
         if (_snapshot.TryGet(name.Span, out ServedTable? table) && _closed is null)
             return table.Group.Withheld is { } reason
-                ? throw new ServerError(ErrorKind.Unavailable, $"table '{table.Name}' is not served by this node: {reason}").ToException()
+                ? throw new ServerError(ErrorKind.Unavailable,
+                    $"table '{table.Name}' is temporarily unavailable on this node: {reason}; try again, or use another node").ToException()
                 : table;
         throw (_closed ?? (name.IsEmpty ? ServerError.TableMustBeSet : null) ?? _snapshot.Fault(name.Span)
             ?? ServerError.TableNotFound).ToException();

@@ -37,7 +37,8 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
             // Fall through and report an unknown outcome. Rethrowing would wrongly tell the client that nothing was written.
         }
 
-        throw new ServerException(ErrorKind.Unknown, $"table '{draft.Name}' is being deleted: {Failures.FateUnknown}");
+        throw new ServerException(ErrorKind.Unknown,
+            $"the draft '{draft.Name}' is being deleted by `regatta release remove`, which may discard this write; {Failures.FateUnknown}");
     }
 
     /// <summary>
@@ -59,7 +60,8 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
             // Fall through and report an unknown outcome. Rethrowing would wrongly tell the client that nothing was written.
         }
 
-        throw new ServerException(ErrorKind.Unknown, $"table '{table.Name}' is being replaced: {Failures.FateUnknown}");
+        throw new ServerException(ErrorKind.Unknown,
+            $"table '{table.Name}' is being replaced by an import or deleted, which may discard this write; {Failures.FateUnknown}");
     }
 
     private static async ValueTask ConfirmStagedAsync(ServedTable table, CallDeadline deadline)

@@ -61,7 +61,7 @@ internal sealed class PeerRequests(
         { HoldWrites: { } hold } => Hold(hold.Holds),
         { Retire: { } retire } => await retirement.AnswerAsync(retire, token),
         _ => throw ServerError.Invalid(
-            "a node did not recognize a request from another node; "
+            $"node {options.RaftNodeId} did not recognize a request from another node of its site; "
             + "run the same build of Regatta on all nodes").ToException(),
     };
 

@@ -25,7 +25,7 @@ internal sealed class PurgeAdmin(
 {
     private static readonly ServerError Elsewhere =
         ServerError.Precondition(
-            "tables cannot be purged at a follower site; use a node of the leader site, which purges them at all sites");
+            "a purge cannot be started at a follower site; use a node of the leader site, which purges the table's history at all sites");
 
     public async Task<PurgeResponse> PurgeAsync(Call call, PurgeRequest request)
     {
@@ -72,7 +72,7 @@ internal sealed class PurgeAdmin(
         {
             throw ServerError.Precondition(
                 $"cannot purge table '{name}': it uses staged releases, which keep old values for rollbacks; "
-                + $"to turn them off, run `regatta release remove {StagedName.TableOf(name)}` first").ToException();
+                + $"first turn off staged releases with `regatta release remove {StagedName.TableOf(name)}`").ToException();
         }
 
         if (table is { IsReadOnly: true } || state.Restores.Any(restore => restore.Name == name))

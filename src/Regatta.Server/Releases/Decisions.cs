@@ -40,7 +40,7 @@ internal sealed partial class Decisions(
                 throw StagedTables.NotStaged(table.Name).ToException();
             if (next.IsStaged && RingTables.IsBeingRemoved(table, next.Decision))
                 throw ServerError.Precondition(
-                    $"staged releases are being removed from table '{table.Name}', so it accepts no release commands; "
+                    $"staged releases are being turned off for table '{table.Name}', so it accepts no release commands; "
                     + "wait for `regatta release remove` to finish").ToException();
             if (next.NeedsRecovery)
                 continue;
@@ -94,9 +94,9 @@ internal sealed partial class Decisions(
                 if (served.Snapshot.Faults.TryGetValue(StagedName.RingOf(table.Name, target.Name), out ServerError? fault))
                     throw ServerError.Unavailable(
                         $"releases of table '{table.Name}' cannot continue, "
-                        + $"because this node cannot read the copy for ring '{target.Name}'; use another node. "
-                        + "As a last resort, delete the copy, which is then rebuilt but may lose a recent abort or hotfix. "
-                        + $"Cause: {fault.Message}").ToException();
+                        + $"because this node cannot read the data of ring '{target.Name}' ({fault.Message}); use another node. "
+                        + $"As a last resort, run `regatta table delete {StagedName.RingOf(table.Name, target.Name)}` against this node; "
+                        + "that table is then rebuilt, but may lose a recent abort or hotfix").ToException();
                 if (staged.FindRing(table, target) is { } ring)
                     rings.Add(target.Name, StagedTables.Open(ring));
             }

@@ -33,10 +33,10 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
     {
         if (keys > MostKeys || bytes > MostBytes)
         {
-            throw ServerError.Precondition(
-                $"the release is too large: it can change at most {MostKeys} keys, or {MostBytes >> 20} MiB of old and new values; "
-                + "split the changes into several releases")
-                .ToException();
+            string excess = keys > MostKeys
+                ? $"it changes more than {MostKeys} keys"
+                : $"its keys and their old and new values exceed {MostBytes >> 20} MiB";
+            throw ServerError.Precondition($"the release is too large: {excess}; split the changes into several releases").ToException();
         }
     }
 
@@ -53,7 +53,7 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
     {
         ServedTable draft = FindDraft(decision.Table) ?? throw ServerError.Precondition(
             $"the draft table '{StagedName.DraftOf(decision.Table)}' does not exist; "
-            + "restore it from a backup, or run `regatta release init` again to create a new draft").ToException();
+            + $"restore it from a backup, or create a new draft with `regatta release init {decision.Table} --plan FILE`").ToException();
         await draft.Group.BarrierBeforeWriteAsync(deadline);
         using ITableView view = draft.Group.Reader.OpenView();
         List<ValueChange> changes = [];

@@ -31,8 +31,8 @@ internal sealed class ReleaseAdmission(
         int more = plan.Rings.Count + 1 - existing;
         if (more > 0 && await tables.ShortageAsync(more, deadline.Token) is { } shortage)
             throw ServerError.Precondition(
-                $"the release plan would exceed the limit on tables (the draft and each ring count as a table, so it needs {more} more): "
-                + $"{shortage}").ToException();
+                $"the release plan needs {more} more table(s) for its draft and rings, "
+                + $"which would exceed the limit on tables: {shortage}").ToException();
 
         long began = time.GetTimestamp();
         while (PlanRules.EmptyRing(plan, [.. reports.Local().Sites.Select(static site => site.Name)]) is { } problem)
@@ -51,6 +51,7 @@ internal sealed class ReleaseAdmission(
     public void ThrowIfDiskIsLow()
     {
         if (groups.DiskShortage is { } shortage)
-            throw new ServerException(ErrorKind.DiskFull, $"disk space is low, so nothing was started: {shortage}; free some space first");
+            throw new ServerException(
+                ErrorKind.DiskFull, $"cannot set a plan or start a release while disk space is low: {shortage}; free some space first");
     }
 }

@@ -126,7 +126,7 @@ internal sealed partial class ReleaseController(
         Task TakeStepAsync(NextDecision next)
         {
             if (next.Table.ReadDecision()?.Mark != judged.Mark)
-                throw new ServerException(ErrorKind.Aborted, "the release changed while its health was being evaluated; try again");
+                throw new ServerException(ErrorKind.Aborted, "the release's state changed while its health was being evaluated");
             step(next);
             return Task.CompletedTask;
         }

@@ -127,7 +127,7 @@ internal sealed class ReleaseOperations(
                 await rings.TryUpdateAllAsync(table, next.Decision, deadline.Token);
                 if (!rings.Agrees(table, next.Decision, current))
                     throw ServerError.Unavailable(
-                        $"cannot promote the release, because its current ring '{current.Name}' has not received it yet; "
+                        $"cannot promote the release past ring '{current.Name}' yet, because it is still being applied to that ring; "
                         + "try again").ToException();
             }
 
@@ -178,8 +178,8 @@ internal sealed class ReleaseOperations(
     {
         if (plan.SecondPerson && access.NameOf(call).Length == 0)
             throw ServerError.Precondition(
-                "the plan sets second-person (a release's author cannot approve it), which needs authenticated callers, "
-                + "but you are not authenticated; set up access rules first").ToException();
+                "you must be authenticated to set a plan with second-person; "
+                + "set up access rules and use a certificate or token, or remove second-person from the plan").ToException();
         await admission.AdmitPlanAsync(table.Name, plan, deadline);
         await checks.ThrowIfUnusableAsync(table.Name, plan, staged.DecisionOf(table)?.Stable ?? 0, deadline.Token);
         // The command that turns on staged releases must choose its revision in advance, and fails if concurrent writes reach that revision
@@ -262,7 +262,8 @@ internal sealed class ReleaseOperations(
         table.IsReadOnly ? ServerError.Precondition(
             $"cannot turn on staged releases while table '{table.Name}' is being imported; run `regatta migrate finish` first")
         : table.Group.Reader.ReadLeases(withKeys: false).Count > 0 ? ServerError.Precondition(
-            $"table '{table.Name}' has leases, which staged releases do not support; move locks and expiring keys to another table")
+            $"cannot turn on staged releases: table '{table.Name}' has leases, which staged tables do not support; "
+            + "move locks and expiring keys to another table, then revoke the leases or let them expire")
         : drafts.FindDraft(table.Name) is { } draft
             ? new(ErrorKind.DraftExists,
                 $"cannot turn on staged releases: an old draft, '{draft.Name}', still exists; "
@@ -320,7 +321,7 @@ internal sealed class ReleaseOperations(
                 return true;
             if (served.Snapshot.Find(table.Name)?.Incarnation != table.Incarnation)
                 throw new ServerException(ErrorKind.Unknown,
-                    $"the command may not have taken effect, because table '{table.Name}' was replaced or became unavailable on this node; "
+                    $"cannot confirm that the command took effect: table '{table.Name}' was replaced or became unavailable on this node; "
                     + "repeat the command");
             return false;
         }

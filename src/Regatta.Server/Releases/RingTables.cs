@@ -98,7 +98,8 @@ internal sealed partial class RingTables(
             cancellationToken);
         LogCreated(name, copied.Revision);
 
-        ServerError Exists() => new(ErrorKind.AlreadyExists, $"staged releases need to create the table '{name}', but it already exists");
+        ServerError Exists() => new(ErrorKind.AlreadyExists,
+            $"cannot create table '{name}' for the staged releases of '{table.Name}': a table with that name already exists");
 
         async Task FillAsync(CatalogueRestore hidden, ITableGroup group)
         {

@@ -55,7 +55,7 @@ internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership
         {
             throw new ServerException(
                 ErrorKind.Unknown,
-                $"the release step could not be confirmed, and may not have taken effect ({failed.Reason?.TrimEnd('.')}); "
+                $"could not confirm that the command took effect ({failed.Reason?.TrimEnd('.')}); "
                 + $"check `regatta release status {table.Name}` before you repeat the command");
         }
     }

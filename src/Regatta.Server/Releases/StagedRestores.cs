@@ -34,11 +34,13 @@ internal sealed class StagedRestores(
             return null;
         if (table is not { HasArrived: true })
         {
+            string cause = table is null ? "this node cannot open the table" : "the table has not been replicated to this node yet";
+            string lastResort = table is null
+                ? $". If no node can open it, discard its keys, plan and hotfixes with `regatta table delete {present.Name}`, then restore"
+                : "";
             throw ServerError.Precondition(
-                $"cannot restore table '{present.Name}': it uses staged releases, and this node cannot read its plan and hotfixes, "
-                + "which a restore must preserve; nothing was changed. Use another node. "
-                + "If you can afford to lose the plan and hotfixes, "
-                + $"you can instead first delete the table with `regatta table delete {present.Name}`").ToException();
+                $"cannot restore staged table '{present.Name}': a restore keeps the table's release plan and hotfixes, "
+                + $"but {cause}; nothing was changed. Try another node{lastResort}").ToException();
         }
 
         using CallDeadline deadline = deadlines.StartUnlimited(cancellationToken);
@@ -57,10 +59,10 @@ internal sealed class StagedRestores(
             || string.Join(" and ", Losses(current, backup)) is not { Length: > 0 } losses)
             return null;
         return ServerError.Precondition(
-            $"the restore was refused: restoring table '{name}' would {losses}; nothing was changed. "
-            + $"To bring the old data back as a new release, restore it to a temporary table with `--tables {name} --as OLD`, "
-            + $"then run `regatta table revert {StagedName.DraftOf(name)} --like OLD` and `regatta release start {name}`. "
-            + $"To replace the table anyway, run `regatta release remove {name}` first");
+            $"restoring table '{name}' would {losses}; nothing was changed. "
+            + $"To release the backup's data instead, repeat `regatta backup restore` with `--tables {name} --as TEMP_TABLE`, "
+            + $"then run `regatta table revert {StagedName.DraftOf(name)} --like TEMP_TABLE` and `regatta release start {name}`. "
+            + $"To replace the table anyway, first turn off staged releases with `regatta release remove {name}`");
     }
 
     /// <summary>
@@ -71,15 +73,15 @@ internal sealed class StagedRestores(
     public async Task FenceAsync(ServedTable table, CallDeadline deadline)
     {
         if (!(await catalogue.Group.ReadBarrierAsync(deadline.Token)).Succeeded)
-            throw Unconfirmed("this node could not check whether a restore is replacing the table");
+            throw Unconfirmed("this node could not check whether a restore is overwriting it");
         if (catalogue.Read().Restores.FirstOrDefault(one => one.Name == table.Name) is { } restore
             && await catalogue.GiveUpRestoreAsync(restore, deadline.Token) is not { Result: TxnResult })
-            throw Unconfirmed("a restore is running");
+            throw Unconfirmed("a running restore may overwrite it");
         if (catalogue.Find(table.Name)?.Number != table.Incarnation.Number)
-            throw Unconfirmed("the table was replaced meanwhile");
+            throw Unconfirmed("may be lost, because the table was replaced meanwhile");
 
         ServerException Unconfirmed(string cause) => new(
-            ErrorKind.Unknown, $"the change to table '{table.Name}' may be lost, because {cause}; repeat the command");
+            ErrorKind.Unknown, $"the change to table '{table.Name}' was committed, but {cause}; repeat the command");
     }
 
     private static bool Stages(Decision decision, string name) => decision.Phase != ReleasePhase.Removing && decision.Table == name;

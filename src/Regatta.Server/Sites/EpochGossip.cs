@@ -74,7 +74,7 @@ internal sealed partial class EpochGossip(
     {
         if (rights.Objection(rights.Own) is { } objection)
             throw ServerError.Precondition(
-                $"this site cannot be promoted, because other sites would not follow this one: {objection.Message}").ToException();
+                $"this site cannot be promoted, because other sites would reject it as the leader site: {objection.Message}").ToException();
     }
 
     /// <summary>

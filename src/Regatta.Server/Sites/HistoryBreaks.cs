@@ -17,14 +17,10 @@ internal sealed partial class HistoryBreaks(
 {
     private const ulong LargestBump = 10_000_000_000_000;
 
-    private static readonly ServerError TooHigh = ServerError.Invalid(
-        $"cannot advance revisions that far: bump_revision must be at most {LargestBump}, "
-            + $"and revisions must stay below {HistoryBreak.HighestRequested}");
-
     // The message suggests the last --bump-revision value plus one, because a command with the same value is ignored as a retry.
     private ServerError NotTrusted => ServerError.Precondition(
-        "the follower site cannot discard its extra revisions until the leader site skips those revision numbers, "
-            + "and an untrusted site may not request that. If you trust the follower site, run "
+        "the follower site must discard revisions that the leader site does not have, but it lacks the 'promote' right to request "
+            + "the history break that this needs. If you trust that site, cause the break yourself (it ends watches and locks): run "
             + $"`regatta site promote --force --bump-revision {catalogue.Bump + 1}` at the leader site");
 
     /// <summary>Returns the revision to which a history break should jump in order to get past a known revision.</summary>
@@ -34,7 +30,9 @@ internal sealed partial class HistoryBreaks(
         bump <= LargestBump && known <= HistoryBreak.HighestRequested && catalogue.BreakAbove(known) + (long)bump is var revision
             && revision <= HistoryBreak.HighestRequested
             ? revision
-            : throw TooHigh.ToException();
+            : throw ServerError.Invalid(bump > LargestBump
+                ? $"bump_revision must be at most {LargestBump}, not {bump}"
+                : $"cannot advance revisions that far: they would exceed the maximum of {HistoryBreak.HighestRequested}").ToException();
 
     /// <summary>
     /// Throws if the clock is implausible and no <c>--bump-revision</c> was given. Without that option, a recovery relies on the clock to
@@ -46,8 +44,8 @@ internal sealed partial class HistoryBreaks(
         if (bump == 0 && time.GetUtcNow() is var now && !RevisionClock.RunsAt(now))
         {
             throw ServerError.Precondition(
-                $"cannot choose new revision numbers: they are based on the time, and this node's clock shows the year {now.Year}; "
-                    + "set the clock, or use --bump-revision to skip past all revisions that clients have seen").ToException();
+                $"this node's clock shows the year {now.Year}, but a recovery needs the correct time to move revisions past any lost ones; "
+                    + "set the clock, or use --bump-revision COUNT with a count above every revision that clients have seen").ToException();
         }
     }
 

@@ -15,8 +15,9 @@ internal sealed class SiteLease(TableCatalogue catalogue, TimeProvider time)
 {
     /// <summary>The message that tells the operator what to do when <see cref="HasMissedWitnesses"/> is true.</summary>
     public const string Missed =
-        "other sites have a witness configuration that this site has missed. Promote one of those sites with `--force --bump-revision`, "
-            + "or discard the writes that only they have: `regatta site promote --force --without-witnesses`";
+        "witnesses were configured while this site was out of date, so other sites may have writes that it lacks. "
+            + "To keep those writes, promote one of those sites with `--force --bump-revision COUNT`. "
+            + "To discard them, promote this site with `regatta site promote --force --without-witnesses`";
 
     /// <summary>
     /// How long a lease lasts, counted from just before it was requested. Long enough for two round trips of two seconds each.

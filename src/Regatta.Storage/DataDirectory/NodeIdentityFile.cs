@@ -86,7 +86,7 @@ internal static class NodeIdentityFile
         !root.TryGetProperty("succeeds", out JsonElement epoch) ? null
         : epoch.GetString()?.Split(' ') is [var number, var site, var by]
             ? new SiteEpoch(long.Parse(number, CultureInfo.InvariantCulture), Guid.Parse(site), Guid.Parse(by))
-            : throw new FormatException("the field 'succeeds' is malformed");
+            : throw new FormatException("the JSON field 'succeeds' must hold an epoch number and two GUIDs, separated by spaces");
 
     private static string Text(SiteEpoch epoch) => string.Create(CultureInfo.InvariantCulture, $"{epoch.Number} {epoch.Site} {epoch.By}");
 

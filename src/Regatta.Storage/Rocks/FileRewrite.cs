@@ -18,7 +18,8 @@ internal static unsafe class FileRewrite
     /// The first key of the range. An empty span, here or in <paramref name="last"/>, leaves that end unbounded.
     /// </param>
     /// <exception cref="StorageException">The compaction failed.</exception>
-    internal static void Run(nint database, nint family, ReadOnlySpan<byte> first, ReadOnlySpan<byte> last, CancellationToken token)
+    internal static void Run(
+        nint database, string directory, nint family, ReadOnlySpan<byte> first, ReadOnlySpan<byte> last, CancellationToken token)
     {
         nint options = rocksdb_compactoptions_create();
         rocksdb_compactoptions_set_bottommost_level_compaction(options, ForceLastLevel);
@@ -34,7 +35,7 @@ internal static unsafe class FileRewrite
         // RocksDB's C API does not return the compaction's status, so check for cancellation and errors separately.
         token.ThrowIfCancellationRequested();
         if (rocksdb_property_int(database, "rocksdb.background-errors", out ulong errors) != 0 || errors > 0)
-            throw new StorageException("RocksDB could not rewrite its files; see the file named LOG in the database's directory");
+            throw new StorageException($"RocksDB could not rewrite its files to erase deleted data; see {Path.Combine(directory, "LOG")}");
 
         void Disable()
         {

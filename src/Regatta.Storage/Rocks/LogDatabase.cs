@@ -12,6 +12,7 @@ public sealed unsafe class LogDatabase : IDisposable
     /// <summary>The size in bytes of the largest write batch whose buffer is reused. A larger one is freed after the write.</summary>
     private const int BatchBytesKept = 4 << 20;
 
+    private readonly string _directory;
     private readonly nint _database;
     private readonly nint _family;
     private readonly nint _readOptions;
@@ -24,6 +25,7 @@ public sealed unsafe class LogDatabase : IDisposable
         nint cache = rocksdb_cache_create_lru((nuint)blockCacheBytes);
         nint options = RocksOptions.Create(cache, settings);
         nint[] families = [0];
+        _directory = directory;
         _database = rocksdb_open_column_families(options, directory, 1, ["default"], [options], families, out nint error);
         rocksdb_options_destroy(options);
         rocksdb_cache_destroy(cache);
@@ -114,7 +116,7 @@ public sealed unsafe class LogDatabase : IDisposable
     public void RewriteFiles(ReadOnlySpan<byte> first, ReadOnlySpan<byte> last, CancellationToken cancellationToken)
     {
         Flush();
-        FileRewrite.Run(_database, _family, first, last, cancellationToken);
+        FileRewrite.Run(_database, _directory, _family, first, last, cancellationToken);
     }
 
     /// <summary>Lists the files in the database's directory that are obsolete or still being written.</summary>

@@ -224,7 +224,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
     internal void RewriteFiles(CancellationToken cancellationToken)
     {
         using var either = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, Ending);
-        foreach (nint family in _families) FileRewrite.Run(handle, family, default, default, either.Token);
+        foreach (nint family in _families) FileRewrite.Run(handle, Directory, family, default, default, either.Token);
     }
 
     /// <summary>

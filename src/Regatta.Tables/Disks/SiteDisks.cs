@@ -66,7 +66,7 @@ internal sealed class SiteDisks(SiteMembers members, DiskSpaceMonitor own, TimeP
         if (lacking.Length == 0 || (hasMajority && own.Level != DiskLevel.Full))
             return null;
         string nodes = string.Join(" and ", lacking.Select(static disk => $"node {disk.NodeId} ({disk.FreeBytes >> 20} MiB free)"));
-        return $"{nodes} below {name} ({mark >> 20} MiB)";
+        return $"{nodes} {(lacking.Length == 1 ? "is" : "are")} below {name} ({mark >> 20} MiB)";
     }
 
     /// <summary>Exchanges disk reports with all connected nodes. Takes at most a second per node; never throws.</summary>

@@ -57,7 +57,7 @@ internal sealed class KvRequest
 
     public Problem KeyNotFound() =>
         Problem.Of(StatusCodes.Status404NotFound, "key_not_found", ErrorKind.KeyNotFound,
-            "key not found" + (_target.Key.EndsWith('/') ? $"; {ListHint}" : ""));
+            "key not found" + (_target.Key.EndsWith('/') ? $" (the trailing '/' is treated as part of the key); {ListHint}" : ""));
 
     /// <returns>Null if the parameter is absent.</returns>
     public byte[]? Bytes(Parameter parameter) => _query.GetValueOrDefault(parameter.Name);

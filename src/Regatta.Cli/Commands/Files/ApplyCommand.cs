@@ -73,9 +73,8 @@ internal static class ApplyCommand
                 if (!hasChanges && run.Table == staged.Name && await run.IsStagedAsync(run.Table, token))
                     throw new CommandException(
                         ExitCode.Failed,
-                        $"table {run.Table} is staged, so files cannot be applied to it directly; your files match the version "
-                        + "released to this site, but other sites may have a different release",
-                        "add --release");
+                        $"cannot apply files directly to table {run.Table}, because it uses staged releases",
+                        "add --release to write the files to the draft and start a release");
                 if (!await report.ConfirmAsync(confirmation, [.. plan.Notes, $"{plan.Seen}: {report.Summary}"], ask: hasChanges, token))
                     return;
                 ulong revision = await CommitAsync();
@@ -153,8 +152,8 @@ internal static class ApplyCommand
         ByteString[] keys = transaction.Conflicts(await FolderState.ReadAsync(client, folder, Consistency.Global, token));
         string changed = keys.Length > 0 ? FilePlan.ListSome([.. keys.Select(folder.Describe)]) : "a key";
         throw new CommandException(ExitCode.Failed,
-            $"another client wrote to the table: {changed} changed after the plan was made; nothing was written",
-            $"{PlanAgain}; if programs keep writing there, give the files a --prefix of their own");
+            $"conflict with another client: {changed} changed after the plan was made; nothing was written",
+            $"{PlanAgain}; if this keeps happening, use a --prefix that no other client writes to");
     }
 
     /// <summary>
@@ -170,7 +169,8 @@ internal static class ApplyCommand
         { Reason: ErrorReasons.TableStaged } => new CommandException(
             ExitCode.Failed, e.Message, "nothing was written; add --release to write the draft and release it in one step"),
         { Status: StatusCode.FailedPrecondition } when sessionWasReset => new CommandException(
-            ExitCode.Failed, "the table was replaced or recovered after the plan was made; nothing was written", PlanAgain),
+            ExitCode.Failed,
+            "the table was replaced, or went through disaster recovery, while this command was running; nothing was written", PlanAgain),
         _ => null,
     };
 }

@@ -115,7 +115,9 @@ internal sealed class DiffCommand
             string[] nodes = [.. SavedSignIn.NodesOf(run.Connection), .. SavedSignIn.NodesOf(other)];
             return other.TokenSource is null || new SignInFile(run.Context).Read().Exists(saved => !nodes.Except(saved.Nodes).Any())
                 ? other
-                : throw CommandException.Usage($"you have not signed in at {endpoints}", $"run `regatta login --endpoints {endpoints}`");
+                : throw CommandException.Usage(
+                    $"you have not signed in at {endpoints}, or the two sites use different sign-ins",
+                    $"run `regatta login --endpoints {endpoints}`, or use a token or client certificate that both sites accept");
         }
         catch (FormatException e)
         {

@@ -31,12 +31,12 @@ internal sealed record FilePlan(FolderState Seen, IReadOnlyCollection<ByteString
         if (source.All(static file => file.Key.Span is [(byte)'.', ..] && file.Value.IsEmpty))
         {
             throw CommandException.Usage(
-                $"{path} defines no keys: it is empty, or all of its files are ignored",
+                $"{path} defines no keys: it is empty, or has only ignored files or empty placeholders such as .gitkeep",
                 "check the path and any .regattaignore files; to delete all keys, use `regatta kv del --prefix`");
         }
 
         if (folder.Prefix.IsEmpty && source.ContainsKey(ByteString.Empty))
-            throw CommandException.Usage($"{path} defines an empty key name", "remove that entry, or add --prefix");
+            throw CommandException.Usage($"{path} has an entry with an empty key", "remove the entry, or add a --prefix to use as its key");
 
         FolderState seen = await FolderState.ReadAsync(client, folder, read, token);
         Dictionary<ByteString, ByteString> stored = ManagedValues(seen, ignores, notes);
@@ -79,8 +79,8 @@ internal sealed record FilePlan(FolderState Seen, IReadOnlyCollection<ByteString
         if (FileSystem.CanSwitchLinks && SyncedDirectory.IsAt(path))
         {
             throw CommandException.Usage(
-                $"{path} is managed by `regatta sync` and cannot be read directly",
-                $"to read its files, use {Path.Join(path, SyncedDirectory.DataName)}");
+                $"{path} is managed by `regatta sync`, which keeps the files behind a symbolic link",
+                $"specify {Path.Join(path, SyncedDirectory.DataName)} instead");
         }
 
         FileTree tree = FileTree.Read(path, token);

@@ -38,9 +38,9 @@ internal sealed class FileRelease(Invocation run, StagedTable table, FilePlan pl
         {
             throw new CommandException(
                 ExitCode.Failed,
-                $"cannot release only your files, because the draft {table.Draft} has other unreleased changes: "
+                $"releasing your files from the draft {table.Draft} would also release other unreleased changes: "
                 + $"{Names(table, foreign)}; nothing was written",
-                $"review and release them with `{table.Command("start")}`, or discard them with `{table.ResetDraftCommand}`");
+                $"review and release those changes with `{table.Command("start")}`, or discard them with `{table.ResetDraftCommand}`");
         }
 
         IEnumerable<Change> resets = leftovers.Select(change => new Change(folder.RelativeKey(change.Key), change.New, change.Old));

@@ -108,7 +108,8 @@ internal sealed class SyncLoop : IDisposable
         {
             throw new CommandException(
                 ExitCode.Failed,
-                $"sync refuses to delete all local files: the table was replaced (for example, by a restore), and {_folder} is now empty",
+                $"the table was replaced (for example, by a restore), and {_folder} now has no keys; "
+                + "the local files were kept, because syncing would delete them all",
                 $"restore the keys, or delete the directory {_directory.Root} if you no longer need its files");
         }
 

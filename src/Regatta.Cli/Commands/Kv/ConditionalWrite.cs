@@ -1,4 +1,5 @@
 using Google.Protobuf;
+using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
 using Regatta.Client;
@@ -26,8 +27,8 @@ internal sealed class ConditionalWrite(Invocation run, ByteString key) : IDispos
             new RangeRequest { Table = run.TableBytes, Key = key, Consistency = Consistency.Global }, token);
         return reply.Kvs is [{ Lease: not 0 }]
             ? throw new CommandException(
-                ExitCode.Failed, $"cannot edit key {Name}: it has a lease, and saving an edit would stop the key from expiring",
-                "use `regatta kv put --lease` instead")
+                ExitCode.Failed, $"cannot edit key {Name}: it has a lease, which saving would detach, so the key would never expire",
+                $"write the new value with `regatta kv put KEY VALUE --lease {LeaseId.Text(reply.Kvs[0].Lease)}`")
             : reply.Kvs.FirstOrDefault();
     }
 

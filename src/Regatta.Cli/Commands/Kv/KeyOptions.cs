@@ -28,7 +28,9 @@ internal sealed class KeyOptions
         command.Add(_end);
         foreach (Option option in isReading ? (Option[])[_prefix, _from, _all, _escaped] : [_prefix, _escaped])
             command.Add(option);
-        _ways = isReading ? "KEY, KEY RANGE_END, --prefix PREFIX, --from KEY or --all" : "KEY, KEY RANGE_END or --prefix PREFIX";
+        _ways = isReading
+            ? "`KEY`, `KEY RANGE_END`, `--prefix PREFIX`, `--from KEY` or `--all`"
+            : "`KEY`, `KEY RANGE_END` or `--prefix PREFIX`";
     }
 
     public KeySelection Select(Invocation run)
@@ -45,6 +47,6 @@ internal sealed class KeyOptions
         // Reject empty arguments, so that an unset shell variable cannot select unintended keys.
         ByteString Bytes(string text, Symbol source) => text.Length > 0
             ? BytesArgument.Parse(text, source.Name, run.Get(_escaped))
-            : throw CommandException.Usage($"{source.Name} is empty", $"select keys with {_ways}");
+            : throw CommandException.Usage($"{source.Name} is empty", $"check for an unset shell variable; select keys with {_ways}");
     }
 }

@@ -42,7 +42,7 @@ internal static class KvPutCommand
         return common.Runs(command, async (run, token) =>
         {
             if (run.Get(edit) == run.Get(value) is not null)
-                throw CommandException.Usage("specify either VALUE or --edit (which opens an editor), but not both");
+                throw CommandException.Usage("specify either VALUE or --edit (which opens an editor)");
             ByteString bytes = await ValueAsync(run.Get(value) ?? "", run.Get(literal), run.Get(escaped), run.Context, token);
             PutRequest request = new()
             {

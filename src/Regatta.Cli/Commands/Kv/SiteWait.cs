@@ -33,7 +33,9 @@ internal sealed class SiteWait
         if (run.Get(_sites) is null && run.Get(_timeout) is null)
             return;
         if (Sites(run).Length == 0)
-            throw CommandException.Usage("--wait-for must name at least one site", "use --wait-for '*' for all sites");
+            throw CommandException.Usage(
+                run.Get(_sites) is null ? "--wait-timeout requires --wait-for" : "--wait-for must name at least one site",
+                "use --wait-for '*' for all sites");
         _ = Timeout(run);
         await run.Client.Site.WaitForSitesAsync(run.Table, 0, Sites(run), TimeSpan.Zero, token);
     }

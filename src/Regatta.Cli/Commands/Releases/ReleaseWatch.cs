@@ -36,8 +36,8 @@ internal sealed class ReleaseWatch(Invocation run, StagedTable table)
         if (outcome != State.Completed)
             throw new CommandException(
                 ExitCode.Failed,
-                $"release {id} was {(outcome == State.Aborted ? "aborted" : "replaced or lost, for example in a forced promotion")}; "
-                + $"see `{table.Command("status")}`");
+                $"release {id} was {(outcome == State.Aborted ? "aborted" : "lost or replaced before it completed")}; "
+                + (outcome == State.Aborted ? "" : "a forced promotion can cause this; ") + $"see `{table.Command("status")}`");
 
         // The parts of the status that trigger a reprint when they change. Not used if the screen is redrawn after every poll.
         static (long?, ReleaseVerdict?) Stage(ReleaseStatus? one) => (one?.Log[^1].Sequence, one?.Judgement?.Verdict);

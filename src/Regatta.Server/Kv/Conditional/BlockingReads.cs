@@ -31,8 +31,8 @@ internal sealed class BlockingReads(ReadPipeline reads, WatchHub watches, TimePr
                 return read;
             if (read.Page!.More)
                 throw ServerError.Invalid(
-                    "cannot wait for changes to a listing that has more than one page; "
-                    + "raise the request's limit so that all keys fit on one page, or use a watch").ToException();
+                    "cannot wait for changes, because the matching keys do not fit on one page; "
+                    + "raise the 'limit' parameter, narrow the prefix, or use a watch").ToException();
 
             WatchStart next = new(read.Header.Revision + 1, Skip: 0, Chain: null);
             WatchCommand.Create watch =

@@ -21,7 +21,7 @@ internal sealed class KeyReverts(
 
     private static readonly ServerError Changed =
         new(ErrorKind.ConditionFailed,
-            "cannot revert: the key has changed meanwhile; nothing was written; "
+            "cannot revert: another write changed the key after the revert was planned; nothing was written; "
             + "check the new value with `regatta kv history` before you try again");
 
     /// <summary>Returns what <see cref="RevertAsync"/> would change, without writing anything.</summary>
@@ -40,10 +40,12 @@ internal sealed class KeyReverts(
         // Wait until this node has the revision of the global read, because a follower site can lag.
         await reads.ExecuteAsync(call, table, query, new Recency(ReadConsistency.Local, revision));
         await history.ThrowIfReadOnlyAsync(call, table);
-        if ((state as EarlierState.AtRevision)?.Revision > revision
-            || (state as EarlierState.AtTime)?.Milliseconds / 1000 > time.GetUtcNow().ToUnixTimeSeconds())
+        if (state is EarlierState.AtRevision asked && asked.Revision > revision)
             throw new ServerException(ErrorKind.FutureRevision,
-                $"the revision or time to revert to is in the future: the table is at revision {revision}; {Choose}");
+                $"cannot revert: revision {asked.Revision} is in the future (the table is at revision {revision}); {Choose}");
+        if ((state as EarlierState.AtTime)?.Milliseconds / 1000 > time.GetUtcNow().ToUnixTimeSeconds())
+            throw new ServerException(ErrorKind.FutureRevision,
+                $"cannot revert to a time in the future (this node's clock shows {time.GetUtcNow():u}); use an earlier time, or {Choose}");
         if (state is EarlierState.AtRevision at && tables.Get(table).Group.Reader is { Break.Previous: > 0 } reader
             && reader.MayHaveGivenUp(at.Revision))
             throw ServerError.GivenUp(at.Revision, reader.Break).ToException();
@@ -110,16 +112,18 @@ internal sealed class KeyReverts(
 
         if (first is not { Revision: var oldest })
             throw new ServerException(ErrorKind.NoHistory,
-                "nothing to revert to: the key has no history in this table; check the key and the table name");
+                "nothing to revert to: the key does not exist, and the table's changelog has no history of it; "
+                + "check the key and the table name, or look for the key in a backup");
         if (last?.Revision > plannedAt)
             throw Changed.ToException();
         KeyChange found = chosen ?? throw ServerError.Precondition(
-            $"nothing to revert to: the key's history has no value before revision {oldest}. If the key did not exist before then, "
+            $"nothing to revert to: the key's available history starts at revision {oldest}. If the key was created at that revision, "
             + "delete the key instead; otherwise, look for the older value in a backup")
             .ToException();
         return isTimeKnown
             ? found
             : throw ServerError.Precondition(
-                $"cannot revert the key by time, because the time of revision {found.Revision} is unknown; {Choose}").ToException();
+                $"cannot tell which value the key had at that time: it changed at revision {found.Revision}, "
+                + $"and the time of that change is unknown; {Choose}").ToException();
     }
 }

@@ -53,10 +53,6 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
     /// </summary>
     private const int MostKeyBytes = 128 << 20;
 
-    private readonly ServerError _tooMuch = ServerError.Precondition(
-        $"the difference is too large to revert in one write: more than {MostKeys} keys have changed, or the changes exceed "
-        + $"{options.MaxRequestBytes >> 20} MiB (limits.max-request-bytes); restore a backup instead");
-
     /// <summary>Limits concurrent comparisons, because each keeps its differences in memory.</summary>
     private SemaphoreSlim Turns { get; } = new(2);
 
@@ -80,7 +76,7 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
                         {
                             bool isDone = !past.Advance(PageBytes);
                             return past.Count > MostKeys || past.KeyBytes > MostKeyBytes || past.Bytes > 2 * options.MaxRequestBytes
-                                ? throw _tooMuch.ToException()
+                                ? throw TooMuch(past.Count, past.KeyBytes > MostKeyBytes ? null : 2 * options.MaxRequestBytes)
                                 : isDone;
                         },
                         isLarge: true, token);
@@ -124,6 +120,16 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
     /// </summary>
     private long MostHeld(Compared compared) => compared == Compared.PresentValues ? 8 * options.MaxRequestBytes : options.MaxRequestBytes;
 
+    /// <summary>Creates the error for an exceeded limit. <c>mostBytes</c> is null if the keys alone are too large.</summary>
+    private static ServerException TooMuch(long keys, long? mostBytes)
+    {
+        string excess = keys > MostKeys ? $"more than {MostKeys} keys have changed"
+            : mostBytes is null ? $"the changed keys exceed {MostKeyBytes >> 20} MiB"
+            : $"the changes exceed {mostBytes} bytes (this limit depends on limits.max-request-bytes)";
+        return ServerError.Precondition(
+            $"the table differs too much from the requested state: {excess}; to return to that state, restore a backup").ToException();
+    }
+
     private async Task<PastDifference> InTurnAsync(Func<Task<PastDifference>> compare, CancellationToken token)
     {
         await Turns.WaitAsync(token);
@@ -161,7 +167,7 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
                 key, compared == Compared.PresentValues || now is null ? now : new KeyRecord(key, now.Header, default), then);
             Keys.Add(found);
             if (Keys.Count > MostKeys || (_bytes += found.Bytes) > comparison.MostHeld(compared))
-                throw comparison._tooMuch.ToException();
+                throw TooMuch(Keys.Count, comparison.MostHeld(compared));
         }
     }
 }

@@ -42,7 +42,7 @@ internal sealed class TableHistory(
     private const int PageBytes = 1 << 20;
 
     private static readonly ServerError NoState = ServerError.Invalid(
-        "specify the earlier state to revert to or compare with: a revision, a time or another table");
+        "the request does not say what to revert to or compare with; specify a revision, a time or another table");
     private static readonly ServerError Elsewhere = ServerError.Precondition(
         "this site cannot revert a whole table; send the request to a node of the leader site");
 
@@ -238,8 +238,10 @@ internal sealed class TableHistory(
 
     private async Task<long> RevisionAtAsync(ServedTable table, long milliseconds, CancellationToken token)
     {
-        if (milliseconds / 1000 > time.GetUtcNow().ToUnixTimeSeconds() || milliseconds < 0)
-            throw ServerError.Invalid("the time to revert to or compare with must be between 1970 and now").ToException();
+        if (milliseconds / 1000 > time.GetUtcNow().ToUnixTimeSeconds())
+            throw ServerError.Invalid($"the requested time is in the future; this node's clock shows {time.GetUtcNow():u}").ToException();
+        if (milliseconds < 0)
+            throw ServerError.Invalid("the requested time must not be before 1970").ToException();
         DateTimeOffset asked = DateTimeOffset.FromUnixTimeMilliseconds(milliseconds);
         long[] known = await Task.WhenAll(site.Members.Select(node => site.RevisionAtAsync(node, table, asked, token)));
         long revision = await RefineAsync(table.Group.Reader, Math.Min(known.Max(), table.Group.Reader.Revision), milliseconds, token);

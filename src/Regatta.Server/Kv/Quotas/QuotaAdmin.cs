@@ -23,8 +23,8 @@ internal sealed class QuotaAdmin(
 
     private static readonly ServerError Negative = ServerError.Invalid("a limit cannot be negative; use 0 to remove the limit");
 
-    private static readonly ServerError Elsewhere =
-        ServerError.Precondition("this site cannot change quotas or write rate limits; send the request to a node of the leader site");
+    private static readonly ServerError Elsewhere = ServerError.Precondition(
+        "table size and write rate limits can be changed only at the leader site; send the request to one of its nodes");
 
     public async Task<QuotaChanged> SetAsync(Call call, SizeQuota quota)
     {
@@ -33,7 +33,7 @@ internal sealed class QuotaAdmin(
             throw Negative.ToException();
         if (StagedName.IsCompanion(quota.Table))
             throw ServerError.Invalid(
-                "cannot set a quota on a draft or release ring; "
+                "cannot set a quota on a staged table's draft or on a ring's copy (a name with '@'); "
                 + $"set the quota on '{StagedName.TableOf(quota.Table)}' instead, and it will apply to the draft too").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
@@ -48,10 +48,10 @@ internal sealed class QuotaAdmin(
         AdmitChange(call, $"the rate of {rate.Who}: {rate.WritesPerSecond} writes and {rate.BytesPerSecond} bytes per second");
         if (rate.WritesPerSecond < 0 || rate.BytesPerSecond < 0)
             throw Negative.ToException();
-        if (rate.Who.Length is 0 or > LongestName || rate.Who.Any(char.IsControl)
-            || rate.Who.StartsWith(AccessRule.GroupPrefix, StringComparison.Ordinal))
-            throw ServerError.Invalid(
-                "invalid identity for a write rate limit; give the name of one identity (not a group), or * for all identities")
+        if (rate.Who.Length is 0 or > LongestName || rate.Who.Any(char.IsControl))
+            throw ServerError.Invalid($"the identity must have 1 to {LongestName} characters, and no control characters").ToException();
+        if (rate.Who.StartsWith(AccessRule.GroupPrefix, StringComparison.Ordinal))
+            throw ServerError.Invalid("a write rate limit cannot apply to a group; name one identity, or * for all identities")
                 .ToException();
         using CallDeadline deadline = deadlines.Start(call);
         return await ChangeAsync(QuotaRecords.Change(rate), deadline);

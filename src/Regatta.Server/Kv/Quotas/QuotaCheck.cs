@@ -71,7 +71,7 @@ internal sealed class QuotaCheck(QuotaCache quotas, TableSizes sizes, WriteRates
         Interlocked.Increment(ref _rateRefusals);
         throw new ServerException(
             ErrorKind.Overloaded,
-            $"{(who.Length > 0 ? $"'{who}' has exceeded its" : "anonymous clients have exceeded their")} write rate; wait "
+            $"{(who.Length > 0 ? $"'{who}' has exceeded its" : "anonymous clients have exceeded their")} write rate limit; wait "
                 + $"{(long)wait.TotalMilliseconds} ms, or ask an administrator to raise the limit with `regatta limit set write-rate`",
             WriteOutcome.NotApplied);
     }

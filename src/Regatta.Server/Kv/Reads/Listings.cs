@@ -24,7 +24,7 @@ internal sealed class Listings(ServedTables tables, Sessions sessions, RingAlias
 {
     private static readonly ServerError OtherHistory =
         new(ErrorKind.Compacted,
-            "the listing cannot continue, because the table was recovered, restored or recreated; start again at the first page");
+            "the listing cannot continue, because the table was replaced or had a history break; start again at the first page");
 
     /// <summary>Returns the key range and the freshness requirement for reading the next page.</summary>
     /// <param name="cursor">The cursor from the previous page, or null for the first page.</param>
@@ -34,13 +34,14 @@ internal sealed class Listings(ServedTables tables, Sessions sessions, RingAlias
         if (cursor is null)
             return (keys, recency);
         if (!keys.Contains(cursor.LastKey.Span))
-            throw ServerError.Invalid("the cursor belongs to another prefix; send the same prefix with every page").ToException();
+            throw ServerError.Invalid(
+                "the cursor does not match the requested prefix; send the same prefix with every page").ToException();
         if ((tables.FindReplaced(table) ?? tables.Find(table)) is { } here && HasLeft(alias.Serving(here), cursor.Origin))
             throw OtherHistory.ToException();
         if (alias.Resolve(tables.Find(table))?.IsForeign(cursor.Origin.Start.Revision - 1) == true)
             throw new ServerException(ErrorKind.Compacted,
-                "the listing cannot continue: it began in another ring (group of sites in a staged release), "
-                + "whose data may differ from this site's; start again at the first page");
+                "the listing cannot continue: its earlier pages came from another ring, "
+                + "and this site may serve a different release; start again at the first page");
         // The next key is normally LastKey plus a zero byte. If that would exceed the key size limit, increment LastKey instead.
         ReadOnlyMemory<byte> successor = cursor.LastKey.Length == options.LimitsOf(table.ToStringUtf8()).KeyBytes
             ? KeyRange.WithPrefix(cursor.LastKey).End

@@ -20,10 +20,12 @@ internal sealed class LocalReads(
     ServedTables tables, SiteLeadership leadership, Freshness freshness, ReadScheduler scheduler, SortedReads sorted, TxnCost cost,
     TableArrivals arrivals, CallDeadlines deadlines, ServerOptions options, TimeProvider time)
 {
+    private static readonly ServerError Compacted = new(ErrorKind.Compacted, "the requested revision was compacted; use a newer revision");
+
     private static readonly ServerError NotKept = new(
         ErrorKind.Compacted,
-        "this revision cannot be read: either it was compacted, or the table is not listed in the etcd.listen setting, "
-        + "which enables reads of past revisions; to see a key's earlier values, run `regatta kv history KEY -o json`");
+        "this revision cannot be read: nodes keep past revisions only for tables listed in the etcd.listen setting, "
+        + "and only until they are compacted; to see a key's earlier values, run `regatta kv history KEY -o json`");
 
     private readonly int _pageBytes = (int)options.PageBytes;
 
@@ -140,7 +142,9 @@ internal sealed class LocalReads(
 
     /// <param name="revision">The revision to read, which this node must already have applied, or 0 for the newest.</param>
     private static ITableView OpenView(ITableReader table, long revision) =>
-        revision == 0 ? table.OpenView() : (revision < table.Compacted ? null : table.OpenPast(revision)) ?? throw NotKept.ToException();
+        revision == 0 ? table.OpenView()
+        : revision < table.Compacted ? throw Compacted.ToException()
+        : table.OpenPast(revision) ?? throw NotKept.ToException();
 
     private static void ThrowOnLimits(Query query, Limits limits)
     {
@@ -169,7 +173,7 @@ internal sealed class LocalReads(
         }
         catch (RevisionCompactedException)
         {
-            throw NotKept.ToException();
+            throw Compacted.ToException();
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
@@ -218,7 +222,7 @@ internal sealed class LocalReads(
         }
         catch (RevisionCompactedException)
         {
-            throw NotKept.ToException();
+            throw Compacted.ToException();
         }
         catch (OperationCanceledException) when (view.Ending.IsCancellationRequested)
         {

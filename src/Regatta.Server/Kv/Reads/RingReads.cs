@@ -22,7 +22,7 @@ internal sealed class RingReads(
     // This error causes the read to be retried. It is the only read error of kind Aborted, so a follower site can also recognize it in a
     // reply from the leader site.
     private static readonly ServerError NeedsRing =
-        new(ErrorKind.Aborted, "this node is still catching up with a change to the table's staged releases; try again");
+        new(ErrorKind.Aborted, "the table uses staged releases, and this node has not yet caught up with its site's ring; try again");
 
     /// <summary>
     /// Chooses the ring table that serves a read. Reads forwarded by another site are not redirected, because that site has already put the
@@ -143,7 +143,8 @@ internal sealed class RingReads(
         catch (ServerException e) when (e.Error.Kind == ErrorKind.Unavailable)
         {
             throw ServerError.Unavailable(
-                "this node does not have the requested revision, and cannot catch up with the leader site now; try again")
+                "this node does not have the revision that the request or its session needs, "
+                + "and cannot catch up with the leader site now; try again")
                 .ToException();
         }
     }

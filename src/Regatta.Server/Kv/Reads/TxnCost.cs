@@ -14,8 +14,8 @@ internal sealed class TxnCost(ReadScheduler scheduler, ServerOptions options)
 
     private static readonly ServerError TooLarge = new ServerError(
         ErrorKind.TooLarge,
-        "the transaction reads too much: a transaction that writes can scan at most about 100,000 small records, or 64 MiB; "
-        + "nothing was written; use smaller ranges, or read the ranges in a separate request")
+        "the transaction reads too much; nothing was written. In a transaction that writes, compares and reads can scan at most 64 MiB, "
+        + "or about 100,000 small keys. Use smaller ranges, or read them in a separate request")
         .With("part", "reads");
 
     private readonly Limits _limits = options.Limits;

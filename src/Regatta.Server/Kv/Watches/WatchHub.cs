@@ -24,7 +24,7 @@ internal sealed class WatchHub(
     ServedTables tables, RingAlias alias, ReaderFeedback feedback, Authorizer access, TableCatalogue catalogue,
     SiteLeadership leadership, ServerOptions options, TimeProvider time) : IAsyncDisposable
 {
-    private const string ReadAgain = "read the table, then watch from the revision after that read";
+    private const string ReadAgain = "read the table again, then watch from that read's revision + 1";
 
     // Not keyed by group id: if a recovery undoes a table's deletion, a new group is opened under the same id.
     private readonly ConcurrentDictionary<ITableGroup, TableWatches> _tables = new();
@@ -73,7 +73,8 @@ internal sealed class WatchHub(
         RingChoice? choice = alias.Resolve(table);
         ServedTable source = choice?.Ring ?? table;
         if (source.Group.Withheld is { } reason)
-            throw ServerError.Unavailable($"table '{source.Name}' is not served by this node: {reason}").ToException();
+            throw ServerError.Unavailable(
+                $"table '{source.Name}' is temporarily unavailable on this node: {reason}; try again, or use another node").ToException();
         // Skip the incarnation check for a watch that starts before a history break: it ends with a compaction error anyway.
         bool isBeforeBreak = request.Start.Revision > 0 && request.Start.Revision < source.Group.Reader.Break.Revision;
         if (request.Known is { } known && known != table.Incarnation && !isBeforeBreak)
@@ -157,24 +158,27 @@ internal sealed class WatchHub(
             && tables.Snapshot.Find(watch.Table.Name) is { } table => new(
                 watch.Id,
                 new ServerError(ErrorKind.Compacted,
-                    "the watch cannot continue: it began in another ring (group of sites in a staged release), "
-                    + $"whose data may differ from this site's; {ReadAgain}"),
+                    "the watch cannot continue: this site has moved to another ring, "
+                    + $"or the watch's revision is not in the history of this site's ring; {ReadAgain}"),
                 Math.Max(1, alias.Newest(table).Revision)),
         WatchEnd.Compacted { Oldest: var oldest } =>
-            new(watch.Id, new ServerError(ErrorKind.Compacted, $"the changes up to revision {oldest - 1} were compacted; {ReadAgain}"),
+            new(watch.Id,
+                new ServerError(
+                    ErrorKind.Compacted, $"the watch cannot continue: the changes up to revision {oldest - 1} were compacted; {ReadAgain}"),
                 watch.Source.Group.Reader.Staging.CanWatchFrom(oldest) ? oldest : watch.Newest.Revision),
         WatchEnd.OtherHistory =>
             new(watch.Id, ServerError.Precondition(
-                "the watch cannot continue: the table was replaced, and its history no longer matches the events that you received; "
-                + $"{ReadAgain}")),
+                "the watch cannot continue: the events that you received earlier do not match this table's history; "
+                + ReadAgain)),
         WatchEnd.Failed failed => new(watch.Id, new ServerError(ErrorKind.DataLoss, failed.Cause.Message)),
         _ when tables.Snapshot.Find(watch.Table.Name)?.Incarnation == watch.Table.Incarnation =>
             new(watch.Id, ServerError.Unavailable(
                 "the watch was interrupted because this node reloaded the table from a snapshot; "
-                + "start the watch again where it stopped")),
+                + "watch again from the revision after the last one that you received in full")),
         _ when watch is { IsAhead: true, LastSent: 0 } =>
             new(watch.Id, ServerError.Unavailable(
-                "the table was removed from this node while the watch was waiting for its start revision; start the watch again")),
+                "the table was removed or replaced on this node before it reached the watch's start revision; "
+                + "if the table still exists, start the watch again")),
         _ => new(watch.Id, ServerError.TableNotFound),
     };
 
@@ -211,10 +215,10 @@ internal sealed class WatchHub(
     private ServerError OtherIncarnation(Incarnation known, Incarnation here) =>
         known.History == here.History && known.Number > here.Number && !IsLost(known)
             ? ServerError.Unavailable(
-                $"cannot start the watch: the table was recreated (new id {known}), and this node does not have the new table yet; "
-                + "try again at the same revision")
+                $"cannot start the watch: it is for a newer incarnation of the table (id {known}), which has not reached this node yet; "
+                + "try again")
             : ServerError.Precondition(
-                $"the watch cannot continue: it began on a different table of the same name (id {known}, but this node has id {here}). "
+                $"the watch cannot continue: it began on table id {known}, but on this node the table of that name has id {here}. "
                 + $"The original table was deleted, was lost in a recovery, or belongs to another deployment; {ReadAgain}");
 
     /// <summary>Returns the table's chain hash (the hash of all changes) up to a revision, or null if it is not available.</summary>

@@ -33,7 +33,8 @@ internal sealed class ForwardedTableChanges(Router router, IForwarder leaderSite
         }
 
         return served.Snapshot.Fault(forwarded.Table.Span) is { } fault
-            ? throw new ServerException(ErrorKind.Unknown, $"{created}, but {fault.Message}", WriteOutcome.Applied)
+            ? throw new ServerException(
+                ErrorKind.Unknown, $"{created}, but this node cannot serve it: {fault.Message}", WriteOutcome.Applied)
             : groupId;
     }
 

@@ -18,7 +18,7 @@ internal sealed class NodeChanges(
     Authorizer access, ServedTables tables, ISiteMembership membership, SiteLeadership leadership, CallDeadlines deadlines,
     ServerOptions options, Func<IEnumerable<KeyValuePair<long, string>>, string?> exposedPort)
 {
-    private const string FateUnknown = "the change may still be made; check with `regatta node list`, or repeat the command";
+    private const string FateUnknown = "the change may still take effect; check with `regatta node list`, or repeat the command";
 
     /// <exception cref="ServerException">
     /// The change failed. If the error is <see cref="ErrorKind.DeadlineExceeded"/>, it might still take effect. Otherwise it had no effect.
@@ -31,8 +31,8 @@ internal sealed class NodeChanges(
         // A site that was recovered from one node's disk must not write until it is promoted, and a newly added node would not know that.
         if (leadership.Role == SiteRole.Recovered)
             throw ServerError.Precondition(
-                "nodes cannot be added or removed until this site, which was recovered with `regatta site recover`, "
-                + "has become the leader site; this node's /readyz endpoint shows what the site is waiting for").ToException();
+                "cannot add or remove nodes yet: after `regatta site recover`, this site must first become the leader site; "
+                + "this node's /readyz endpoint shows what the site is waiting for").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         if (request.NodeId is 0 or > NodeSet.MaxNodeId)
             throw ServerError.Invalid($"node_id must be from 1 to {NodeSet.MaxNodeId}").ToException();
@@ -52,7 +52,8 @@ internal sealed class NodeChanges(
             .Append(KeyValuePair.Create((long)request.NodeId, request.Address));
         if (exposedPort(all) is { } exposed)
             throw ServerError.Precondition(
-                $"cannot add a node until the node that you are connected to is restarted with different settings: {exposed}")
+                "adding a node would leave a port unprotected; "
+                + $"first restart the node that you are connected to with secure settings: {exposed}")
                 .ToException();
         try
         {
@@ -73,7 +74,8 @@ internal sealed class NodeChanges(
         }
         catch (TimeoutException e)
         {
-            throw new ServerException(ErrorKind.DeadlineExceeded, $"{e.Message.TrimEnd('.')}: {FateUnknown}");
+            throw new ServerException(
+                ErrorKind.DeadlineExceeded, $"adding or removing the node timed out ({e.Message.TrimEnd('.')}); {FateUnknown}");
         }
     }
 

@@ -142,9 +142,9 @@ internal sealed class TableAdmin(
         await table.Group.BarrierBeforeWriteAsync(deadline);
         if (table.Group.Reader.Staging.IsStaged)
         {
+            string reason = name == table.Name ? "it uses staged releases" : $"it belongs to '{table.Name}', which uses staged releases";
             throw ServerError.Precondition(
-                $"cannot delete the table while '{table.Name}' uses staged releases; "
-                + $"run `regatta release remove {table.Name}` first")
+                $"cannot delete table '{name}': {reason}; first turn them off with `regatta release remove {table.Name}`")
                 .ToException();
         }
     }

@@ -27,11 +27,10 @@ internal sealed partial class TableRestores(
     HistoryBreaks breaks, NodeDirectory directory, ServerOptions options, StagedRestores staged, ILogger<TableRestores> logger)
 {
     private static readonly ServerError Elsewhere = ServerError.Precondition(
-        "this node cannot restore tables; use a node of the leader site that has tables.enabled set to true");
+        "this node cannot restore tables, because its site is not the leader site; use a node of the leader site");
 
-    private static readonly ServerError Exists =
-        new(ErrorKind.AlreadyExists,
-            "a table of that name already exists, so nothing was restored: restore under another name (--as), or use --replace");
+    private static readonly ServerError Disabled = ServerError.Precondition(
+        "this node cannot restore tables, because its tables.enabled setting is false; set it to true, or use another node");
 
     /// <summary>Restores a table from a backup, and completes when the table is usable on this node.</summary>
     /// <param name="read">Reads part of a backup file, given the file's index in the manifest, an offset and a byte count.</param>
@@ -72,6 +71,10 @@ internal sealed partial class TableRestores(
         await InstallAsync(new RestoreTable { Name = name, Replace = true }, files.Manifest, files.ReadAsync, cancellationToken);
     }
 
+    private static ServerError Exists(string name) => new(
+        ErrorKind.AlreadyExists,
+        $"table '{name}' already exists, so it was not restored: restore under another name (--as), or use --replace to overwrite it");
+
     private void Admit(Call call, string name)
     {
         access.Authorize(call, RequiredAccess.Admin(name));
@@ -80,15 +83,17 @@ internal sealed partial class TableRestores(
         {
             throw ServerError.Invalid(
                 "cannot restore to a name of the form TABLE@RING, which is reserved for staged releases; "
-                + "restore the staged table itself, or choose another name with --as")
+                + "use the name without @RING, or choose another name with --as")
                 .ToException();
         }
 
         if (StagedName.Problem(name) is { } problem)
             throw ServerError.Invalid(problem).ToException();
         leadership.ThrowIfHeld();
-        if (!options.TablesEnabled || !leadership.Leads)
+        if (!leadership.Leads)
             throw Elsewhere.ToException();
+        if (!options.TablesEnabled)
+            throw Disabled.ToException();
     }
 
     private async Task<long> InstallAsync(
@@ -105,7 +110,7 @@ internal sealed partial class TableRestores(
         async Task<NewTable?> PlanAsync()
         {
             if (!replaces && catalogue.Find(name) is not null)
-                throw Exists.ToException();
+                throw Exists(name).ToException();
             if (table.DryRun && await staged.FindDecisionAsync(catalogue.Find(name), cancellationToken) is null)
                 return null;
             long first = breaks.Above(Math.Max(manifest.Applied.Revision, KnownRevision(name)), table.BumpRevision);
@@ -121,7 +126,7 @@ internal sealed partial class TableRestores(
                         await BreakHistoryAsync(restore, group, cancellationToken);
                 },
                 async present => present is not null && !replaces
-                    ? Exists
+                    ? Exists(name)
                     : await staged.ObjectAsync(present, backup, cancellationToken)
                         ?? (KnownRevision(name) >= first ? HiddenTables.IsNewer : null),
                 table.DryRun);

@@ -98,8 +98,8 @@ internal sealed class RevisionSites(
         {
             throw new ServerException(
                 ErrorKind.Unavailable,
-                "cannot tell which sites will keep this revision: the leader site has not confirmed that it still leads, "
-                + "so another site may have been promoted; try again, or check `regatta status`");
+                "the requested sites have this revision, but it could still be lost, "
+                + "because the leader site has not confirmed that it still leads; try again, or check `regatta status`");
         }
 
         // Check the sites again, because the confirmation might have come from a newly promoted leader site.

@@ -35,12 +35,14 @@ internal sealed partial class ImportLoads(
         if (first.Source.Length is 0 or > MostSourceLength)
             throw ServerError.Invalid($"the field 'source' must have 1 to {MostSourceLength} characters").ToException();
         if (first.Revision is < 1 or > HistoryBreak.HighestRequested)
-            throw ServerError.Invalid($"the import's revision must be from 1 to {HistoryBreak.HighestRequested}").ToException();
-        if (first.Revision > catalogue.BreakAbove(0) + RevisionClock.Skew)
+            throw ServerError.Invalid(
+                $"the field 'revision' must be from 1 to {HistoryBreak.HighestRequested}, but is {first.Revision}").ToException();
+        long limit = catalogue.BreakAbove(0) + RevisionClock.Skew;
+        if (first.Revision > limit)
         {
             throw ServerError.Precondition(
-                $"revision {first.Revision} is too high to import: Regatta limits revisions to a maximum that grows with the current time; "
-                + "check this node's clock, and if it is correct, copy the keys with ordinary writes instead").ToException();
+                $"revision {first.Revision} is too high to import: the limit, computed from this node's clock, is {limit}. "
+                + "If the clock is wrong, correct it; otherwise copy the keys with ordinary writes").ToException();
         }
 
         if (first is { Revision: 1 } and ({ More: true } or { Keys.Count: > 0 }))
@@ -64,8 +66,8 @@ internal sealed partial class ImportLoads(
             return null;
         if (present.IsImporting)
             return new ServerError(ErrorKind.AlreadyExists,
-                $"table '{present.Name}' is being imported already; resume that import with `regatta migrate start`, "
-                + "or add --restart to start over");
+                $"table '{present.Name}' has an unfinished import; run `regatta migrate start` to resume it, "
+                + "or add --restart to discard it and start over");
         using CallDeadline deadline = deadlines.StartUnlimited(cancellationToken);
         ITableReader reader = (await imports.OpenAsync(present, deadline)).Group.Reader;
         if (reader.Staging.IsStaged)
@@ -77,7 +79,7 @@ internal sealed partial class ImportLoads(
             ? new ServerError(
                 ErrorKind.AlreadyExists,
                 $"table '{present.Name}' already has keys, so nothing was imported: import under another name, "
-                    + "or run `regatta table delete` first")
+                    + $"or first delete the table and its keys with `regatta table delete {present.Name}`")
             : null;
     }
 

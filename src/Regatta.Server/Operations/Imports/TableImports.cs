@@ -5,6 +5,7 @@ using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Kv.Leases;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
 using Regatta.Server.Sites.Lifecycle;
@@ -31,7 +32,10 @@ internal sealed partial class TableImports(
     private const int MostLeases = 1000;
 
     private static readonly ServerError Elsewhere = ServerError.Precondition(
-        "this node cannot import tables; use a node of the leader site that has tables.enabled set to true");
+        "this node cannot import tables, because its site is not the leader site; use a node of the leader site");
+
+    private static readonly ServerError Disabled = ServerError.Precondition(
+        "this node cannot import tables, because its tables.enabled setting is false; set it to true, or use another node");
 
     /// <param name="isAudited">
     /// If false, only denied calls go to the audit log. An entry for every imported revision would flood it.
@@ -48,8 +52,10 @@ internal sealed partial class TableImports(
         if (TableName.Problem(name) is { } problem)
             throw ServerError.Invalid(problem).ToException();
         leadership.ThrowIfHeld();
-        if (!options.TablesEnabled || !leadership.Leads)
+        if (!leadership.Leads)
             throw Elsewhere.ToException();
+        if (!options.TablesEnabled)
+            throw Disabled.ToException();
     }
 
     public async Task<ImportStatus> StatusAsync(Call call, string name)
@@ -92,16 +98,20 @@ internal sealed partial class TableImports(
     public async Task<ImportStatus> FinishAsync(Call call, ImportFinishRequest request)
     {
         Admit(call, request.Table, isAudited: true);
-        if (request.Leases.Count > MostLeases || request.Leases.Any(static lease => lease.Id == 0 || !ImportedKeys.IsTtl(lease.TtlSeconds)))
+        if (request.Leases.Count > MostLeases)
             throw ServerError.Invalid(
-                "the request to finish the import has too many leases, or an invalid one; "
-                + $"send at most {MostLeases} leases, each with a non-zero id and a valid ttl_seconds").ToException();
+                $"cannot finish the import: the request has {request.Leases.Count} leases, and the limit is {MostLeases}").ToException();
+        if (request.Leases.FirstOrDefault(static lease => lease.Id == 0 || !ImportedKeys.IsTtl(lease.TtlSeconds)) is { } invalid)
+            throw ServerError.Invalid(
+                $"cannot finish the import: lease {invalid.Id:x} with ttl_seconds {invalid.TtlSeconds} is invalid; "
+                + $"a lease needs a non-zero id, and ttl_seconds from 1 to {LeaseOperations.LongestTtl}").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         (CatalogueTable entry, ServedTable table, ImportStatus status) = await FindAsync(request.Table, request.Incarnation, deadline);
         if (status.FinishedRevision > 0)
             return status;
         if (status.Revision != request.Revision)
-            throw Changed($"is at revision {status.Revision}, not {request.Revision}");
+            throw Changed(
+                $"is at revision {status.Revision}, not the expected {request.Revision}; stop other imports of this table, then try again");
         await GrantAsync(table, request.Leases, deadline);
         if (request.More)
             return status;
@@ -109,13 +119,12 @@ internal sealed partial class TableImports(
         if (outcome.Result is not TxnResult finished)
             throw Failures.Proposal(outcome, deadline);
         if (!finished.Succeeded)
-            throw Changed("was replaced, or another client finished the import first");
+            throw Changed("was replaced, or another client finished the import first; try again to find out which");
         LogFinished(table.Name, request.Revision);
         status.FinishedRevision = request.Revision;
         return status;
 
-        ServerException Changed(string how) => new(ErrorKind.Aborted,
-            $"cannot finish the import: table '{table.Name}' {how}; stop other imports of this table, then try again");
+        ServerException Changed(string how) => new(ErrorKind.Aborted, $"cannot finish the import: table '{table.Name}' {how}");
     }
 
     /// <summary>Waits until this node has opened the given table and applied all its committed entries.</summary>

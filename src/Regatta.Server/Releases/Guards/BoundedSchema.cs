@@ -45,7 +45,7 @@ internal sealed class BoundedSchema
         {
             JsonElement root = JsonElement.Parse(text, Syntax with { MaxDepth = MostSchemaDepth });
             if (CountReferences(root) > MostReferences)
-                throw new FormatException($"it uses $ref more than {MostReferences} times, which is the limit");
+                throw new FormatException($"it uses $ref more than {MostReferences} times; use fewer references");
             _schema = JsonSchema.Build(root, Isolated(DialectOf(root)));
             AddCheckpoints();
         }
@@ -104,7 +104,8 @@ internal sealed class BoundedSchema
     private static Dialect DialectOf(JsonElement root) =>
         root.ValueKind != JsonValueKind.Object || !root.TryGetProperty("$schema", out JsonElement id) ? Dialects[0]
         : Array.Find(Dialects, dialect => dialect.Id == new Uri(id.ToString()))
-            ?? throw new FormatException("$schema must name a supported version of JSON Schema: draft 2020-12, 2019-09, 7 or 6");
+            ?? throw new FormatException(
+                "$schema must name draft 2020-12, 2019-09, 7 or 6 by its URI, such as https://json-schema.org/draft/2020-12/schema");
 
     private static int CountReferences(JsonElement part) => part.ValueKind switch
     {
@@ -158,7 +159,9 @@ internal sealed class BoundedSchema
                 throw new FormatException($"{keyword.Handler.Name} is not supported (use $ref instead)");
             // Also refuse references to the global meta-schemas: they are shared, so we must not modify them by adding checkpoints.
             case "$ref" when keyword.Subschemas is not [var target] || SchemaRegistry.Global.Get(target.BaseUri) is not null:
-                throw new FormatException($"$ref '{keyword.RawValue}' is not in this document, and other documents are never fetched");
+                throw new FormatException(
+                    $"the target of $ref '{keyword.RawValue}' is not in this schema, and other schemas are never fetched; "
+                    + "correct the reference, or copy its target into this schema");
             case "$ref":
                 return true;
             case "pattern":

@@ -25,7 +25,8 @@ internal sealed class ReleaseChecks(HttpClient http, TimeProvider time)
             [.. plan.Checks.SelectMany(_ => plan.Rings, (check, ring) => Expand(check, table, ring.Name, release)).Distinct()];
         CheckAnswer[] answers = await Task.WhenAll(checks.Select(check => AskAsync(check, cancellationToken)));
         if (checks.Zip(answers).FirstOrDefault(static one => one.Second.Remedy is not null) is ({ } broken, { } answer))
-            throw ServerError.Precondition($"the check {Describe(broken, answer)}; {answer.Remedy}").AtLine(broken.Line).ToException();
+            throw ServerError.Precondition($"unusable check: {Describe(broken, answer)}; {answer.Remedy}")
+                .AtLine(broken.Line).ToException();
     }
 
     /// <summary>Runs every check for the rings that have the release. A cancelled check gets the verdict Unknown.</summary>

@@ -48,13 +48,14 @@ internal static class ContentChanges
             return choices.SkipLast(1).LastOrDefault(decision.Stable);
         if (choices.Contains(to))
             return to;
-        string advice = $"choose one of {string.Join(", ", choices)}";
+        string advice = $"choose one of these releases: {string.Join(", ", choices)}";
+        string cause = decision.Find(to) is null ? "does not exist or is too old" : "has not completed";
         throw (decision.Find(to) is { IsRolledBack: true }
             ? ServerError.Precondition(
-                $"cannot return to release {to}, because it was itself rolled back; "
-                + $"{advice}, or release its changes again with `regatta release start --insist`")
+                $"cannot roll back to release {to}, because that release was itself rolled back; {advice}. "
+                + $"To get the changes of release {to} back, put them in the draft and run `regatta release start --insist`")
             : ServerError.NotFound(
-                $"cannot roll back to release {to}, because it is not a recent completed release; {advice}")).ToException();
+                $"cannot roll back to release {to}, because it {cause}; {advice}")).ToException();
     }
 
     private static ByteString? ValueOf(KeyRecord? record) => record is null ? null : WireBytes.Bytes(record.Value);

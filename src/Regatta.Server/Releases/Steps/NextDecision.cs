@@ -112,10 +112,12 @@ internal sealed partial class NextDecision
     public void Lift(IEnumerable<ByteString> keys)
     {
         Hotfix?[] found = [.. keys.Select(key => Decision.Hotfixes.FirstOrDefault(fix => fix.Key == key))];
-        if (found.Length == 0 || found.Contains(null))
+        if (found.Length == 0)
+            throw ServerError.NotFound("name at least one key whose hotfix you want to lift").ToException();
+        if (found.Contains(null))
             throw ServerError.NotFound(
-                "there is no such hotfix to lift; "
-                + $"`regatta release status {Decision.Table}` lists the keys that have a hotfix").ToException();
+                "a key that you named has no hotfix, so nothing was lifted; "
+                + $"`regatta release status {Decision.Table}` lists the keys that have one").ToException();
         foreach (Hotfix? fix in found)
             fix!.IsLifted = true;
         Log(EventKind.Lifted);
@@ -124,10 +126,11 @@ internal sealed partial class NextDecision
     /// <summary>Throws if the keys would exceed the size limit for hotfixes. Call this before writing a hotfix to the draft.</summary>
     public void RequireRoomFor(IEnumerable<Hotfix> keys)
     {
-        if (keys.UnionBy(Decision.Hotfixes, static fix => fix.Key).Sum(static fix => (long)fix.CalculateSize()) > MostHotfixBytes)
+        long total = keys.UnionBy(Decision.Hotfixes, static fix => fix.Key).Sum(static fix => (long)fix.CalculateSize());
+        if (total > MostHotfixBytes)
             throw ServerError.Precondition(
-                $"the hotfix is too large: a table's hotfixes are limited to {MostHotfixBytes >> 10} KiB in total; "
-                + "use a release instead").ToException();
+                $"this hotfix would bring the table's hotfixes to {total} bytes, but they are limited to {MostHotfixBytes >> 10} KiB "
+                + "in total; use a release instead").ToException();
     }
 
     public void RequireIdle()

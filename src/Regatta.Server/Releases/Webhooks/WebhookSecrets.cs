@@ -31,9 +31,9 @@ internal static class WebhookSecrets
         }
 
         ServerException Refusal(string reason) => ServerError.Precondition(
-            $"{options.EffectiveNodeName} has no secret for the webhook in the release plan: {reason}; "
-            + $"generate one with `echo \"{Prefix}$(openssl rand -base64 32)\"`, "
-            + $"and save it as the file '{table}' in webhook.secrets-dir on every node of the leader site").ToException();
+            $"{options.EffectiveNodeName} cannot load the webhook secret: {reason}. "
+            + $"Every node of the leader site needs the same secret, in a readable file named '{table}' in webhook.secrets-dir. "
+            + $"To generate a secret, run `echo \"{Prefix}$(openssl rand -base64 32)\"`").ToException();
     }
 
     private static bool IsSecret(string line) => line.StartsWith(Prefix, StringComparison.Ordinal)

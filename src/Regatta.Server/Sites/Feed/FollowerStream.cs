@@ -48,15 +48,18 @@ internal sealed class FollowerStream(Call call, Authorizer access, AccessControl
         foreach (Subscribe wanted in request.Subscribe)
         {
             Subscription added = new(wanted.Id, wanted.Credit, MarkDue);
-            if (_subscriptions.Count >= MostSubscriptions || !_subscriptions.TryAdd(wanted.Id, added))
+            if (_subscriptions.Count >= MostSubscriptions)
                 throw ServerError.Invalid(
-                    "cannot add a subscription: its id is already in use, or the stream has reached its limit "
-                        + $"of {MostSubscriptions} subscriptions").ToException();
+                    $"cannot add subscription {wanted.Id}: a stream can have at most {MostSubscriptions} subscriptions").ToException();
+            if (!_subscriptions.TryAdd(wanted.Id, added))
+                throw ServerError.Invalid(
+                    $"cannot add subscription {wanted.Id}: that id is already in use on this stream").ToException();
             // Fail only this subscription and not the stream, because a follower can legitimately know more tables than this node.
             if (_subscriptions.Count > gate.TableCount + SpareSubscriptions)
                 added.Fail(ServerError.Unavailable(
-                    "the upstream node cannot send this table now, because the follower site has subscribed "
-                        + "to more tables than the upstream node has"));
+                    "cannot replicate this table yet: the follower site has subscribed to more tables than the upstream node allows "
+                        + $"(the {gate.TableCount} that it has, plus {SpareSubscriptions}); "
+                        + "if this persists, check `regatta status` at the upstream site for missing tables"));
             else
                 added.Open(call, wanted.From ?? new ReplicateRequest(), gate, feeds);
         }

@@ -43,7 +43,7 @@ internal sealed class Subscription(ulong id, long credit, Action<Subscription> m
         {
             _position = FeedMessages.Position(from);
             if (_position.Incarnation is null)
-                throw ServerError.Invalid("history_id must be set").ToException();
+                throw ServerError.Invalid("history_id (the deployment id) must be set in a Log.Follow request").ToException();
             (ServedTable table, _check) = gate.Admit(call, from.Table, _position);
             long had = _position.Next - 1;
             _unpin = () => gate.Unpin(table, had);
@@ -128,7 +128,7 @@ internal sealed class Subscription(ulong id, long credit, Action<Subscription> m
         {
             throw new ServerException(
                 ErrorKind.ResourceExhausted,
-                $"revision {_position.Next} is too large to replicate ({read.Commands.Length} bytes); "
+                $"revision {_position.Next} is too large to replicate ({read.Commands.Length} bytes; the limit is {mostBytes}); "
                     + "raise replication.max-recv-message-size-bytes at the follower site");
         }
 

@@ -184,8 +184,8 @@ internal sealed class TableFeeds(
         ServedTable table = isForPromotion ? FindForPromotion(name) : Find(name, followed);
         if (asked != table.Incarnation)
             throw ServerError.Precondition(
-                "cannot send a snapshot: the sending site has a different table with the same name "
-                    + $"(table id {table.Incarnation}, but {asked} was requested)").ToException();
+                $"cannot send a snapshot: incarnation {asked} of table '{table.Name}' was requested, "
+                    + $"but the sending site has incarnation {table.Incarnation}; it may have been recreated or restored").ToException();
         try
         {
             ReadOnlyMemory<byte> reply = await groups.ServeFilesAsync(fetch, table.Group.GroupId, method, request, cancellationToken);

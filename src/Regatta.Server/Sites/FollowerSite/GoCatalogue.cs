@@ -163,9 +163,9 @@ internal sealed partial class GoCatalogue(
             LogLeftOut(Shown(name), TableName.Problem(name)!);
     }
 
-    // Truncates and escapes a name for the log. It comes from another site, so it can be long and contain any characters.
-    private static string Shown(string name) =>
-        JsonEncodedText.Encode(name.AsSpan(0, Math.Min(name.Length, TableName.MaxLength))).ToString();
+    /// <summary>Makes a Go Regatta table's name safe for logs and errors. Such a name can be long and contain any characters.</summary>
+    public static string Shown(string name) =>
+        JsonEncodedText.Encode(string.Concat(name.EnumerateRunes().Take(TableName.MaxLength))).ToString();
 
     private void Become(PullState state, string reason)
     {

@@ -124,15 +124,17 @@ internal sealed class SiteFollower
                 + "Regatta");
         if (_leadership.Role == SiteRole.Recovered)
             return ServerError.Precondition(
-                "there is nothing to adopt: only follower sites adopt tables, and this site was recovered "
-                    + "and is becoming the leader site; see `regatta status`");
+                "`regatta table adopt` works only at a follower site, but this site is becoming the leader site after a recovery; "
+                    + "see `regatta status`");
         if (Gate.Refusal is { } refusal)
             return refusal;
         if (_followed.Value is null)
             return ServerError.Unavailable(
                 "cannot adopt the table, because this site has not found its leader site yet; see `regatta status`");
         if (_puller.Find(groupId) is not { } puller)
-            return new ServerError(ErrorKind.Unavailable, "cannot adopt the table while its Raft leader is changing; try again");
+            return new ServerError(ErrorKind.Unavailable,
+                "cannot adopt the table, because its replication is not running (its Raft leader may be changing); "
+                    + "try again, and see `regatta status` if this persists");
         return puller.Adopt() is { } obstacle ? new ServerError(ErrorKind.FailedPrecondition, obstacle) : null;
     }
 

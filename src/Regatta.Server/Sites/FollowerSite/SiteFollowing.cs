@@ -105,8 +105,8 @@ internal sealed class SiteFollowing(
     /// <returns>Null if the adoption has started, otherwise the error.</returns>
     public ServerError? AdoptHere(ServedTable table) => leadership.Leads
         ? new ServerError(ErrorKind.FailedPrecondition,
-            "this is the leader site: there is nothing to adopt; "
-                + "run `regatta table adopt` at the follower site whose copy of the table you want to replace")
+            "`regatta table adopt` works only at a follower site, but this is the leader site; "
+                + "run it at the site whose copy of the table you want to replace with the leader site's")
         : follower.Adopt(table.Group.GroupId);
 
     /// <summary>Asks the table's Raft leader, once, to replace the table with the leader site's copy.</summary>
@@ -131,7 +131,8 @@ internal sealed class SiteFollowing(
         }
         catch (IOException e)
         {
-            return new ServerError(ErrorKind.Unavailable, $"node {puller}, which replicates the table, did not answer: {e.Message}");
+            return new ServerError(ErrorKind.Unavailable,
+                $"cannot confirm that the table is being adopted: node {puller}, its Raft leader, did not answer: {e.Message}");
         }
     }
 

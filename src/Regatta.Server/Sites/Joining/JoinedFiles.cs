@@ -111,7 +111,8 @@ internal sealed class JoinedFiles(string dataDirectory, JoinToken token)
         catch (Exception e) when (e is CryptographicException or ArgumentException)
         {
             throw new JoinException(
-                $"'{path}' is damaged: run `regatta site invite --add` at the leader site, and pass the new token to --join");
+                $"'{path}' is damaged, so this node must join again: get a new join token with `regatta site invite --add` "
+                    + "at the leader site, then restart this node with --join TOKEN");
         }
     }
 

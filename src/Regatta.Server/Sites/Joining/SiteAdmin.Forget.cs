@@ -31,10 +31,12 @@ internal sealed partial class SiteAdmin
                 && (rule.Who == AccessRule.GroupPrefix + name || gone.Any(node => node.Name == rule.Who)) && !others.Any(rule.Concerns))];
             TxnOp[] uninvited = [.. policy.Invitations.Revoke(name)];
             bool isKnown = named.Length > 0 || !revoked.IsEmpty || uninvited.Length > 0 || policy.Placements.ContainsKey(name);
-            if (name.EndsWith('*') || (!isKnown && !isForced))
+            if (name.EndsWith('*'))
+                throw ServerError.NotFound("cannot forget sites by pattern; give the exact name or id of one site").ToException();
+            if (!isKnown && !isForced)
                 throw ServerError.NotFound("there is no site of that name; `regatta site list` shows the sites").ToException();
             if (Objection(name, named, others, isForced) is { } objection)
-                throw ServerError.Precondition($"{objection}; nothing was changed").ToException();
+                throw ServerError.Precondition($"cannot forget the site (nothing was changed), because {objection}").ToException();
 
             Placement forgotten = new(name, []);
             AccessPolicy after =

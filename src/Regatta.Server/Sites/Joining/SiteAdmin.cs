@@ -48,7 +48,8 @@ internal sealed partial class SiteAdmin(
         ChangeAsync(call, $"unset '{pattern}'", isDryRun, (policy, sites, change) =>
         {
             if (!policy.Placements.ContainsKey(pattern))
-                throw ServerError.NotFound("no limit is set for these sites; see `regatta limit list site-tables`").ToException();
+                throw ServerError.NotFound(
+                    "no site-tables limit is set for exactly this name or pattern; see `regatta limit list site-tables`").ToException();
             AccessPolicy after = policy with { Placements = policy.Placements.Remove(pattern) };
             Plan(call, policy, after, sites, change);
             if (after.LimitOf(Caller.OfSiteName(pattern)) is null)
@@ -63,8 +64,8 @@ internal sealed partial class SiteAdmin(
     {
         if (after.LimitOf(call) is not null)
             throw ServerError.Precondition(
-                "this change would limit the tables of the site whose certificate you are using, "
-                    + "so you would lose the right to undo it: use a client certificate instead").ToException();
+                "you are using a site's certificate, and this change would restrict that site's tables, which also takes away "
+                    + "its right to undo the change; repeat the command with an administrator's own certificate").ToException();
     }
 
     private async Task<SiteChange> ChangeAsync(
@@ -85,7 +86,7 @@ internal sealed partial class SiteAdmin(
         {
             string name = placements.Own.Groups.FirstOrDefault(placements.Own.Name);
             throw ServerError.Precondition(
-                $"the limit for '{own.Sites}' would also apply to the leader site, which needs all tables: "
+                $"the site-tables limit for the sites matching '{own.Sites}' would also apply to the leader site, which needs all tables: "
                     + $"to exempt the leader site, first run `regatta limit set site-tables {name} '*'`")
                 .ToException();
         }

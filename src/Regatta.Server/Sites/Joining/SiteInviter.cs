@@ -55,7 +55,7 @@ internal sealed class SiteInviter(
         };
         if (common.Issuers.Count == 0 || !common.Issuers.All(IsSiteAddress))
             throw ServerError.Precondition(
-                "cannot invite a site, because the leader site advertises no usable address for it to connect to: "
+                $"cannot invite a site, because a node of the leader site does not advertise a valid {Scheme}:// replication address: "
                     + $"set replication.advertise-address to {Scheme}://HOST:PORT on each node of the leader site").ToException();
         bool hasReported = (await reports.AllAsync(deadline.Token)).Sites.Any(site => site.Name == request.Site);
         JoinToken[] tokens = [.. request.Nodes.Select(_ => new JoinToken(common) { Secret = NewSecret() })];
@@ -98,14 +98,14 @@ internal sealed class SiteInviter(
         InvitationRecord[] earlier = [.. policy.Invitations.Of(name)];
         if (request.Add)
             return earlier.Length > 0 ? null : ServerError.NotFound(
-                $"the site '{name}' has not been invited yet, and --add only adds nodes to an existing site: leave out --add");
+                $"--add works only for invited sites, and '{name}' has not been invited; check the name, or omit --add for a new site");
         if (earlier.Any(static one => one.KeyHash.Length > 0))
             return new ServerError(ErrorKind.AlreadyExists,
                 $"the site '{name}' has already joined: use --add to add a node to it. "
                     + $"To replace the whole site, run `regatta site forget {name}` first");
         return earlier.Length == 0 && ((hasReported && !policy.IsForgotten(name)) || Identities(policy).Contains(name))
             ? new ServerError(ErrorKind.AlreadyExists,
-                $"the name '{name}' is taken by a site, a client or a group: choose another name. "
+                $"the name '{name}' is taken by a site, or by an identity or group of identities: choose another name. "
                     + $"To reuse the name of a site that no longer exists, run `regatta site forget {name}` first")
             : null;
     }

@@ -100,7 +100,8 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
         // The operator may have deleted the file after the first start.
         { TokenFile: { Length: > 0 } file } when File.Exists(file) => JoinTokenText.Parse(File.ReadAllText(file).Trim()),
         // Keep the path out of the message: it might be the secret token itself, passed to the wrong option.
-        { TokenFile.Length: > 0 } when !hasJoined => throw new JoinException("the file given in join-file does not exist"),
+        { TokenFile.Length: > 0 } when !hasJoined => throw new JoinException(
+            "the join token file does not exist; check the path in the setting join-file"),
         _ => null,
     };
 
@@ -156,9 +157,8 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
                 if (files.UsesTls && Validity.Of(reply.Certificate) is var valid && !valid.Covers(time.GetUtcNow()))
                 {
                     throw ServerError.Unavailable(
-                        $"the certificate just issued by {node.Authority} is not valid now, "
-                            + $"only from {valid.NotBefore:u} to {valid.NotAfter:u}: "
-                            + "check the clocks of this node and the issuing node").ToException();
+                        $"the certificate just issued by {node.Authority} is valid from {valid.NotBefore:u} to {valid.NotAfter:u}, "
+                            + $"but this node's clock shows {time.GetUtcNow():u}; check the clocks of both nodes").ToException();
                 }
 
                 files.Store(reply);

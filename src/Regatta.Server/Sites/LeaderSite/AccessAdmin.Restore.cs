@@ -59,7 +59,9 @@ internal sealed partial class AccessAdmin
         }
         catch (InvalidDataException e)
         {
-            throw ServerError.Invalid($"an access rule of the backup cannot be used: {e.Message}").ToException();
+            throw ServerError.Invalid(
+                $"cannot restore the backup's access rules, because one is invalid: {e.Message.TrimEnd('.')}; "
+                    + "to skip the rules, restore with --without-access-rules").ToException();
         }
     }
 }

@@ -18,17 +18,23 @@ internal sealed partial class AccessAdmin
         Poll? votes = renewal.Poll is { Quorum: not null } poll ? poll : null;
         if (Suffices(before) && !Suffices(after))
         {
+            (string cause, string remedy) = LeaderMayVote(after)
+                ? ("too few reachable witnesses could vote", "Choose other witnesses with `regatta site witnesses`")
+                : ("it could no longer take part in the witnesses' vote", "Leave the leader site out of the change");
             throw ServerError.Precondition(
-                "this change would make the leader site stop accepting writes; nothing was changed. The leader site and a majority "
-                    + "of the witness sites must stay reachable and keep the rights 'follow' and 'promote'. "
-                    + "First name other witnesses with `regatta site witnesses`, or run `regatta site witnesses --off`")
+                $"this change would make the leader site stop accepting writes, because {cause}; nothing was changed. "
+                    + "To vote, a site needs the rights 'follow' and 'promote', and must not be forgotten or limited to certain tables. "
+                    + $"{remedy}, or run `regatta site witnesses --off` first")
                 .ToException();
         }
 
         bool Suffices(AccessPolicy policy) =>
-            catalogue.SiteNodes().Where(node => node.Site == leadership.Site).All(node => MayVote(policy, node))
+            LeaderMayVote(policy)
             && set.HasMajority(site => nodes[site.Name].Any(node => MayVote(policy, node))
                 && (votes is null || site.HasMajority(votes.HasGranted)));
+
+        bool LeaderMayVote(AccessPolicy policy) =>
+            catalogue.SiteNodes().Where(node => node.Site == leadership.Site).All(node => MayVote(policy, node));
 
         static bool MayVote(AccessPolicy policy, SiteNodeRecord node) =>
             !policy.IsForgotten(node.Name) && !policy.IsForgotten(node.Site.ToString("N")) && (node.Who is null

@@ -28,12 +28,15 @@ internal sealed partial class AccessAdmin(
             "this node is not at the leader site, so it cannot change access rules, tokens or sites; use a node of the leader site");
 
     private static readonly ServerError NoRule = ServerError.NotFound(
-        "there is no such rule; `regatta access list` shows all access rules");
+        "no access rule has exactly this identity or group, table pattern and key prefix; `regatta access list` shows all rules");
 
-    private static readonly ServerError NoTokens = ServerError.NotFound(
-        "that identity has no tokens to delete (the token used for this call is never deleted)");
+    private static readonly ServerError NoTokens = ServerError.NotFound("that identity has no tokens to delete");
 
-    private static readonly ServerError NoName = ServerError.Invalid("a token's owner must be the name of an identity, not a group or *");
+    private static readonly ServerError OnlyOwnToken = ServerError.NotFound(
+        "nothing was deleted: that identity's only token is the one that you are using; to delete it, use another credential");
+
+    private static readonly ServerError NoName = ServerError.Invalid(
+        $"the name of a token's owner must not be empty, contain control characters or begin with '{AccessRule.GroupPrefix}'");
 
     public async Task<AccessChanged> GrantAsync(Call call, AccessRule rule)
     {
@@ -100,8 +103,9 @@ internal sealed partial class AccessAdmin(
     {
         access.AuthorizeAccessChange(call, who);
         return ChangeAsync(
-            policy =>
-                Deletions(policy, owner => owner == who, call) is { Length: > 0 } deletions ? deletions : throw NoTokens.ToException(),
+            policy => Deletions(policy, owner => owner == who, call) is { Length: > 0 } deletions
+                ? deletions
+                : throw (policy.Tokens.Any(token => token.Value == who) ? OnlyOwnToken : NoTokens).ToException(),
             call);
     }
 
@@ -149,8 +153,8 @@ internal sealed partial class AccessAdmin(
                 ? "This node cannot open the table to check for those writes: use another node, or delete the table if you do not need it"
                 : "Wait until the promotion has finished, or give up the missing writes with `regatta site promote --force`";
             throw ServerError.Precondition(
-                $"this change would make the former leader site '{former.SiteName}' erase table '{awaited.Name}', whose last writes may "
-                + "not have been copied here yet; nothing was changed. "
+                $"cannot restrict the tables of the former leader site '{former.SiteName}' yet: it would erase the excluded tables, "
+                + $"and its last writes (for example, to table '{awaited.Name}') may not have reached this site; nothing was changed. "
                     + remedy).ToException();
         }
 
@@ -226,7 +230,9 @@ internal sealed partial class AccessAdmin(
         catch (TableClosedException)
         {
             throw new ServerException(
-                ErrorKind.Unknown, "the change was applied, but this node could not read it back; do not repeat it", WriteOutcome.Applied);
+                ErrorKind.Unknown,
+                "the change was applied, but this node could not reload the access rules afterwards; do not repeat the change",
+                WriteOutcome.Applied);
         }
     }
 }

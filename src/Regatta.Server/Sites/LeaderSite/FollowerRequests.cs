@@ -49,8 +49,8 @@ internal sealed class FollowerRequests(
         served.ThrowUnlessListed();
         if (catalogue.FollowsGoRegatta)
             throw ServerError.Precondition(
-                "cannot replicate from a site that still follows Go Regatta: promote that site first, "
-                    + "or change replication.leader-address").ToException();
+                "cannot replicate from the upstream site, because it still follows Go Regatta; promote the upstream site first, "
+                    + "or point your site's replication.leader-address at another site").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.BarrierAsync(deadline);
         CatalogueState state = catalogue.Read();
@@ -72,7 +72,8 @@ internal sealed class FollowerRequests(
             throw ServerError.NotLeaderSite.ToException();
         FreshnessWatermark own = FreshnessWatermark.Of(table.Group.Reader, received)
             ?? throw new ServerException(ErrorKind.Unavailable,
-                "the leader site could not read the table's latest revision, because the table changed meanwhile; try again");
+                "the leader site could not read the table's latest revision, because the table was closed, replaced or compacted "
+                    + "during the call; try again");
         table.Freshness.Confirm(own);
         return messages.Of([(table, own)], received);
     }
@@ -109,8 +110,8 @@ internal sealed class FollowerRequests(
         return request.HistoryId == CommandMessages.Id(catalogue.History)
             ? Task.FromResult(inventory.Local(access.TablesOf(call)))
             : throw ServerError.Precondition(
-                $"the two sites belong to different deployments (the answering site's deployment id is {catalogue.History:N}): "
-                    + "check replication.leader-address at the follower site, and whether the leader site was recreated").ToException();
+                $"the request reached a site of another deployment (id {catalogue.History:N}); either its address is wrong "
+                    + "(check replication.leader-address), or a site was recreated with empty data directories").ToException();
     }
 
     public Task<VoteResponse> VoteAsync(Call call, VoteRequest request) => ReadableAsync(() =>
@@ -128,7 +129,9 @@ internal sealed class FollowerRequests(
         return await ReadableAsync(async () =>
         {
             ThrowUnlessOwnHistory(request.HistoryId);
-            await promotion.AppointAsync(request.Node ?? throw ServerError.Invalid("node must be set").ToException(), call.Site, deadline);
+            await promotion.AppointAsync(
+                request.Node ?? throw ServerError.Invalid("the field 'node' must be set to a node of the site to promote").ToException(),
+                call.Site, deadline);
             return new AppointResponse();
         });
     }
@@ -170,8 +173,8 @@ internal sealed class FollowerRequests(
     {
         if (CommandMessages.Id(history) != catalogue.History)
             throw ServerError.Precondition(
-                $"the two sites belong to different deployments (the answering site's deployment id is {catalogue.History:N}): "
-                    + "check replication.leader-address at the follower site, and whether the leader site was recreated").ToException();
+                $"the request reached a site of another deployment (id {catalogue.History:N}); either its address is wrong "
+                    + "(check replication.leader-address), or a site was recreated with empty data directories").ToException();
     }
 
     /// <summary>Runs a request handler, and converts malformed ids in the request to an invalid-argument error.</summary>

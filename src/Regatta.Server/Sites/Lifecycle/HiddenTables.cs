@@ -23,13 +23,15 @@ internal sealed partial class HiddenTables(
 {
     private static readonly TimeSpan GiveUpTimeout = TimeSpan.FromSeconds(30);
 
-    public static readonly ServerError IsNewer =
-        new(ErrorKind.Aborted, "a table of that name was created during the restore, so nothing was restored; try again");
+    public static readonly ServerError IsNewer = new(
+        ErrorKind.Aborted,
+        "another request created or changed the table while this one was running, so nothing was restored; "
+        + "check the table before you try again");
 
     private static readonly ServerError Cancelled = new(
         ErrorKind.Aborted,
-        "the restore was cancelled by a new release plan, a hotfix, a rollback or another restore of this table; nothing was changed: try "
-        + "again");
+        "the restore or creation of the table was cancelled by a concurrent operation, such as a hotfix, a rollback or another restore; "
+        + "nothing was changed. Check the table before you try again");
 
     /// <summary>Allows only one restore at a time, so that lagging nodes can still fetch the snapshots that they need.</summary>
     private SemaphoreSlim Turn { get; } = new(1);
@@ -179,10 +181,10 @@ internal sealed partial class HiddenTables(
         if (begun.Succeeded)
             return new CatalogueRestore(name, CatalogueKeys.NumberOf(epoch, begun.Revision), options.RaftNodeId, first) { Import = import };
         long other = catalogue.Read().Restores.FirstOrDefault(restore => restore.Name == name)?.NodeId ?? 0;
-        throw new ServerError(
-            ErrorKind.AlreadyExists,
-            $"a table of that name is being restored by node {other}; if that restore was interrupted, restart that node, "
-                + "or restore under another name").ToException();
+        throw new ServerError(ErrorKind.AlreadyExists, other == 0
+            ? $"another restore or import of table '{name}' was in progress; try again"
+            : $"table '{name}' is being restored by node {other}; wait for it to finish, or use another table name. "
+                + $"If the restore was interrupted, restart node {other}").ToException();
     }
 
     private async Task NameAsync(CatalogueRestore restore, NewTable table, CancellationToken cancellationToken)
@@ -236,7 +238,8 @@ internal sealed partial class HiddenTables(
         {
             throw new ServerException(
                 ErrorKind.Unknown,
-                $"table '{restore.Name}' may or may not have been restored: check its contents before you repeat the restore");
+                $"the last step of the restore was not confirmed, so table '{restore.Name}' may or may not have been restored: "
+                + "check its contents before you repeat the restore");
         }
     }
 

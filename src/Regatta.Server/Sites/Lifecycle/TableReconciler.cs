@@ -308,7 +308,7 @@ internal sealed partial class TableReconciler(
             isExcluded[false], faults
                 .Concat(_notOpened.Select(table => KeyValuePair.Create(table.Name, _limit.NotOpened(table.Name))))
                 .Concat(withheld.Select(static table => KeyValuePair.Create(table.Name, ServerError.Unavailable(
-                    $"table '{table.Name}' is not served by this node, which has no usable copy and cannot get one "
+                    $"this node has no usable copy of table '{table.Name}', and cannot get one "
                         + "until a majority of the site's nodes are reachable; start the nodes that are down"))))
                 .ToDictionary(StringComparer.Ordinal))
         { Revision = state.Revision, Placement = _placement, Excluded = [.. isExcluded[true]] });

@@ -49,8 +49,8 @@ internal sealed class TableRetirement(
         }
 
         throw (refusal ?? ServerError.Unavailable(
-            $"table '{table.Name}' was not changed, because too few nodes answered to form a majority: start the nodes that are down, "
-                + "wait until they are ready, and try again")).ToException();
+            $"cannot delete or replace table '{table.Name}', because too few nodes answered; the table was not changed. "
+                + "Start the nodes that are down, wait until they are ready, and try again")).ToException();
     }
 
     /// <summary>Tries to commit the table's retirement marker from this node. An empty answer means that the outcome is unknown.</summary>

@@ -40,8 +40,8 @@ internal sealed class TableComparison(ISiteCalls site, TimeProvider time)
 
         throw new ServerException(
             ErrorKind.Unavailable,
-            $"the table changes too fast to compare the nodes' copies at the same revision ({MostTries} attempts failed, "
-            + $"the last one after revision {before}); try again when there are fewer writes");
+            $"cannot compare the nodes' copies, because the table changes too fast: {MostTries} attempts to hash them "
+            + "at the same revision failed; try again when there are fewer writes");
     }
 
     /// <summary>

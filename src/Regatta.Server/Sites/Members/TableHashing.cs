@@ -12,10 +12,11 @@ namespace Regatta.Server.Sites.Members;
 internal sealed class TableHashing(ServerOptions options)
 {
     private static readonly ServerError GivenUp = new(
-        ErrorKind.DeadlineExceeded, "the deadline passed before the whole table was read; use a longer timeout");
+        ErrorKind.DeadlineExceeded, "the deadline passed before this node finished hashing the table; use a longer timeout");
 
     private static readonly ServerError Closed = new(
-        ErrorKind.Unavailable, "the table was closed on this node while its hash was being computed; try again");
+        ErrorKind.Unavailable,
+        "the hash was not completed, because this node is stopping, or the table was deleted or replaced by a snapshot; try again");
 
     private SemaphoreSlim Turn { get; } = new(1);
 
@@ -91,8 +92,8 @@ internal sealed class TableHashing(ServerOptions options)
 
     private static ServerError Past(long now, long revision) => new(
         ErrorKind.OutOfRange,
-            $"cannot hash revision {revision} of the table, because this node is already at revision {now}; "
-            + "use revision 0 to hash the newest");
+        $"cannot hash the table's contents at a past revision ({revision}): this node is already at revision {now}; "
+        + "use revision 0 to hash the current contents");
 
     private static ServerError Compacted(long revision, long oldest) => ServerError.Precondition(
         $"revision {revision} is too old: this node's changelog starts at revision {oldest}; use revision {oldest} or later, "
@@ -100,8 +101,8 @@ internal sealed class TableHashing(ServerOptions options)
 
     private NodeHashes Missing(ServedTable table, long revision) => Failed(revision, new ServerError(
         ErrorKind.Unavailable,
-        $"this node has revision {table.Group.Reader.Revision} of the table, not {revision}; it did not catch up within the deadline. "
-        + "Check the revision, or try again later"));
+        $"this node did not reach revision {revision} of the table within the deadline (it is at {table.Group.Reader.Revision}); "
+        + "check that the revision exists, or try again later"));
 
     private NodeHashes Failed(long revision, ServerError failure) => NodeHashes.Failed(options.RaftNodeId, revision, failure);
 }

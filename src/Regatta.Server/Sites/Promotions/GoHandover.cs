@@ -103,8 +103,8 @@ internal sealed class GoHandover(
             if (round == MostRounds)
             {
                 throw ServerError.Precondition(
-                    $"other clients still write to table '{written.Name}' at the leader site, and their later writes would be lost; "
-                        + $"{NotPromoted}. Point the leader site's clients and its other follower sites at this site, and try again")
+                    $"{NotPromoted}: clients still write to table '{written.Name}' at the leader site, and writes there after the "
+                        + "promotion would be lost. Connect its clients and its other follower sites to this site, and try again")
                     .ToException();
             }
         }
@@ -116,8 +116,8 @@ internal sealed class GoHandover(
         if (missing.FirstOrDefault(table => !givenUp.Contains(table.Name)) is { } first)
         {
             throw ServerError.Precondition(
-                $"a table of the leader site cannot be replicated, because its name is not valid here ({first.Missing}); {NotPromoted}. "
-                + "To promote this site without the table, name the table in --give-up-tables")
+                $"{NotPromoted}, because the leader site's table '{GoCatalogue.Shown(first.Name)}' has a name that is not valid here "
+                + $"({first.Missing}). To promote this site without the table, name the table in --give-up-tables")
                 .ToException();
         }
 

@@ -49,7 +49,7 @@ internal sealed partial class Promotion(
         + "(if that address is 0.0.0.0, also set replication.advertise-address)");
 
     private static readonly ServerError Replaced = new(ErrorKind.Aborted,
-        "this site is not the leader site, because another site was promoted meanwhile; see `regatta status`");
+        "another site was promoted during this promotion, so this site is not the leader site; see `regatta status`");
 
     private static readonly ServerError Unleased = ServerError.Precondition(
         "this site was promoted, but refuses writes until a majority of its witnesses confirms it as the leader site; see "
@@ -93,8 +93,8 @@ internal sealed partial class Promotion(
     {
         Admit(call);
         if (request is { Force: true, FromGoRegatta: true })
-            throw ServerError.Invalid("force and from_go_regatta exclude each other: use force alone if the leader site is lost, and "
-                + "from_go_regatta alone if it is running").ToException();
+            throw ServerError.Invalid("cannot set both force and from_go_regatta: set from_go_regatta to take over from a running "
+                + "Go Regatta leader site, or force if the leader site is lost").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         return await RunAsync(request, isOrdered: true, deadline);
     }
@@ -150,13 +150,14 @@ internal sealed partial class Promotion(
             throw ServerError.NotLeaderSite.ToException();
         if (served.Snapshot.Faults.Values.FirstOrDefault() is { } fault)
             throw ServerError.Precondition(
-                $"the promotion was refused, because the leader site cannot serve all tables: {fault.Message}").ToException();
+                $"the promotion was refused, because a table is unavailable at the current leader site: {fault.Message}").ToException();
         // Refuse if this site is restricted to certain tables once it becomes a follower. It would erase the others while the new leader
         // site still needs their last writes.
         if (placements.OwnAsFollower is { } limit)
             throw ServerError.Precondition(
-                "the promotion was refused: the current leader site would have to erase tables once it becomes a follower, "
-                + $"because {limit}; first allow that site all tables with `regatta limit set site-tables`").ToException();
+                "the promotion was refused: the current leader site has a site-tables limit, so as a follower it would erase tables "
+                + $"that the new leader site still needs ({limit}). "
+                + $"First remove the limit with `regatta limit set site-tables '{limit.Sites}' unlimited`").ToException();
         // Register the address before the epoch begins, so that every site that learns of the successor can reach it.
         await gossip.RegisterAsync(node, identity, deadline.Token);
         if (successor == leadership.Site || gossip.AddressesOf(successor).IsEmpty)
@@ -264,7 +265,7 @@ internal sealed partial class Promotion(
             throw Failures.Proposal(outcome, deadline);
         if (!begun.IsApplied)
             throw new ServerError(ErrorKind.Aborted,
-                "the promotion was aborted, because the leader site has changed meanwhile; see `regatta status`").ToException();
+                "the promotion was aborted, because another promotion took effect first; see `regatta status`").ToException();
         LogBegun(epoch.Number, epoch.Site, begun.Revision);
     }
 
@@ -304,8 +305,8 @@ internal sealed partial class Promotion(
             string reason = lagging.Following.Reason.Length > 0 ? $": {lagging.Following.Reason}" : "";
             throw ServerError.Precondition(
                 $"the promotion was refused, because {subject} is not up to date with the leader site{reason}. "
-                + "Try again when `regatta status` shows no lag. If the leader site is lost, use --force, "
-                + "which discards its unreplicated writes").ToException();
+                + "Try again when `regatta status` shows no lag. If the leader site is lost, use --force; "
+                + "writes that only the leader site has are then discarded").ToException();
         }
     }
 
@@ -332,8 +333,8 @@ internal sealed partial class Promotion(
             catch (LeaderSiteException e)
             {
                 throw ServerError.Precondition(
-                    $"the leader site did not confirm the promotion: {e.Message}. `regatta status` shows which site leads. "
-                    + "If the leader site is lost, use --force, which discards its unreplicated writes").ToException();
+                    $"the leader site did not confirm the promotion: {e.Message}. Run `regatta status` to see which site leads now. "
+                    + "If the leader site is lost, use --force; writes that only the leader site has are then discarded").ToException();
             }
         }
     }

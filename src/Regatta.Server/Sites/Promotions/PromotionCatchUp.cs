@@ -2,6 +2,7 @@ using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1Ext;
+using Regatta.RaftLog;
 using Regatta.Replication.Pull;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
@@ -38,8 +39,10 @@ internal sealed partial class PromotionCatchUp(
     {
         if (await group.ReadBarrierAsync(deadline.Token) is { Succeeded: false } failed)
         {
+            if (failed.Failure is GroupFailure.Stopped or GroupFailure.Overloaded)
+                throw ServerError.Precondition($"{NotPromoted}: {failed.Reason}").ToException();
             throw ServerError.Precondition(
-                $"this site has no majority of its nodes available ({failed.Reason?.TrimEnd('.')}); {NotPromoted}. "
+                $"{NotPromoted}, because this node could not reach a majority of the site's nodes in time. "
                 + "Start the missing nodes, or promote another site. If the nodes are lost for good, "
                 + "stop this node and run `regatta site recover` on its data directory").ToException();
         }
@@ -49,8 +52,10 @@ internal sealed partial class PromotionCatchUp(
     public void ThrowIfLimited()
     {
         if (served.Snapshot.Placement is { } limit)
-            throw ServerError.Precondition(
-                $"a leader site needs all tables, but {limit}; {NotPromoted}. Promote another site").ToException();
+            throw ServerError.Precondition(limit.IsForgotten
+                ? $"{NotPromoted}, because it was removed with `regatta site forget`. Promote another site"
+                : $"{NotPromoted}: a leader site needs all tables, but this site has a site-tables limit ({limit}). Promote another site")
+                .ToException();
     }
 
     /// <summary>Waits until this node has applied everything that its site has committed, in the catalogue and in all tables.</summary>
@@ -116,8 +121,8 @@ internal sealed partial class PromotionCatchUp(
         if (all.FirstOrDefault(table => !request.GiveUpTables.Contains(table.Name)) is { } first)
         {
             throw ServerError.Precondition(
-                $"table '{first.Name}' is missing: {first.Missing}; {NotPromoted}. Promote another site, "
-                + "or accept the loss of the missing tables with --give-up-tables "
+                $"{NotPromoted}, because it would lose table '{first.Name}': {first.Missing}. Promote another site, "
+                + "or accept the loss of every affected table with --give-up-tables "
                 + $"{string.Join(',', all.Select(static table => table.Name))}").ToException();
         }
 
@@ -131,7 +136,7 @@ internal sealed partial class PromotionCatchUp(
                 && (table.BestRevision < planned.BestRevision || table.Missing.Length > 0))
             {
                 throw ServerError.Precondition(
-                    $"revision {planned.BestRevision} of '{planned.Name}' was available when the promotion was planned, "
+                    $"the plan for this promotion expected revision {planned.BestRevision} of table '{planned.Name}', "
                     + $"but no reachable site has it now; {NotPromoted}. Repeat the command to see what is still available").ToException();
             }
         }
@@ -175,9 +180,9 @@ internal sealed partial class PromotionCatchUp(
                 if (keepsOwn && status.State == PullState.Snapshot)
                 {
                     throw ServerError.Precondition(
-                        $"{NotPromoted}: it missed an earlier promotion, so catching up from site {node.Site} could undo changes made here "
-                        + $"to the table list and access rules. Promote {node.Site} instead (which may lose those changes), "
-                        + $"or discard the writes that only {node.Site} has by adding --skip-sites {node.Site}").ToException();
+                        $"{NotPromoted}: site {node.Site} is in a later epoch, and catching up from it would overwrite this site's table "
+                        + $"list and access rules. Either add --skip-sites {node.Site} to discard the writes that only {node.Site} has, "
+                        + $"or promote {node.Site} instead, which may lose this site's changes to the list and the rules").ToException();
                 }
 
                 if (status.State == PullState.Fenced)
@@ -185,8 +190,8 @@ internal sealed partial class PromotionCatchUp(
                     // The histories have diverged, so a retry cannot help. Suggest skipping the other sites too, because they usually share
                     // the conflicting history.
                     throw ServerError.Precondition(
-                        $"site {node.Site} and this site have conflicting writes in '{name}': "
-                        + $"one of the two sites was restored from older copies; {NotPromoted}. To keep the writes of site {node.Site}, "
+                        $"{NotPromoted}: it and site {node.Site} have conflicting writes in table '{name}', probably because one of them "
+                        + $"was restored from an older backup or disk copy. Only one version can be kept. To keep that of {node.Site}, "
                         + $"promote {node.Site}. To keep this site's writes instead, "
                         + $"add --skip-sites {string.Join(',', others.Select(static one => one.Site).Distinct())}").ToException();
                 }
@@ -196,11 +201,11 @@ internal sealed partial class PromotionCatchUp(
                     || deadline.Token.IsCancellationRequested)
                 {
                     throw ServerError.Precondition(
-                        $"site {node.Site} has revision {best.Position.Revision} of '{name}', "
+                        $"{NotPromoted}: site {node.Site} has revision {best.Position.Revision} of table '{name}', "
                         + $"but this site could catch up only to revision {group.Reader.Revision} "
-                        + $"({(status.Reason.Length > 0 ? status.Reason : "the deadline passed")}); {NotPromoted}. "
-                        + "Repeat the command to continue catching up, or discard the writes that only that site has: "
-                        + $"--skip-sites {node.Site}").ToException();
+                        + $"({(status.Reason.Length > 0 ? status.Reason : "replication stopped or timed out")}). "
+                        + $"Repeat the command to continue catching up, or add --skip-sites {node.Site} "
+                        + "to discard the writes that only that site has").ToException();
                 }
 
                 await next.WaitAsync(NextChange.Unsignalled, time, deadline.Token);

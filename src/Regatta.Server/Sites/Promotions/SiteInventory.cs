@@ -88,8 +88,8 @@ internal sealed class SiteInventory(
         SiteTrust trust = Trust();
         AskedNode[] judged = [.. others.Select(node => trust.Judge(node, trusted))];
         return trusted.Except(judged.Select(static node => node.Site)).FirstOrDefault() is { } unknown
-            ? throw ServerError.Invalid($"there is no site '{unknown}' to trust: --trust-sites takes the site names shown by "
-                + "`regatta site promote --force --dry-run`").ToException()
+            ? throw ServerError.Invalid($"--trust-sites names '{unknown}', which is not among the sites that this site tried to contact; "
+                + "use a name shown by `regatta site promote --force --dry-run`").ToException()
             : new KnownCopies(own, judged);
     }
 
@@ -122,8 +122,8 @@ internal sealed class SiteInventory(
             return trust.UntrustedName(address) is not null
                 ? new AskedNode(address, site, null, $"it refuses this site ({e.Message})")
                 : throw ServerError.Precondition(
-                    $"site {site} is running and refuses this site ({e.Message}); nothing was changed. "
-                    + $"Site {site} would not follow this site after the promotion, so two sites could accept writes. "
+                    $"cannot promote this site: site {site} is running, but refused to list its tables ({e.Message}); "
+                    + $"nothing was changed. Site {site} would not follow the new leader site, so two sites could accept writes. "
                     + $"Promote another site, or accept that risk with `regatta site promote --force --skip-sites {site}`").ToException();
         }
         catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException)

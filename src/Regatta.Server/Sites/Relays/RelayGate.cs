@@ -65,12 +65,14 @@ internal sealed class RelayGate(
     public ServerError Explain(RelayRefusal refusal, string table) => refusal switch
     {
         RelayRefusal.NotArrived => ServerError.Unavailable(
-            $"the relay '{options.ClusterName}' does not have table '{table}'; run `regatta status` at the relay to see why"),
+            $"the relay '{options.ClusterName}' does not have a complete copy of table '{table}'; "
+            + "if this persists, run `regatta status` at the relay"),
         RelayRefusal.Fenced => ServerError.Unavailable(
-            $"table '{table}' is fenced at the relay '{options.ClusterName}': replication has stopped, "
-            + "because the relay's copy conflicts with the leader site's; run `regatta status` at the relay"),
+            $"the relay '{options.ClusterName}' has stopped replicating table '{table}', "
+            + "because its copy conflicts with the leader site's (the table is fenced); run `regatta status` at the relay"),
         RelayRefusal.Behind => ServerError.Unavailable(
-            $"the relay '{options.ClusterName}' is behind this site in replicating table '{table}'; wait for the relay to catch up"),
+            $"the relay '{options.ClusterName}' has an older copy of table '{table}' than this site, or has not verified its copy yet; "
+            + "wait for the relay to catch up"),
         _ => ServerError.NotLeaderSite,
     };
 

@@ -16,9 +16,7 @@ namespace Regatta.Server.Sites.Routing;
 /// </remarks>
 internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler reconciler, SiteLeadership leadership)
 {
-    private const string RolledBack = "the leader site was restored from an older backup";
-
-    private const string NothingWritten = "nothing was written; `regatta status` at this site shows the table's replication problem";
+    private const string RolledBack = "the leader site was probably restored from an older backup";
 
     /// <summary>Refuses the write if the follower site's revision and chain hash are not part of this table's history.</summary>
     /// <exception cref="ServerException">The histories differ, or the check did not finish in time.</exception>
@@ -57,5 +55,6 @@ internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler 
         return leadership.Writable(tables.Get(name));
     }
 
-    private static ServerException Refused(string why) => ServerError.Precondition($"{why}; {NothingWritten}").ToException();
+    private static ServerException Refused(string why) =>
+        ServerError.Precondition($"nothing was written, because {why}. For details, run `regatta status` at this site").ToException();
 }

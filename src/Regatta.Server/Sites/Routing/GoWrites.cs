@@ -54,7 +54,9 @@ internal sealed class GoWrites(
         catch (TableClosedException)
         {
             throw new ServerException(
-                ErrorKind.Unknown, $"{applied}, but was not replicated here: this node is stopping, or the table was deleted",
+                ErrorKind.Unknown,
+                $"{applied}, so do not repeat it; this node could not wait for the write to arrive here, "
+                + "because the node is stopping or the table was deleted",
                 WriteOutcome.Applied);
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
@@ -87,7 +89,8 @@ internal sealed class GoWrites(
         HistoryBreak jump = table.Group.Reader.Break;
         if (jump.Earlier > 0)
             throw new ServerException(ErrorKind.Unknown,
-                $"this site was promoted while it was forwarding the write to the old leader site: {Failures.FateUnknown}");
+                "this site was promoted while it was forwarding the write to the old leader site, so the write may have been lost; "
+                + "check with a read before you retry");
         // Revision 0 means that a transaction ran no operations. If this site was promoted meanwhile, the transaction must run again,
         // because its conditions might have depended on writes that never arrived here.
         return header.Revision > 0 ? !jump.Skips(header.Revision) : catalogue.FollowsGoRegatta;

@@ -38,9 +38,8 @@ internal sealed class Sessions(
             return;
         call.Session = session.Instead(name.Span, new SeenTable(_history, SeenTable.NoIncarnation, 0));
         throw ServerError.Precondition(
-            "the follower site that forwarded this request and the leader site belong to different deployments "
-            + $"(ids {other:N} and {_history:N}); check replication.leader-address at the follower site, "
-            + "and whether the leader site was recreated").ToException();
+            $"a follower site of deployment {other:N} forwarded this request to the leader site of a different deployment ({_history:N}); "
+            + "the follower site's replication.leader-address may be wrong, or the leader site may have been recreated").ToException();
     }
 
     /// <summary>
@@ -238,8 +237,9 @@ internal sealed class Sessions(
             return;
         ITableReader reader = (choice?.Source ?? table).Group.Reader;
         string? why = reader.MayHaveGivenUp(revision)
-            ? $"revision {revision} may have been discarded in a recovery: the table continues at revision {reader.Break.Revision}"
-            : choice?.IsForeign(revision) == true ? $"revision {revision} is from another ring (group of sites in a staged release), and "
+            ? $"revision {revision} may have been discarded in a history break (for example, a forced promotion): "
+                + $"the table continues at revision {reader.Break.Revision}"
+            : choice?.IsForeign(revision) == true ? $"revision {revision} is from another ring, and "
                 + "this site may serve a different release"
             : null;
         if (why is null)
@@ -248,7 +248,7 @@ internal sealed class Sessions(
         // case.
         throw Claimed(call, name) == revision
             ? Refused(call, name, table, why)
-            : ServerError.Precondition($"{why}; read without min_revision").ToException();
+            : ServerError.Precondition($"{why}; repeat the read without min_revision").ToException();
     }
 
     private ServerException Refused(Call call, ByteString name, ServedTable table, string why)
@@ -257,7 +257,8 @@ internal sealed class Sessions(
         SeenTable restart = new(_history, table.Incarnation.Number, source.Group.Reader.Break.Revision);
         call.Session = call.Session!.Instead(name.Span, restart);
         return ServerError.Precondition(
-            $"{why}; start a new session, or continue with the session token in the trailer {SessionToken.MetadataName} of this reply")
+            $"{why}; start a new session, or reset the session for this table only: "
+            + $"use the new token in this reply's trailer {SessionToken.MetadataName}")
             .ToException();
     }
 }

@@ -184,10 +184,13 @@ internal sealed class Freshness(
         string missing = Staleness(table) is { } staleness
             ? $"the table is up to {Math.Ceiling(staleness.TotalMilliseconds)} ms stale on this node, but max_staleness_ms is {most}"
             : $"the staleness of the table on this node is unknown, but max_staleness_ms is {most}";
+        string advice = obstacle is null ? "read at another site, and check `regatta status`"
+            : Staleness(table) is null ? "try again later, or read without max_staleness_ms"
+            : "try again later, or allow more staleness";
         obstacle ??= "this node's copy of the table has diverged from the leader site's";
         throw deadline.CallerIsGone
             ? deadline.Expired(missing)
-            : new ServerException(ErrorKind.Unavailable, $"{missing}; {obstacle}; try again later, or allow more staleness");
+            : new ServerException(ErrorKind.Unavailable, $"{missing} (cause: {obstacle}); {advice}");
     }
 
     /// <summary>Waits until this node's copy of the table has reached the given revision.</summary>

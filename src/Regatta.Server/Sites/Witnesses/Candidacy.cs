@@ -61,7 +61,7 @@ internal sealed partial class Candidacy(
         if (!isOrdered && promised > leadership.Latest && promised.Site != leadership.Site)
         {
             throw ServerError.Precondition(
-                $"{NotPromoted}, because a witness has already voted to promote another site; if the other site is lost, "
+                $"{NotPromoted}, because a witness has already voted to promote another site (id {promised.Site:N}); if that site is lost, "
                 + "run `regatta site promote --force`")
                 .ToException();
         }
@@ -95,7 +95,7 @@ internal sealed partial class Candidacy(
         await poll.UntilAsync(() => poll.Quorum is not null || poll.NewerSet is not null, Patience, cancellationToken);
         return poll.Quorum?.Since ?? throw new ServerException(
             ErrorKind.Aborted,
-            $"no majority of the witnesses voted for the promotion ({string.Join("; ", poll.Problems())}); {NotPromoted}. "
+            $"{NotPromoted}, because it did not get votes from a majority of the witnesses ({string.Join("; ", poll.Problems())}). "
             + "Repeat the command, unless `regatta status` shows that another site was promoted");
     }
 
@@ -116,9 +116,9 @@ internal sealed partial class Candidacy(
     }
 
     private static ServerError NoMajority(Poll poll) => ServerError.Precondition(
-        $"no majority of the witnesses answers ({string.Join("; ", poll.Problems())}); {NotPromoted}. "
+        $"cannot reach a majority of the witnesses ({string.Join("; ", poll.Problems())}); {NotPromoted}. "
         + "Restore the connection to the witnesses, or promote a site that reaches them. If they are lost for good, "
-        + "run `regatta site promote --force --without-witnesses`, at the risk that two sites accept writes at the same time");
+        + "run `regatta site promote --force --without-witnesses`; two sites might then accept writes at the same time");
 
     [LoggerMessage(LogLevel.Warning, "Site lease reserved for a forced promotion: no other site accepts writes")]
     private partial void LogReserved();

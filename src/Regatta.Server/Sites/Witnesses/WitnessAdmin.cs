@@ -52,7 +52,7 @@ internal sealed class WitnessAdmin(
         }
     }
 
-    private static ServerException Refusal(string reason) => ServerError.Precondition($"{reason}; nothing was changed").ToException();
+    private static ServerException Refusal(string reason) => ServerError.Precondition($"nothing was changed: {reason}").ToException();
 
     private static string[] PlanOf(string[] names) => names.Length == 0
         ? ["there will be no witnesses: after a forced promotion, a leader site that is cut off will accept writes that are then lost"]
@@ -78,8 +78,9 @@ internal sealed class WitnessAdmin(
     private async Task<string[]> ChangeAsync(string[] names, WitnessesRequest request, CallDeadline deadline)
     {
         if (request.Off ? names.Length > 0 : names.Length is not (3 or 5))
-            throw ServerError.Invalid(
-                "wrong number of witnesses: name three or five different sites, or use --off without any sites")
+            throw ServerError.Invalid(request.Off
+                ? "--off cannot be combined with a list of sites"
+                : $"name three or five different sites as witnesses, not {names.Length}")
                 .ToException();
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         if (!leadership.Leads)
@@ -106,9 +107,10 @@ internal sealed class WitnessAdmin(
             time, deadline.Token);
         return lease.Record.Set is { IsChanging: false } done && done.Sites.Names().SequenceEqual(names)
             ? PlanOf(names)
-            : throw new ServerException(ErrorKind.Unknown,
-                "your change of witnesses may not have taken effect, because the leader site or the witnesses have changed meanwhile; "
-                + "repeat the command");
+            : throw new ServerException(ErrorKind.Unknown, leadership.Leads
+                ? "another change of witnesses may have replaced yours; check `regatta site witnesses`, and repeat the command if needed"
+                : "this site stopped being the leader site, so your change of witnesses may not have taken effect; "
+                    + "repeat the command at the leader site");
     }
 
     private async Task BeginAsync((WitnessSet Set, long Written) present, Witness[] sites, CallDeadline deadline)
@@ -128,7 +130,7 @@ internal sealed class WitnessAdmin(
         if (outcome.Result is not TxnResult begun)
             throw Failures.Proposal(outcome, deadline);
         if (!begun.Succeeded)
-            throw Refusal("the witnesses have changed meanwhile: repeat the command");
+            throw Refusal("another change of witnesses happened at the same time; repeat the command");
     }
 
     private async Task<Witness[]> FindRegisteredAsync(WitnessSet present, string[] names, CancellationToken cancellationToken)
