@@ -323,8 +323,10 @@ public sealed class NodeDirectory : IDisposable
     {
         // Check the format before taking the lock, because locking writes to the directory.
         ThrowIfUnreadable(root);
-        return DirectoryLock.Acquire(Path.Combine(root, "lock"));
+        return DirectoryLock.Acquire(LockPath(root));
     }
+
+    private static string LockPath(string root) => Path.Combine(root, "lock");
 
     private static string IdentityPath(string root) => Path.Combine(root, "node.json");
 
@@ -382,7 +384,10 @@ public sealed class NodeDirectory : IDisposable
 
     private void Prepare()
     {
-        if (!IsCopy)
+        // Tools such as cp and tar do not sync what they write, so a power loss could destroy a copy after the node has begun to use it.
+        if (IsCopy)
+            DurableFile.SyncTree(Root, except: LockPath(Root));
+        else
             CopyDetector.Mark(Root);
         DurableFile.CreateDirectory(LogPath);
         DurableFile.CreateDirectory(TablesPath);

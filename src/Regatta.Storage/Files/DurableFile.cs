@@ -32,6 +32,34 @@ public static class DurableFile
         if (directory is not null) Sync(directory, path);
     }
 
+    /// <summary>Syncs all files under a directory, and the directories that contain them.</summary>
+    /// <param name="except">The full path of a file that must not be opened.</param>
+    internal static void SyncTree(string root, string except)
+    {
+        // Windows can sync only a file that is open for writing.
+        FileAccess access = OperatingSystem.IsWindows() ? FileAccess.Write : FileAccess.Read;
+        FileInfo[] files = new DirectoryInfo(root).GetFiles("*", new EnumerationOptions { RecurseSubdirectories = true });
+        foreach (FileInfo file in files.Where(one => one is { Length: > 0, LinkTarget: null } && one.FullName != except))
+        {
+            try
+            {
+                using SafeFileHandle handle = File.OpenHandle(file.FullName, FileMode.Open, access, FileShare.ReadWrite);
+                Sync(handle, file.FullName);
+            }
+            catch (UnauthorizedAccessException)
+            {
+                // The node cannot use this file either, so no data depends on it.
+            }
+        }
+
+        HashSet<string> synced = [Parent(root)];
+        foreach (FileInfo file in files)
+        {
+            for (string directory = Parent(file.FullName); synced.Add(directory); directory = Parent(directory))
+                SyncDirectory(directory);
+        }
+    }
+
     /// <summary>Replaces a file atomically and durably. A crash during the call leaves either the old content or the new content.</summary>
     public static void Replace(string path, ReadOnlySpan<byte> content)
     {
