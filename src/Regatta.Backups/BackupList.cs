@@ -28,7 +28,7 @@ public sealed class BackupList
     public StoredBackup? NewestRules => Counted.Reverse().Where(static backup => backup.Manifest.Catalogue is not null)
         .MaxBy(static backup => (backup.Manifest.Catalogue!.Epoch, backup.Manifest.Catalogue.Revision));
 
-    /// <summary>The backups considered when choosing the newest, in creation order. Excludes those dated in the future.</summary>
+    /// <summary>All readable backups except those dated in the future, in the order in which they were created.</summary>
     internal IReadOnlyList<StoredBackup> Counted { get; }
 
     /// <summary>

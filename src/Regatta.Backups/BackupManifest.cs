@@ -51,12 +51,12 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
     }
 
     /// <summary>
-    /// Returns this manifest with a more accurate <c>AsOf</c> (the time up to which the backup contains all writes). If this backup
-    /// contains every write of an earlier backup, it takes the later of the two <c>AsOf</c> times.
+    /// Returns this manifest with its <c>AsOf</c> time raised to that of an earlier backup, provided that this backup contains every write
+    /// of that one. <c>AsOf</c> is the time up to which a backup is known to contain all writes.
     /// </summary>
     /// <remarks>
-    /// <c>AsOf</c> can be too early, because it is computed from an upper bound on staleness. A node that restarted while its site was cut
-    /// off does not know its staleness at all.
+    /// A newer backup can have an older <c>AsOf</c>, because that time is computed from an upper bound on the node's staleness. In the
+    /// worst case, the node restarted while its site was cut off, and does not know its staleness at all.
     /// </remarks>
     internal BackupManifest NoOlderThan(BackupManifest earlier)
     {

@@ -58,8 +58,8 @@ public sealed partial class BackupSet
             IReadOnlyList<string> before = await NamesAsync(token);
             // List pending backups before completed ones, so that a backup that completes between the two listings is not missed.
             IEnumerable<StoredBackup> found = [.. await ListPendingAsync(token), .. await ListSoundAsync(token)];
-            // Start over if another process has deleted a backup in the meantime. The deleted backup's files might be reused by a new
-            // backup that we have not seen.
+            // Start over if another process deleted a backup while we were listing. Backups share files, so a backup that started meanwhile
+            // might reuse the deleted one's files. If our listing missed both backups, we would delete files that are still needed.
             if (!before.Except(await NamesAsync(token)).Any())
                 return [.. FilesOf(found)];
         }

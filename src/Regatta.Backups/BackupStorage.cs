@@ -5,6 +5,7 @@ public static class BackupStorage
 {
     private const string Scheme = "s3://";
 
+    /// <summary>Opens the directory or S3 location in which backups are stored.</summary>
     /// <param name="place">A directory, or <c>s3://BUCKET/PREFIX</c>.</param>
     /// <param name="keyFile">
     /// The file with the key that encrypts and authenticates the backups. If the path is empty, backups are not encrypted.

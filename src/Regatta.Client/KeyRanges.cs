@@ -5,8 +5,9 @@ namespace Regatta.Client;
 /// <summary>Converts a key prefix to the <c>key</c> and <c>range_end</c> fields of a request.</summary>
 public static class KeyRanges
 {
+    /// <summary>Returns the range of all keys that start with a prefix.</summary>
     /// <param name="prefix">The key prefix, or empty for all keys.</param>
-    /// <returns>The fields <c>key</c> and <c>range_end</c>.</returns>
+    /// <returns>The values for a request's <c>key</c> and <c>range_end</c> fields.</returns>
     public static (ByteString First, ByteString AfterLast) OfPrefix(string prefix)
     {
         if (string.IsNullOrEmpty(prefix))

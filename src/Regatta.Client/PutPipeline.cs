@@ -121,7 +121,8 @@ public sealed class PutPipeline(RegattaClient client, string table, int window)
         }
     }
 
-    /// <param name="token">Ends the retries, but not a call in flight.</param>
+    /// <summary>Sends one put, and retries transient failures for up to <c>RetryFor</c>.</summary>
+    /// <param name="token">Stops the retries, but does not cancel a call in flight.</param>
     private async Task SendAsync(PutRequest request, CancellationToken token)
     {
         ThrowIfUnsettled(request.Key);

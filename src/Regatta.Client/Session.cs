@@ -54,8 +54,9 @@ public sealed class Session
             : throw new FormatException($"the session token is not valid: {problem}");
 
     /// <summary>
-    /// Updates the session with the token from a response. Normally the new token replaces the current one, so that entries that the node
-    /// has dropped stay dropped. If another call updated the session in the meantime, the two tokens are merged instead.
+    /// Updates the session with the token from a response. The new token normally replaces the current one, because merging would bring
+    /// back tables that the node has removed from the token. The two are merged only if another call has updated the session in the
+    /// meantime.
     /// </summary>
     /// <param name="sent">The token that was sent with the request.</param>
     internal void Take(string text, string? sent)

@@ -160,8 +160,8 @@ internal sealed class WatchRunner(
             (_position.StartRevision, _position.SkipEvents, _position.ChainHash) = (revision + 1, 0, message.ChainHash);
         }
 
-        // Advance the session, so that later reads at any node see the changes that the watch delivered. Ignore a message whose revision is
-        // below the watch's start revision, because the table might not have reached that revision yet.
+        // Advance the session, so that later reads at any node see the changes that the watch delivered. Skip messages from before the
+        // watch's start revision: a watch can start in the future, so they might name a revision that the table has not reached.
         if (!message.Created && revision >= request.StartRevision && _position.HistoryId.Length == HistoryIdBytes)
             session?.Take(request.Table, new SeenTable(
                 new Guid(_position.HistoryId.Span, bigEndian: true), (long)_position.Incarnation, (long)revision));

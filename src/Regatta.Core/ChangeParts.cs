@@ -11,6 +11,9 @@ public enum ChangeParts
     /// <summary>Each revision's changes, followed by records that list the keys removed by its range deletes.</summary>
     RemovedKeys,
 
-    /// <summary>Each revision's changes, the keys removed by its range deletes, and any saved copies of the values it replaced.</summary>
+    /// <summary>
+    /// Each revision's changes, the keys removed by its range deletes, and the values that it overwrote or deleted, if the changelog has
+    /// copies of them.
+    /// </summary>
     All,
 }

@@ -16,7 +16,10 @@ public readonly record struct HistoryBreak(long Revision, long Previous, long Ea
     /// </summary>
     public const long HighestRequested = 9_000_000_000_000_000;
 
-    /// <summary>The lowest revision that a history break can jump to, even if the system clock is wrong.</summary>
+    /// <summary>
+    /// The lowest revision that a history break can jump to. The target revision is normally derived from the current time, but this
+    /// minimum holds even if the system clock is wrong.
+    /// </summary>
     public const long Lowest = Margin;
 
     /// <summary>
@@ -26,8 +29,8 @@ public readonly record struct HistoryBreak(long Revision, long Previous, long Ea
     private const long Margin = 1000 * RevisionClock.PerSecond;
 
     /// <summary>
-    /// The minimum jump for a table whose revision an earlier break already derived from the time (see <c>RevisionClock</c>). It can be
-    /// small, because jumping to the current time already skips all lost writes: revisions never grow faster than that clock.
+    /// Replaces <c>Margin</c> if an earlier break has already moved the table's revision up to the <c>RevisionClock</c>. Writes never
+    /// overtake that clock, so jumping to its current value skips all lost revisions, and a small margin is enough.
     /// </summary>
     private const long SmallMargin = RevisionClock.PerSecond / 10;
 
@@ -55,8 +58,8 @@ public readonly record struct HistoryBreak(long Revision, long Previous, long Ea
     public static bool IsBetween(long known, long revision) => revision >= Lowest && revision - SmallMargin >= known;
 
     /// <summary>
-    /// Returns how long to wait, at most 0.1 s, if a break jumps to a revision that the time-based <c>RevisionClock</c> has not reached
-    /// yet. Without the wait, repeated breaks would run further and further ahead of that clock.
+    /// Returns how long to wait before proposing a history break, at most 0.1 s. The wait lets <c>RevisionClock</c>, which converts the
+    /// time to a revision, catch up with the break's revision. Otherwise repeated breaks would run further and further ahead of that clock.
     /// </summary>
     public static TimeSpan Delay(long revision, DateTimeOffset now, long clockOffset) =>
         revision - RevisionClock.At(now) - clockOffset is > 0 and <= RevisionClock.Skew + SmallMargin and var lead
@@ -68,6 +71,9 @@ public readonly record struct HistoryBreak(long Revision, long Previous, long Ea
     /// </summary>
     public bool Skips(long revision) => Previous < revision && revision < Revision;
 
-    /// <summary>Whether this break skipped the given revision, or an earlier break might have skipped it.</summary>
+    /// <summary>
+    /// Whether this or an earlier history break might have skipped the given revision. The exact gap is known only for this break, so the
+    /// result is also true for every positive revision below <c>Earlier</c>.
+    /// </summary>
     public bool MaySkip(long revision) => Skips(revision) || (revision > 0 && revision < Earlier);
 }

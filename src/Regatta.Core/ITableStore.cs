@@ -141,8 +141,7 @@ public readonly record struct PointRead(long Revision, bool Found, RecordHeader 
 public sealed record TableLease(long Id, long Ttl, long Granted, IReadOnlyList<ReadOnlyMemory<byte>> Keys)
 {
     /// <summary>
-    /// The <see cref="Granted"/> value that marks a lease as older than the latest history break (recovery). Such a lease cannot be
-    /// renewed.
+    /// The value of <see cref="Granted"/> for a lease that was granted before the latest history break. Such a lease cannot be renewed.
     /// </summary>
     public const long BeforeBreak = long.MaxValue;
 }
@@ -197,7 +196,8 @@ public interface ITableBatch : IDisposable
     /// <summary>Appends a record to the changelog.</summary>
     /// <param name="revision">Revision the record belongs to.</param>
     /// <param name="part">
-    /// The record's number within its revision. Part 0 holds the changes, and later parts hold removed keys or copies of replaced records.
+    /// The record's number within its revision. Part 0 holds the changes. Later parts hold the keys that a range delete removed, or the old
+    /// values of overwritten and deleted keys.
     /// </param>
     /// <param name="record">Encoded by <c>ChangeCodec</c>.</param>
     void AppendChange(long revision, int part, ReadOnlySpan<byte> record);

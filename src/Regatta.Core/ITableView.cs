@@ -35,8 +35,8 @@ public interface ITableView : IDisposable
 }
 
 /// <summary>
-/// Iterates over the records of a key range, in key order. Spans are valid until the next call of <see cref="MoveNext"/> or the end of the
-/// cursor.
+/// Iterates over the records of a key range, in key order. The returned spans are valid until <see cref="MoveNext"/> is called again or the
+/// cursor is disposed.
 /// </summary>
 public interface ITableCursor : IDisposable
 {

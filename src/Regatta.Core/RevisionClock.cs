@@ -27,11 +27,11 @@ public static class RevisionClock
     public static long At(DateTimeOffset time) => Math.Clamp((time - Start).Ticks / TimeSpanTicks, 0, Last);
 
     /// <summary>
-    /// Whether the given time is within this clock's range, the years 2026 to 4561. Any other time is certainly wrong, and is clamped to
-    /// the nearer end of the range.
+    /// Whether the given time can be converted to a revision, which is the case for the years 2026 to 4561. Any other time is certainly
+    /// wrong, and <c>At</c> clamps it to that range.
     /// </summary>
     public static bool RunsAt(DateTimeOffset time) => At(time) is > 0 and < Last;
 
-    /// <summary>The time that the clock takes to advance by the given number of revisions.</summary>
+    /// <summary>Converts a number of revisions to a duration, at 10 µs per revision.</summary>
     public static TimeSpan Duration(long revisions) => TimeSpan.FromTicks(revisions * TimeSpanTicks);
 }

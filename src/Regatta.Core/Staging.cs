@@ -36,8 +36,8 @@ public readonly record struct Staging(int Slot, long Since, long Fork)
     public bool Owns(long revision) => !IsStaged || revision < Since || revision % Stride == (revision <= Fork ? 0 : 2 * Slot);
 
     /// <summary>
-    /// Whether a watch on this table can start at the given revision. Clients start at a revision that they saw or at the one after it, so
-    /// either this revision or the one before must belong to this table.
+    /// Whether a watch can start at the given revision. A client that last saw revision R starts at R or R + 1. R must come from this copy
+    /// of the table, not from another ring's copy.
     /// </summary>
     public bool CanWatchFrom(long revision) => Owns(revision) || Owns(revision - 1);
 
@@ -48,6 +48,9 @@ public readonly record struct Staging(int Slot, long Since, long Fork)
     /// </remarks>
     public long Shown(long revision) => IsRing && revision == After(Fork) ? Fork : revision;
 
-    /// <summary>Converts a revision that a client sees to the stored revision. The inverse of <see cref="Shown"/>.</summary>
+    /// <summary>
+    /// Converts a revision that a client sees to the stored revision. This is the inverse of <see cref="Shown"/>, which explains when the
+    /// two differ.
+    /// </summary>
     public long Stored(long revision) => IsRing && revision == Fork ? After(Fork) : revision;
 }

@@ -84,8 +84,9 @@ public sealed record DummyCommand : TableCommand;
 public sealed record CompactCommand(long Revision) : TableCommand;
 
 /// <summary>
-/// Warns this site's nodes that the table is about to be deleted or replaced. The command only sets the table's <c>IsRetiring</c> flag. It
-/// creates no revision, and later commands are applied as usual.
+/// Sets the table's <c>IsRetiring</c> flag, because the table is about to be deleted or replaced. From then on, this site's nodes check
+/// that the table still exists before they acknowledge a write or a linearizable read. The command creates no revision, and later commands
+/// are applied as usual.
 /// </summary>
 public sealed record RetireCommand : TableCommand;
 
@@ -168,8 +169,8 @@ public sealed record InstallCommand(Incarnation Incarnation, long Revision, Chai
     public static InstallCommand Erasure(Incarnation incarnation) => new(incarnation, Revision: 0, Chain: default, Files: 0);
 
     /// <summary>
-    /// Whether this command should be applied to a table in the given state. The snapshot must belong to that table and be newer, comparing
-    /// epochs first and then revisions. A command that erases the table instead requires a table revision above 0.
+    /// Whether this command should be applied to a table in the given state. The incarnations must match. A snapshot is installed only if
+    /// it is newer than the table, by epoch and then by revision. An erasure is applied unless the table is already at revision 0.
     /// </summary>
     public bool Advances(Incarnation incarnation, long revision, SiteEpoch epoch) =>
         Incarnation == incarnation && (IsErasure ? revision > 0 : (Epoch, Revision).CompareTo((epoch, revision)) > 0);

@@ -99,7 +99,7 @@ public sealed partial class RegattaNode : IAsyncDisposable
         return node;
     }
 
-    // Waits until the disk or a background loop fails, and then stops the node. This includes the loop that opens and closes tables.
+    // Stops the node when the disk fails, or when a background loop does, such as the one that opens and closes tables.
     private async Task WatchAsync(Task<string> loopFailure)
     {
         // Yield, so that the constructor can store this method's task first. The code below may start a shutdown, which awaits that task.

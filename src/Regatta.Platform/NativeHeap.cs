@@ -15,7 +15,10 @@ public static partial class NativeHeap
     /// </summary>
     private const long SmallMachineBytes = 384L << 20;
 
-    /// <summary>The mmap threshold on small machines. It equals the size of the blocks that RocksDB allocates for memtables.</summary>
+    /// <summary>
+    /// The allocation size from which malloc uses mmap on small machines. It equals RocksDB's memtable block size, so that freed blocks can
+    /// go straight back to the kernel.
+    /// </summary>
     private const int WriteBlockBytes = 32 << 10;
 
     /// <summary>

@@ -11,12 +11,12 @@ public static class SharedTicks
     // The time between ticks. It equals the default interval of Raft heartbeats and of freshness probes between sites.
     internal const long PeriodMs = 200;
 
-    // Align may lengthen a delay by at most this much, so that it ends on the next tick. Otherwise a delay that ends just before a tick
-    // would be shortened by almost a whole period.
+    // The most that Align may add to a delay to reach the next tick. If it always rounded down, a delay that ends 1 ms before a tick would
+    // lose 199 ms.
     private const long MostLateMs = 12;
 
-    // Each process counts ticks from its own start, so that nodes on one machine tick at different times. Otherwise one node could always
-    // poll another's staleness just before that node refreshes it.
+    // Each process counts ticks from its own start, so that nodes on one machine tick at different times. If they ticked together, one node
+    // might always poll another just before that node refreshes its staleness, and so always get an old value.
     private static readonly long Origin = Stopwatch.GetTimestamp();
 
     /// <summary>Milliseconds since the first tick, rounded down.</summary>

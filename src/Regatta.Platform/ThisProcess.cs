@@ -6,7 +6,9 @@ namespace Regatta.Platform;
 /// <summary>Platform-specific properties of the current process, such as its C library and its limit of open files.</summary>
 public static class ThisProcess
 {
-    /// <summary>The open-file limit assumed on Windows, which has no such setting and allows 2^24 handles per process.</summary>
+    /// <summary>
+    /// Windows has no open-file limit to query, so we assume this one. It is well below the 2^24 handles that Windows allows per process.
+    /// </summary>
     private const long OpenFilesOnWindows = 1 << 20;
 
     /// <summary>Whether the C library is musl, as on Alpine Linux.</summary>

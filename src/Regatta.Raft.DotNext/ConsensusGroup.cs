@@ -265,9 +265,12 @@ internal sealed class ConsensusGroup : RaftCluster<GroupMember>
 
     /// <summary>
     /// Makes DotNext forget a leader that has been silent for the minimum election timeout, so that this node can vote (Raft dissertation,
-    /// section 4.2.3). Otherwise DotNext refuses to vote until this node's own randomized timeout expires. The first node to time out would
-    /// then lose its election, even if no other node's log is complete.
+    /// section 4.2.3).
     /// </summary>
+    /// <remarks>
+    /// By default, DotNext refuses to vote until this node's own randomized timeout expires. The first node to time out would therefore get
+    /// no votes, even if it is the only one whose log is up to date.
+    /// </remarks>
     /// <param name="isAsked">True to forget the leader even if it is not silent, for example during a leadership transfer.</param>
     private void ForgetLeader(bool isAsked)
     {

@@ -184,7 +184,9 @@ internal sealed class GroupLog(string shellDirectory, EntryLog entries, AppliedP
         return LogRecord.New(entry.Term, entry.IsConfiguration, copy.Span);
     }
 
-    /// <summary>A state machine that does nothing, required by the unused base log. Regatta applies entries to the table itself.</summary>
+    /// <summary>
+    /// A state machine that does nothing. The base class's constructor requires one, but Regatta applies entries without DotNext.
+    /// </summary>
     private sealed class NoStateMachine : IStateMachine
     {
         public static readonly NoStateMachine Instance = new();

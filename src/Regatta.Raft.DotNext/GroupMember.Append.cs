@@ -28,8 +28,8 @@ internal sealed partial class GroupMember
     public long AskedAt => Volatile.Read(ref _askedAt);
 
     /// <summary>
-    /// Whether to send the member a heartbeat now. Returns false if another request is in flight, or was sent within the last eighth of a
-    /// heartbeat interval. An older request cannot replace the heartbeat, because the next one is a full interval away.
+    /// Whether to send the member a heartbeat now. The heartbeat is skipped if another request is in flight, or was sent within the last
+    /// eighth of a heartbeat interval. This window is short because, after a skip, the member waits a full interval for the next heartbeat.
     /// </summary>
     /// <param name="now">The current timestamp.</param>
     public bool IsDue(long now) =>
@@ -180,13 +180,14 @@ internal sealed partial class GroupMember
     /// </summary>
     /// <remarks>
     /// <para>
-    /// DotNext queues one request per broadcast for a slow follower. If one request delivers all their entries, the rest become empty, and
-    /// sending them would only delay the follower further. The leader answers them from this cache instead.
+    /// Each time DotNext broadcasts AppendEntries, it queues another request for a slow follower. Once one request has delivered all
+    /// pending entries, the requests behind it are empty. Sending them would only delay the follower further, so the leader completes them
+    /// with the cached reply.
     /// </para>
     /// <para>
     /// This is safe for a broadcast whose last index is below <c>Last</c>. That broadcast began before the acknowledged request was sent,
-    /// so the reply confirms both its entries and our leadership. A reply is cached only if its request ended with an entry of the leader's
-    /// term.
+    /// so the reply confirms both the broadcast's entries and our leadership. A reply is cached only if its request ended with an entry of
+    /// the leader's term.
     /// </para>
     /// </remarks>
     private sealed record Acknowledgement(long Term, long Last, Result<ReplicationStatus> Answer)

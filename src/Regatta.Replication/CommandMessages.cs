@@ -169,8 +169,8 @@ public static class CommandMessages
         ? new TxnOp.Put(put.Key.Memory, put.Value.Memory, WantPrevious: false) { Lease = put.Lease, LeaseTtl = put.LeaseTtl }
         : null;
 
-    // Converts a transaction's compare using the rules of Go Regatta, since only Go Regatta replicates compares. It supports only
-    // comparisons of values, and treats any other kind as a check that the key exists.
+    // Converts a condition of a replicated transaction. Only Go Regatta replicates conditions, so its rules apply: anything other than a
+    // comparison of values means "the key exists".
     private static Compare GoCompare(WireCompare compare) =>
         compare is { Target: WireCompare.Types.CompareTarget.Value, HasValue: true } && Enum.IsDefined(compare.Result)
             ? WireOperations.Compare(compare)

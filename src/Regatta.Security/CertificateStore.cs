@@ -34,8 +34,8 @@ public sealed partial class CertificateStore
     public Certificates Current => _files.Current;
 
     /// <summary>
-    /// Closes the connections to peers whose CA was removed from the trusted CA file. Call it regularly, from one thread at a time. The
-    /// first call after the removal marks a connection, and the second closes it.
+    /// Closes the connections to peers whose CA was removed from the trusted CA file. Call it regularly, from one thread at a time. A
+    /// connection is closed only on the second call after the removal, which gives requests in flight time to finish.
     /// </summary>
     public void CloseUntrusted()
     {

@@ -72,7 +72,8 @@ public sealed class Certificates
         {
             ServerCertificateContext = _own,
             EnabledSslProtocols = Protocols,
-            // Ask for a client certificate only if a CA is configured. The system's CAs issue certificates to anyone.
+            // Ask for a client certificate only if a CA is configured. The operating system's CAs are no substitute, because anyone can get
+            // a certificate from them.
             ClientCertificateRequired = _authorities is not null,
             CertificateChainPolicy = Policy(),
         };
@@ -186,8 +187,8 @@ public sealed class Certificates
     /// <summary>Returns why a peer's certificate is refused, or null if it is accepted.</summary>
     /// <param name="expected">The expected server name, or null if the peer is the client.</param>
     /// <remarks>
-    /// Nodes that join with a token get specially marked certificates from a separate CA, the join CA. That CA is trusted only for marked
-    /// certificates. Conversely, a server accepts a marked certificate only if it comes from a join CA, so that a joined node cannot
+    /// A node that joins with a token gets a specially marked certificate from a separate CA, the join CA. Unmarked certificates from that
+    /// CA are refused. A server also refuses a marked certificate whose CA it trusts only as an ordinary CA, so that a joined node cannot
     /// connect as an ordinary client.
     /// </remarks>
     private string? Problem(X509Certificate? certificate, X509Chain? chain, SslPolicyErrors errors, string? expected)

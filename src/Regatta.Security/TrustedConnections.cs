@@ -11,6 +11,7 @@ internal sealed class TrustedConnections
 {
     private readonly ConditionalWeakTable<object, Connection> _open = [];
 
+    /// <summary>Registers a connection, so that it is closed if the peer's root CA stops being trusted.</summary>
     /// <param name="stream">The connection's TLS stream.</param>
     /// <param name="chain">The peer's certificate chain, as validated by the handshake.</param>
     public void Add(object stream, X509Chain chain, Action close) =>

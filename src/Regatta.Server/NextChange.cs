@@ -20,8 +20,10 @@ internal sealed class NextChange
     /// </summary>
     public static TimeSpan Unsignalled { get; } = TimeSpan.FromSeconds(1);
 
-    /// <summary>Waits until a condition holds.</summary>
-    /// <param name="holds">Registers the signals and groups that the condition depends on, and then evaluates the condition.</param>
+    /// <summary>Waits until a condition holds, and checks it again after each change.</summary>
+    /// <param name="holds">
+    /// Evaluates the condition. It must first call <c>Of</c> on its argument for each signal or Raft group that the condition depends on.
+    /// </param>
     /// <returns>False if the wait was cancelled.</returns>
     public static async Task<bool> TryUntilAsync(Func<NextChange, bool> holds, TimeProvider time, CancellationToken cancellationToken)
     {
@@ -74,7 +76,7 @@ internal sealed class NextChange
             .. _signals,
             .. _groups.Take(MostGroups).Select(async one => await one.Group.WaitForRevisionAsync(one.Revision, woken.Token)),
         ];
-        // The wait for a group fails if that group has stopped. Ignore it, and keep waiting for the other sources.
+        // WaitForRevisionAsync fails if its Raft group has stopped. That is not a change, so keep waiting for the other tasks.
         while (await Task.WhenAny(changes) is { Exception: not null } stopped)
             changes.Remove(stopped);
         EndOthers();

@@ -18,8 +18,8 @@ internal static partial class WorkLoop
         RunAsync((_, token) => pass(token), signals, time, logger, stopping);
 
     /// <summary>
-    /// Calls <c>pass</c> repeatedly until cancelled, logging any errors. Through its <c>NextChange</c> argument, <c>pass</c> can subscribe
-    /// to further signals or Raft groups. A change in any of them wakes the loop early.
+    /// Calls <c>pass</c> repeatedly until cancelled, logging any errors. Each call returns how long to wait before the next. The wait ends
+    /// early on a change in one of <c>signals</c>, or in a signal or Raft group that the call added to its <c>NextChange</c> argument.
     /// </summary>
     public static async Task RunAsync(
         Func<NextChange, CancellationToken, Task<TimeSpan>> pass, Signal[] signals, TimeProvider time, ILogger logger,

@@ -33,8 +33,8 @@ public sealed record OpenFileLimit(long Files)
         WantedTables == 0 ? Shared * 3 / 4 / UsualPerTable : Math.Min(WantedTables, Shared * 7 / 8 / LeastPerTable), 1, int.MaxValue);
 
     /// <summary>
-    /// The maximum number of open connections across all ports. Connections normally get a quarter of the file descriptors that they share
-    /// with tables. A high table limit can reduce this to an eighth.
+    /// The maximum number of open connections across all ports. Tables and connections share one budget of file descriptors. Connections
+    /// get a quarter of it, or as little as an eighth if the node is configured for many tables.
     /// </summary>
     public int Connections => (int)Math.Clamp(Math.Min(Shared / 4, Shared - ((long)MaxTables * PerTable)), 1, int.MaxValue);
 
@@ -60,8 +60,8 @@ public sealed record OpenFileLimit(long Files)
     /// Returns how many extra file descriptors the open tables may borrow from those reserved for tables that do not exist yet.
     /// </summary>
     /// <remarks>
-    /// If those tables are created later, descriptors can run short. The result is capped at <see cref="Connections"/>, so that the
-    /// connections' share can cover the whole shortage and tables are not affected.
+    /// If those tables are created later, the borrowed descriptors must be made up from the share reserved for connections. The result is
+    /// therefore at most <see cref="Connections"/>.
     /// </remarks>
     internal long SpareFiles(int openTables) => Math.Min(Connections, Shared - Connections - ((long)openTables * PerTable));
 }

@@ -37,7 +37,9 @@ public sealed record StorageOptions
     /// <summary>The number of flush threads, shared by all tables and nodes in this process. 1 to 64.</summary>
     public int FlushThreads { get; init; } = 1;
 
-    /// <summary>The node's file descriptor limit. Tables keep all their files open as long as they fit within it.</summary>
+    /// <summary>
+    /// The node's file descriptor limit. It determines how many tables the node can open, and how many files each can keep open.
+    /// </summary>
     public OpenFileLimit OpenFiles { get; init; } = OpenFileLimit.OfProcess();
 
     /// <summary>

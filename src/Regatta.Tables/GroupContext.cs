@@ -54,8 +54,8 @@ internal sealed record GroupContext(
 internal readonly record struct SnapshotNeed(long GroupId, long LeaderNodeId, long LeastIndex)
 {
     /// <summary>
-    /// Whether this node's copy has diverged from the leader's. If so, the snapshot replaces the copy even if the copy has a higher index.
-    /// If no snapshot that reaches <c>LeastIndex</c> arrives in time, an older one is accepted.
+    /// Whether this node's copy of the table has diverged from the Raft leader's. If so, the snapshot replaces the copy even if the copy
+    /// has a higher log index, and a snapshot below <c>LeastIndex</c> is accepted if no newer one arrives in time.
     /// </summary>
     public bool IsOtherHistory { get; init; }
 }

@@ -42,9 +42,7 @@ internal sealed class PeerConnection : IDisposable
     /// <summary>Time since the last received bytes.</summary>
     public TimeSpan TimeSinceLastMessage => _time.GetElapsedTime(Volatile.Read(ref _heard));
 
-    /// <summary>
-    /// Fails all calls in flight and signals <see cref="RunAsync"/> to close the socket. Only the first call has an effect.
-    /// </summary>
+    /// <summary>Fails all RPCs in flight and signals <see cref="RunAsync"/> to close the socket. Closing again has no effect.</summary>
     public void Close(string reason)
     {
         if (Interlocked.CompareExchange(ref _reason, reason, null) is not null)

@@ -39,8 +39,8 @@ internal sealed class PeerSessions(
         PeerLink? link = outcome.NodeId is { } id ? links.GetValueOrDefault(id) : null;
         if (outcome.Reason is not null || link is null)
         {
-            // If the caller claims to be a member that is already connected, log it as an unknown client: a connected member does not dial
-            // again.
+            // A member that is already connected does not dial again. If an incoming connection claims to be from such a member, log the
+            // failure as coming from an unknown client.
             long? member = link is null || (dialled is null && link.IsConnected) ? null : link.NodeId;
             if (!stopping.IsCancellationRequested)
                 journal.NoConnection(member, dialled is not null, address, outcome.Reason ?? "is unknown");

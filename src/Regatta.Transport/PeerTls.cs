@@ -70,10 +70,14 @@ internal sealed class PeerTls : IAsyncDisposable
 
     public ValueTask DisposeAsync() => _stream.DisposeAsync();
 
-    /// <summary>Whether a peer's certificate belongs to this site, rather than to another server with the same CA and host.</summary>
+    /// <summary>
+    /// Whether a peer's certificate belongs to this site. Checking the CA and host name is not enough, because an unrelated server can
+    /// share both.
+    /// </summary>
     /// <remarks>
-    /// The certificate is accepted if its organization (O) fields include the site's name. Otherwise, they must equal those of this node's
-    /// certificate. A wildcard certificate identifies no single host, so its whole subject is compared instead.
+    /// A certificate is accepted if one of its organization (O) fields is the site's name, or if it has the same organizations as this
+    /// node's certificate. In the second case, a wildcard certificate must also match the rest of the subject, because it identifies no
+    /// single host.
     /// </remarks>
     private static bool IsOfSameSite(X509Certificate2 remote, X509Certificate2 own, string site)
     {

@@ -35,8 +35,8 @@ internal static class Welcome
     {
         if (bytes.Length != Bytes || bytes[NonceBytes] > 1)
             return "does not speak the protocol between nodes; check that this is its raft.address";
-        // Accept a peer without a proof, because a node with an empty disk has no key. We know who the peer is from the address that we
-        // dialled.
+        // Accept a peer that sends no HMAC, because a node with an empty disk does not know the site's shared secret. The address that we
+        // dialled already tells us who the peer is.
         return key is null || bytes[NonceBytes] == 0
             || key.IsProof(bytes[(NonceBytes + 1)..], ProofPurpose.Listener, [.. hello, .. bytes[..NonceBytes]])
             ? null

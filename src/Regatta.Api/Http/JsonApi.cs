@@ -168,6 +168,7 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
             throw objection.ToRpcException();
     }
 
+    /// <summary>Parses a JSON request into a protobuf message. Empty input is treated as <c>{}</c>.</summary>
     /// <exception cref="RpcException">
     /// INVALID_ARGUMENT if the JSON is not a valid message of this type. RESOURCE_EXHAUSTED if the message is too large.
     /// </exception>

@@ -41,9 +41,10 @@ internal static class RestServer
         ErrorKind.Unavailable,
         "the node is starting; try again shortly, or GET /readyz to see what the node is waiting for");
 
+    /// <summary>Builds the server, which can answer health checks even while the node is starting.</summary>
     /// <param name="tls">Null if the port does not use TLS.</param>
-    /// <param name="handlers">Returns null while the node is starting.</param>
-    /// <param name="notStarted">Why the node has not started yet.</param>
+    /// <param name="handlers">Returns the request handlers, or null while the node is starting.</param>
+    /// <param name="notStarted">Returns the reason that /readyz reports while the node is starting.</param>
     /// <param name="mapMore">Adds further routes.</param>
     public static WebServer Build(
         ListenAddress address, TlsPort? tls, AllowedHosts hosts, TimeSpan readTimeout, Func<RestHandlers?> handlers,

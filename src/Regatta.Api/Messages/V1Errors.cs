@@ -32,7 +32,8 @@ internal static class V1Errors
         };
     }
 
-    /// <param name="kind">The numeric error kind. If it is 0 or unknown, the kind is derived from the status code.</param>
+    /// <summary>Converts a numeric error kind to an <c>ErrorKind</c>.</summary>
+    /// <param name="kind">The number to convert. If it is 0 or unknown, the kind is derived from the gRPC status code.</param>
     public static ErrorKind KindOf(int kind, int code) =>
         Enum.IsDefined((ErrorKind)kind) ? (ErrorKind)kind : Enum.IsDefined((ErrorKind)code) ? (ErrorKind)code : ErrorKind.Unknown;
 }

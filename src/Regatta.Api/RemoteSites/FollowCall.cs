@@ -26,7 +26,8 @@ internal sealed partial class FollowCall : IDisposable
     private ulong _lastSubscription;
     private ulong _lastProbe;
 
-    /// <param name="delay">How long to wait before connecting. Requests queue meanwhile.</param>
+    /// <summary>Opens the stream in the background.</summary>
+    /// <param name="delay">How long to wait before connecting. Requests made in the meantime are queued.</param>
     public FollowCall(ChannelSet upstream, ChannelRoute route, TimeSpan delay, TimeProvider time)
     {
         (_upstream, _route, _time) = (upstream, route, time);
@@ -128,8 +129,8 @@ internal sealed partial class FollowCall : IDisposable
         if (message.Watermarks is not { } delta)
             return;
         _watermarks.Apply(delta);
-        // Complete the pending staleness probes with numbers up to delta.Probe. Later probes must wait for a newer reply, because this one
-        // could make the data look fresher than it is (guarantee G5).
+        // This reply answers the probes (requests for watermarks) numbered up to delta.Probe. Its watermarks might predate any later probe,
+        // so using them for that probe could understate the staleness (guarantee G5).
         foreach ((_, TaskCompletionSource<ProbeResponse?> answer) in _probes.Where(probe => probe.Key <= delta.Probe))
         {
             if (delta.Failure is { } failure)

@@ -166,7 +166,7 @@ internal sealed partial class GrpcRemoteSites(
         }
         catch (ObjectDisposedException e)
         {
-            // The channel was evicted from the gossip cache, or this node is shutting down.
+            // The gRPC channel was disposed, because GossipChannels evicted it from its cache or because this node is shutting down.
             throw new LeaderSiteException(LeaderSiteFailure.Unreachable, "this node has closed the connection", e);
         }
         catch (RpcException e)

@@ -35,8 +35,8 @@ internal sealed class LeaderSiteAttempts(ChannelSet relay, ChannelSet leaderSite
     public ChannelRoute? After(ChannelRoute route) => Nodes.Count > 1 ? WithOrder(Nodes.After(route)) : null;
 
     /// <summary>
-    /// Switches later calls from the given route's node to the next node. Used when a hedged request was sent to both, and the next node
-    /// answered first.
+    /// Makes later calls go to the next node instead of this route's node. Called when the same request was sent to both nodes, and the
+    /// next node answered first.
     /// </summary>
     public void Skip(ChannelRoute route) => Nodes.Leave(route);
 

@@ -50,10 +50,11 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
         }
     }
 
+    /// <summary>Forwards a read to the leader site. If a node is unavailable, retries on another.</summary>
     /// <param name="hedges">
-    /// True to also send the call to a second node if the first is slow; see <see cref="HedgeAsync"/>. For cheap, urgent calls.
+    /// True to also send the call to a second node if the first is slow; see <see cref="HedgeAsync"/>. Use this for cheap, urgent calls.
     /// </param>
-    /// <exception cref="ServerException">No node of the leader site answered, or it refused the call.</exception>
+    /// <exception cref="ServerException">The leader site refused the call, or none of its nodes answered.</exception>
     public async Task<(TReply Reply, Metadata Trailers)> ReadAsync<TReply>(
         ForwardedCall call, Func<CallInvoker, CallOptions, AsyncUnaryCall<TReply>> method, CallDeadline deadline, bool hedges = false)
     {

@@ -43,8 +43,8 @@ internal static class PullMessages
     }
 
     /// <summary>
-    /// Removes the commands from a processed update, and returns an item for the emptied update. This lets the commands be garbage
-    /// collected, although enumerators and streams still reference the update until the next one arrives.
+    /// Removes the commands from a processed update, and converts the rest to a <c>PulledItem</c>. Enumerators and streams reference the
+    /// update until the next one arrives, which would otherwise keep the commands in memory.
     /// </summary>
     public static PulledItem WithoutCommands(TableUpdate update)
     {

@@ -27,8 +27,8 @@ internal sealed class ReceivedWatermarks
     }
 
     /// <summary>
-    /// Returns the freshness watermarks of all tables, as of the upstream node's latest reply. Each age says how old the watermark was when
-    /// that node received our request.
+    /// Returns the watermarks of all tables, as of the upstream node's latest reply. A table's <c>AgeUs</c> is how old its watermark was
+    /// when that node received our request.
     /// </summary>
     public ProbeResponse All()
     {

@@ -48,7 +48,8 @@ internal sealed class RelayingPort(IServicePort port, RelayedCalls relayed, Lead
             Method<TRequest, TResponse> method, DuplexStreamingServerMethod<TRequest, TResponse>? handler) =>
             inner.AddMethod(method, handler);
 
-        /// <returns>The call's relay instructions, or null if this node should answer the call itself.</returns>
+        /// <summary>Decides whether to forward the call to the leader site.</summary>
+        /// <returns>The call's parsed relay headers if it must be forwarded, or null if this node should answer it.</returns>
         private RelayOrder? OrderOf(IMethod method, ServerCallContext context)
         {
             if (SiteMetadata.ReadOrder(HttpCall.Of(context).Request.Headers) is not { } order)

@@ -22,7 +22,8 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     : PipeReader, IRequestBodyPipeFeature, IReplyMemory
 {
     /// <summary>
-    /// The fixed number of bytes charged for each pending call, which also covers its small messages. In measurements, a call used 10 KB.
+    /// The minimum number of bytes charged for a pending call. Messages up to this size cost nothing extra. In measurements, a call used 10
+    /// KB.
     /// </summary>
     public const int Least = IReplyMemory.Small;
 
@@ -185,7 +186,9 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     }
 
     /// <summary>Sends a large stream message, first reserving memory for it unless the call has already reserved enough.</summary>
-    /// <exception cref="RpcException">RESOURCE_EXHAUSTED if the port's memory stays exhausted.</exception>
+    /// <exception cref="RpcException">
+    /// RESOURCE_EXHAUSTED if the memory budget that all calls on this port share stays exhausted.
+    /// </exception>
     public async Task SendAsync(long bytes, Func<Task> send)
     {
         if (bytes <= _reply)
@@ -267,7 +270,9 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
         return result;
     }
 
-    /// <summary>Charges memory for a call that is still pending, waits for the call to end, and then releases all its memory.</summary>
+    /// <summary>
+    /// Counts a pending call's fixed overhead against the memory limit, waits for the call to end, and then releases all its memory.
+    /// </summary>
     private async Task FinishAsync(Task call)
     {
         connection.All.Take(Least);
@@ -276,8 +281,8 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
         try
         {
             await call;
-            // The gRPC library returns as soon as it has encoded the reply. Flush, so that the memory stays charged until the client takes
-            // the data.
+            // The gRPC library returns as soon as it has encoded the reply, which can still be in a buffer. Wait for the flush, so that the
+            // reply counts against the memory budget until the client takes it.
             if (_hasLargeReply)
                 await context.Response.BodyWriter.FlushAsync(context.RequestAborted);
         }

@@ -23,7 +23,8 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
     /// <summary>How long a client has to react to a graceful close (GOAWAY) before its connection is dropped.</summary>
     public static readonly TimeSpan CloseTime = TimeSpan.FromSeconds(1);
 
-    // One connection's requests can use 1/RequestShare of the port's memory. Requests beyond that are refused, not delayed.
+    // All connections to a listening port share a memory budget. One connection's requests can use 1/RequestShare of it. Requests beyond
+    // that are refused, not delayed.
     private const int RequestShare = 4;
 
     private const int FewCalls = 8;
@@ -148,7 +149,9 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
     /// that hold the budget could never finish arriving.
     /// </summary>
     /// <param name="received">The number of bytes of the request that have already been received.</param>
-    /// <exception cref="RpcException">RESOURCE_EXHAUSTED if the connection or the port has no memory for the request.</exception>
+    /// <exception cref="RpcException">
+    /// RESOURCE_EXHAUSTED if the connection's budget is exhausted, or the port cannot provide the memory in time.
+    /// </exception>
     public async ValueTask TakeRequestAsync(CallMemory call, long bytes, long received, CancellationToken cancellationToken)
     {
         if (!Requests.TryTake(bytes))

@@ -19,11 +19,12 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
     // never stalls for this long.
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
 
-    // The maximum time that a call waits for memory. It is long enough for us to free memory by closing many connections, one after
-    // another.
+    // The maximum time that a call waits for memory. We free memory by closing connections one at a time, so this must be long enough to
+    // close many.
     private static readonly TimeSpan LongestWait = 5 * Patience;
 
-    // The minimum time between searches for a connection to close, so that those already closed can release their memory first.
+    // When memory is low, we look for a connection to close at most this often. The pause gives the connections that we have already closed
+    // time to release their memory.
     private static readonly TimeSpan SearchInterval = TimeSpan.FromMilliseconds(50);
 
     private static readonly TimeSpan LogInterval = TimeSpan.FromSeconds(10);
@@ -236,8 +237,8 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
                 largest = Math.Max(largest, connection.HeldFor(TimeSpan.Zero, time));
             }
 
-            // Do not close the chosen connection if another one holds more than twice as much memory, counting recent reservations too.
-            // Also do not close it if the connections that are already closing will free enough.
+            // Spare `worst` if it is not the main cause: another connection holds over twice as much memory, though not yet for a full
+            // second. Also spare it if the connections that are already closing will bring memory use down to half the limit.
             if (worst is null || most < largest / 2 || left <= limits.Bytes / 2)
                 return;
             BeginClosing(worst);

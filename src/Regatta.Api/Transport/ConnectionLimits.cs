@@ -10,7 +10,10 @@ internal sealed record ConnectionLimits(int Connections, long Bytes, int Streams
     /// <summary>The memory budgeted for each idle connection. The measured usage is 25 KB.</summary>
     private const long ConnectionBytes = 32 << 10;
 
-    /// <summary>Maximum number of sockets, including connections that are being closed to make room.</summary>
+    /// <summary>
+    /// The maximum number of sockets. It exceeds the connection limit, because a connection that is evicted to admit a new one takes time
+    /// to close.
+    /// </summary>
     public int Sockets => Connections + (Connections / 8) + 8;
 
     /// <summary>Computes a port's limits from the memory and file descriptors available to it.</summary>

@@ -50,7 +50,10 @@ internal sealed class PrefaceRouter
         await (isHttp2 ? http2 : _http1!)(connection);
     }
 
-    /// <summary>A dummy endpoint that acts as its own listener and never accepts a connection.</summary>
+    /// <summary>
+    /// A dummy endpoint that exists only to make Kestrel build an HTTP/1.1 handler. It acts as its own listener, and never accepts a
+    /// connection.
+    /// </summary>
     internal sealed class NoSocket : EndPoint, IConnectionListener
     {
         private readonly TaskCompletionSource<ConnectionContext?> _unbound = new(TaskCreationOptions.RunContinuationsAsynchronously);

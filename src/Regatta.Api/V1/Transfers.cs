@@ -12,7 +12,9 @@ internal static class Transfers
     private static readonly ServerError Silent = new(ErrorKind.Aborted,
         $"the table transfer was aborted, because the client sent nothing for {LongestPause.TotalMinutes} minutes; restart the transfer");
 
-    /// <summary>Runs a transfer, cancels it if the node shuts down, and converts I/O and data errors to server errors.</summary>
+    /// <summary>
+    /// Runs a backup, restore or import call. Cancels it if the node shuts down, and converts I/O and data errors to server errors.
+    /// </summary>
     public static Task RunTransferAsync(this OpenStreams streams, ServerCallContext context, Func<CancellationToken, Task> run) =>
         streams.RunAsync(context, async token =>
         {

@@ -135,8 +135,8 @@ internal static class BackupRestoreCommand
         }
         catch (RegattaException e) when (e.Status == StatusCode.PermissionDenied)
         {
-            // PermissionDenied means that the site already has rules. Continue, because a table's administrator is still allowed to restore
-            // that table.
+            // A site without rules allows everything, so this site already has rules and there is nothing to install. Continue, because the
+            // caller may still restore the tables that it administers.
             return false;
         }
     }
@@ -175,7 +175,10 @@ internal static class BackupRestoreCommand
         return plan;
     }
 
-    /// <param name="hasChanged">True if this command has already changed the site by installing access rules.</param>
+    /// <summary>Restores the tables one at a time, and prints those that were restored.</summary>
+    /// <param name="hasChanged">
+    /// True if this command has already installed access rules. The exit code of a failure must then not imply that nothing was changed.
+    /// </param>
     private static async Task RestoreAsync(
         Invocation run, BackupSet backups, StoredBackup backup, Step[] steps, ulong bump, bool hasChanged, CancellationToken token)
     {

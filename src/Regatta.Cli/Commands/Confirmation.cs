@@ -24,14 +24,16 @@ internal sealed class Confirmation
 
     public bool IsDryRun(Invocation run) => run.Get(_dryRun);
 
-    /// <summary>Whether the operator will be prompted. If so, the plan may be out of date by the time they answer.</summary>
+    /// <summary>
+    /// Whether the operator will be asked to confirm the command's plan. The plan can become outdated while the prompt waits.
+    /// </summary>
     public bool Asks(Invocation run) => !run.Get(_yes);
 
     /// <summary>
     /// Prints the plan and asks for confirmation. The plan goes to standard output in a dry run, and to standard error otherwise.
     /// </summary>
     /// <param name="plan">
-    /// The lines of the plan. They say what will happen, which data will be lost, and where to find a better copy of that data.
+    /// The lines of the plan. They say what the command will do, which data will be lost, and where that data might still be found.
     /// </param>
     /// <param name="answer">What the operator types to confirm, such as the name of the table.</param>
     /// <returns>False if this is a dry run, in which case the command must not change anything.</returns>

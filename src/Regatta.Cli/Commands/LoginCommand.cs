@@ -50,8 +50,8 @@ internal static class LoginCommand
     }
 
     /// <summary>
-    /// Signs in and returns an ID token. If the user has not logged in to these nodes before, tries to reuse a saved sign-in from the same
-    /// identity provider. Otherwise, always starts a new sign-in, so that the user can switch accounts.
+    /// Signs in and returns an ID token. The first login to these nodes reuses a saved sign-in from the same identity provider, if
+    /// possible. Logging in to them again always starts a new sign-in, so that the user can switch accounts.
     /// </summary>
     private static async Task<string> GetTokenAsync(
         SignInInfo site, string[] nodes, CommandContext context, CancellationToken cancellationToken)

@@ -147,7 +147,7 @@ internal static class SiteNodeCommands
     private static async Task<SiteNode[]> NodesAsync(Invocation run, CancellationToken token) =>
         [.. (await run.Client.Site.NodesAsync(token)).Nodes];
 
-    /// <returns>The remaining nodes.</returns>
+    /// <summary>Removes a node from the site, waits until it has left, and returns the remaining nodes.</summary>
     private static async Task<IEnumerable<SiteNode>> RemoveAsync(Invocation run, ulong node, CancellationToken token)
     {
         // If the node that receives this call is the one being removed, it replies only after it has left, and cannot be polled afterwards.

@@ -11,8 +11,8 @@ namespace Regatta.Cli.Commands;
 /// </summary>
 internal static class SiteWitnessesCommand
 {
-    // The timeout is long because a change of witnesses takes as long as the lease that they grant to the leader site. The node also waits
-    // for unresponsive sites.
+    // The timeout is long because changing the witnesses takes one full period of the leader site's lease. The server also waits for sites
+    // that do not respond.
     private static readonly TimeSpan LeastTimeout = TimeSpan.FromSeconds(45);
 
     public static Command Create(CommonOptions common)

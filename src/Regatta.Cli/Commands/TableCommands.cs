@@ -41,7 +41,8 @@ internal static class TableCommands
             string table = run.Get(name);
             string? id = await FindIdAsync();
             KeyCount keys = await KeyCount.ReadAsync(run, table, KeySelection.All, Consistency.Global, token);
-            // Fail a dry run if the real deletion would fail. The server refuses to delete a staged table unless the table is damaged.
+            // The server refuses to delete a staged table, so a dry run must fail too. The server makes an exception for a damaged table,
+            // so skip this check if the keys could not be counted.
             string staged = table.Split('@')[0];
             if (confirmation.IsDryRun(run) && keys.IsKnown && await run.IsStagedAsync(staged, token))
             {

@@ -56,6 +56,7 @@ internal sealed class DevPorts
         return new DevPorts(basePort, basePort > 0 || known == 0 ? 0 : FreeBlock(known, directory), size);
     }
 
+    /// <summary>Returns the URL at which a node serves clients.</summary>
     /// <param name="site">The index of the site, starting at 0.</param>
     /// <param name="node">The ID of the node, starting at 1.</param>
     public string ClientUrl(int site, int node) => Url(Port(site, node, 0));

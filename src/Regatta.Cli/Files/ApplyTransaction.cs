@@ -5,8 +5,8 @@ using Regatta.Protocol.V1;
 namespace Regatta.Cli.Files;
 
 /// <summary>
-/// Builds the transaction of <c>regatta apply</c>, which writes the planned changes only if no key in the folder has changed since it was
-/// read (decision 0045).
+/// Builds the transaction of <c>regatta apply</c>. It writes the planned changes only if no key under the target prefix has changed since
+/// the command read those keys. See docs/design/decisions/0045.
 /// </summary>
 internal sealed class ApplyTransaction(FolderState seen, IReadOnlyList<Change> changes)
 {
@@ -34,8 +34,8 @@ internal sealed class ApplyTransaction(FolderState seen, IReadOnlyList<Change> c
         [.. seen.Pairs.Keys.Union(now.Pairs.Keys).Where(key => seen.ModRevision(key) != now.ModRevision(key)).Order(Change.KeyOrder)];
 
     /// <summary>
-    /// Builds compares that succeed only if the folder has not changed since it was read. A mod revision compare detects created and
-    /// updated keys, and a key count compare detects deleted keys.
+    /// Builds compares that succeed only if the keys under the prefix have not changed since they were read. One compare checks the mod
+    /// revisions, to detect created and updated keys. Another checks the number of keys, to detect deleted ones.
     /// </summary>
     private static Compare[] IsUnchanged(FolderState state)
     {

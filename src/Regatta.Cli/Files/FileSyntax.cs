@@ -39,7 +39,10 @@ internal static partial class FileSyntax
     [GeneratedRegex("""^[ \t-]*([^\s:#]+:[ \t]+)?(\{\{|\{%|<%|"[^"\n]*\{\{[^}"\\\n]*")""", RegexOptions.Multiline)]
     private static partial Regex TemplateTag();
 
-    /// <summary>Matches a YAML block scalar. Template tags inside one are valid YAML, so they cannot cause a parse error.</summary>
+    /// <summary>
+    /// Matches a YAML block scalar, the multi-line text after <c>key: |</c>. The search for template tags such as <c>{{</c> skips this
+    /// text, because the tags are valid YAML there.
+    /// </summary>
     [GeneratedRegex(@"^( *)[\w.-]+: [|>][-+]?\r?\n(\1 [^\n]*\n?|\r?\n)*", RegexOptions.Multiline)]
     private static partial Regex BlockScalar();
 }

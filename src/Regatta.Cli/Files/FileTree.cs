@@ -26,7 +26,7 @@ internal sealed class FileTree
     private readonly Dictionary<ByteString, string> _paths = [];
     private readonly HashSet<string> _listed = [];
 
-    /// <summary>The relative paths that links point to.</summary>
+    /// <summary>The relative paths that the tree's symbolic links point to. An export refuses to update them.</summary>
     private readonly HashSet<string> _targets = [];
 
     /// <summary>The directory being read and its ancestors. Used to detect symbolic link loops.</summary>
@@ -59,10 +59,11 @@ internal sealed class FileTree
     public bool Ignores(ByteString key) =>
         !Values.ContainsKey(key) && KeyPaths.Layout([key]).TryGetValue(key, out string? path) && _rules.Ignores(path, isDirectory: false);
 
-    /// <summary>Makes the changes on disk, one file at a time.</summary>
+    /// <summary>Applies changes of keys to the directory by writing and deleting their files, one at a time.</summary>
     /// <param name="layout">Maps each key to the relative path of its file.</param>
     /// <exception cref="CommandException">
-    /// A path to be written conflicts with a symbolic link or with a file that must be kept. Nothing was changed.
+    /// A path to be written is blocked by a symbolic link, an ignored file, or a file that has no key in the table and is not being
+    /// deleted. Nothing was changed.
     /// </exception>
     public void Write(IReadOnlyList<Change> changes, Dictionary<ByteString, string> layout)
     {

@@ -6,14 +6,15 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Files;
 
-/// <summary>The content of a folder at one revision.</summary>
+/// <summary>The keys and values under one key prefix (a folder) at one revision.</summary>
 /// <param name="Pairs">The key-value pairs, indexed by the key without the folder's prefix.</param>
 internal sealed record FolderState(KeyFolder Folder, ulong Revision, Dictionary<ByteString, KeyValue> Pairs)
 {
     public static Task<FolderState> ReadAsync(RegattaClient client, KeyFolder folder, Consistency consistency, CancellationToken token) =>
         ReadAsync(client, folder, new RangeRequest { Consistency = consistency }, token);
 
-    /// <param name="read">A request whose consistency options are used for the read.</param>
+    /// <summary>Reads all keys under the folder's prefix.</summary>
+    /// <param name="read">A template for the request, which supplies the consistency options. Its table and key range are ignored.</param>
     public static async Task<FolderState> ReadAsync(RegattaClient client, KeyFolder folder, RangeRequest read, CancellationToken token)
     {
         RangeRequest request = new(read) { Table = folder.Table, Key = folder.Keys.Key, RangeEnd = folder.Keys.RangeEnd };
@@ -33,8 +34,8 @@ internal sealed record FolderState(KeyFolder Folder, ulong Revision, Dictionary<
         FolderState state = await ReadAsync(client, folder, Consistency.Site, token);
         List<CompareResponse> pages =
             await client.History.CompareAsync(new PastState { Table = folder.Table, Revision = revision }, token).ToListAsync(token);
-        // CompareAsync may have seen a newer revision than ReadAsync. Its differences are relative to that revision, so bring the state up
-        // to it before applying them.
+        // The table might have changed between the two calls. The differences are relative to the revision that CompareAsync saw, so
+        // advance the state to that revision first.
         if (pages[0].Header.Revision > state.Revision)
             await state.ReplayAsync(client, pages[0].Header.Revision, token);
         foreach (Difference difference in pages.SelectMany(static page => page.Differences))
@@ -55,7 +56,8 @@ internal sealed record FolderState(KeyFolder Folder, ulong Revision, Dictionary<
 
     private async Task ReplayAsync(RegattaClient client, ulong last, CancellationToken token)
     {
-        // Watch the whole table. A watch on just the folder would have to wait for a progress message to learn that nothing changed.
+        // Watch the whole table, so that its events tell us when we have reached the last revision. A watch on just the folder might get no
+        // events, and would have to wait for a progress notification.
         KeyFolder table = Folder with { Prefix = ByteString.Empty };
         await foreach (WatchResponse message in client.Kv.WatchAsync(table.WatchAfter(Revision), token))
         {

@@ -51,7 +51,8 @@ internal static partial class KeyPaths
     }
 
     /// <summary>
-    /// Converts any path to a key. Only names that <see cref="Layout"/> could have escaped are unescaped; others are taken literally.
+    /// Converts a relative file path to a key, undoing the escaping of <see cref="Layout"/>. A name that only looks escaped is kept as it
+    /// is: <c>a%20b</c> stays <c>a%20b</c>, because <c>a b</c> needs no escaping.
     /// </summary>
     public static ByteString KeyOf(string path)
     {
@@ -75,7 +76,9 @@ internal static partial class KeyPaths
         return ByteString.CopyFrom(key.ToArray());
     }
 
-    /// <summary>Whether <see cref="Layout"/> can give a key this path.</summary>
+    /// <summary>
+    /// Whether a path is one of the two where the key can be stored. For key <c>a</c>, these are <c>a</c> and <c>a/%value</c>.
+    /// </summary>
     public static bool IsPathOf(ByteString key, string path) =>
         PathOf(key.Span) is var own && (path == own || path == $"{own}/{FolderValue}");
 
@@ -135,7 +138,9 @@ internal static partial class KeyPaths
     /// <summary>U+FFFD counts as unprintable, because .NET substitutes it for invalid UTF-8, even in file names.</summary>
     private static bool IsPrintable(Rune rune) => rune != Rune.ReplacementChar && !Rune.IsControl(rune);
 
-    /// <summary>Escapes as much of a segment as fits into <paramref name="room"/> bytes.</summary>
+    /// <summary>
+    /// Percent-encodes one path segment of a key for use as a file name. Stops before the name would exceed <paramref name="room"/> bytes.
+    /// </summary>
     private static string Escape(ReadOnlySpan<byte> segment, int room, out int used)
     {
         StringBuilder name = new();

@@ -111,13 +111,16 @@ internal sealed class SyncedDirectory : IDisposable
         return differs;
     }
 
-    /// <summary>Deletes old snapshots and dangling links, which a program that scans subdirectories would otherwise load.</summary>
+    /// <summary>
+    /// Deletes dangling links and the subdirectories that hold old versions of the files. A program that scans the directory recursively
+    /// would otherwise load them.
+    /// </summary>
     public void RemoveUnused()
     {
         string? current = Current;
         string[] names = NamesIn(Root);
-        // Fsync the ..data link before deleting the old snapshot. An earlier process may have been killed after it updated the link but
-        // before it called fsync.
+        // Fsync the ..data symlink first, or after a power loss it could point to a snapshot that is deleted below. An earlier process may
+        // have been killed between updating the link and syncing it.
         if (names.Any(IsUnused))
             DurableFile.SyncDirectory(Root);
         foreach (string link in names.Where(name => name == NewLinkName || (IsOurLink(name) && !HasFile(name))))
@@ -145,7 +148,10 @@ internal sealed class SyncedDirectory : IDisposable
             directory.UnixFileMode |= SyncModes.OfDirectories;
     }
 
-    /// <summary>Whether a snapshot contains exactly the given files. Reads the disk, so that local edits are found and repaired.</summary>
+    /// <summary>
+    /// Whether a snapshot directory contains exactly the given files, with the expected permissions. Reads the files from disk, so that
+    /// local edits are detected.
+    /// </summary>
     private bool Holds(string snapshot, Dictionary<string, ByteString> files)
     {
         EnumerationOptions options = new() { RecurseSubdirectories = true, AttributesToSkip = FileAttributes.ReparsePoint };
@@ -196,13 +202,15 @@ internal sealed class SyncedDirectory : IDisposable
 
     private void SwitchTo(string snapshot, string[] newNames)
     {
-        // Create the symlinks for new files first, and only then point ..data at the new snapshot. In the opposite order, a crash could
-        // leave some links missing. Until ..data is updated, the new links dangle and look like missing files.
+        // Each file is a symlink that resolves through "..data", the symlink to the current snapshot. Create the links for new files before
+        // switching "..data", so that a crash cannot leave some of them missing. Until the switch, the new links dangle and look like
+        // missing files.
         foreach (string name in newNames)
             File.CreateSymbolicLink(Path.Join(Root, name), TargetOf(name));
         DurableFile.SyncDirectory(Root);
         ReplaceLink(DataName, snapshot);
-        // Recreate the new links, so that file watchers get an event now that the files are readable.
+        // The links created above no longer dangle. Replace each with an identical link, so that file watchers get another event and can
+        // now read the file.
         foreach (string name in newNames)
             ReplaceLink(name, TargetOf(name));
         DurableFile.SyncDirectory(Root);

@@ -23,6 +23,7 @@ internal sealed class HelpWriter(TextWriter output)
         Rows(rows, Math.Min(WidestName, rows.Max(static row => row.Name.Length)));
     }
 
+    /// <summary>Writes names and their descriptions in two columns.</summary>
     /// <param name="nameWidth">The width of the name column. A longer name gets a line of its own.</param>
     public void Rows(IEnumerable<(string Name, string Text)> rows, int nameWidth)
     {

@@ -76,8 +76,9 @@ internal sealed class EtcdImport(EtcdReader etcd, RegattaClient client, string t
             {
                 return await RepeatAsync(AttemptAsync, token);
             }
-            // We cannot get the next revisions from etcd, so start over with a full copy. Do not do so if an earlier run left an import
-            // that we have not verified. It may come from a different etcd cluster, so only the operator may discard it.
+            // etcd cannot supply the next revisions, so discard the import and start over with a full copy. However, an import left by an
+            // earlier run might come from another etcd cluster. Discard it only if we have ruled that out, or if the operator asked for a
+            // restart.
             catch (HistoryLostException e) when (copies < MostCopies && (own != 0 || obsolete != 0 || found.Source.Length == 0))
             {
                 Report($"{e.Message}; copying its newest revision");

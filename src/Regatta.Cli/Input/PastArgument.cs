@@ -7,6 +7,7 @@ namespace Regatta.Cli.Input;
 /// <summary>Parses the value of <c>--to</c>: a revision, a time, or a duration before now.</summary>
 internal static class PastArgument
 {
+    /// <summary>Parses a revision (<c>1234</c>), a time (<c>2026-12-24T18:00:00Z</c>) or a duration before now (<c>90m</c>).</summary>
     /// <exception cref="CommandException">The text is not a revision, a time or a duration.</exception>
     public static PastState Parse(string to, TimeProvider clock)
     {

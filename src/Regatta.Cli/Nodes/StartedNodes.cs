@@ -64,8 +64,8 @@ internal sealed class StartedNodes : IAsyncDisposable
             All.Where(static node => node.IsKilled).Select(static node => node.Node.StopAsync(new CancellationToken(canceled: true))));
     }
 
-    /// <summary>Restarts each selected node that was killed earlier.</summary>
-    /// <exception cref="NodeStartException">A node cannot start. The chosen nodes then all stay down.</exception>
+    /// <summary>Restarts the killed nodes that match the predicate.</summary>
+    /// <exception cref="NodeStartException">One of them cannot start. In that case, they all stay down.</exception>
     public async Task RestartAsync(Func<NodeOptions, bool> isChosen, CancellationToken stop)
     {
         NodeOptions[] killed = [.. All.Where(static node => node.IsKilled).Select(static node => node.Options).Where(isChosen)];

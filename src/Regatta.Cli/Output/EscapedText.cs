@@ -35,6 +35,7 @@ internal static class EscapedText
         return text.Length <= length && bytes.Length <= 4 * (length + 1) ? text : CutBetweenRunes(text, length - 3) + "...";
     }
 
+    /// <summary>Converts escaped text back to bytes.</summary>
     /// <returns>False if a backslash is not followed by n, t, r, \, ", ' or xNN.</returns>
     public static bool TryParse(string text, out byte[] bytes, out string? error)
     {

@@ -11,8 +11,8 @@ internal sealed class DeviceFlow(IssuerClient client, CommandContext context)
     private const int DefaultIntervalSeconds = 5;
     private const int DefaultLifetimeSeconds = 600;
 
-    /// <summary>Prints the code, and waits until the user has confirmed it.</summary>
-    /// <exception cref="IssuerException">The issuer or the user has refused, or the code has expired.</exception>
+    /// <summary>Signs the user in: prints a URL and a code, and waits until the user has confirmed the code in a browser.</summary>
+    /// <exception cref="IssuerException">The identity provider or the user refused the sign-in, or the code expired.</exception>
     public async Task<SavedSignIn> RunAsync(string issuer, string clientId, CancellationToken cancellationToken)
     {
         // Get the endpoints from the issuer itself. A malicious node could name a real issuer but supply its own token endpoint.

@@ -28,11 +28,12 @@ public static class CommandValidation
         _ => null,
     };
 
-    /// <summary>Validation step 3 for reads: checks the length of the key and the range end.</summary>
+    /// <summary>Checks the length of a read's key and range end. This is the last of the three validation steps.</summary>
     public static Violation? CheckLimits(in RangeQuery query, Limits limits) => CheckRange(query.Keys, limits);
 
     /// <summary>
-    /// Validation step 3 for writes: checks the size limits. Transactions skip steps 1 and 2, and are fully validated here.
+    /// Validation step 3 for writes: checks the size limits. For a transaction, this method does all the validation, because
+    /// <c>CheckOptions</c> and <c>CheckPresence</c> do not cover transactions.
     /// </summary>
     public static Violation? CheckLimits(TableCommand command, Limits limits) => command switch
     {

@@ -22,8 +22,10 @@ public sealed class TxnLoad : IDisposable
     private RangeScan? _scan;
     private long _left = Most;
 
+    /// <summary>Prepares to estimate a transaction's cost. Call <c>Advance</c> to compute the estimate.</summary>
     /// <param name="pageBytes">
-    /// Maximum bytes of records in the response. Pass the limit that is used when the transaction is applied.
+    /// The maximum size of the records in the transaction's response, in bytes. Pass the same limit that will be used to apply the
+    /// transaction.
     /// </param>
     public TxnLoad(ITableView view, TxnCommand txn, int pageBytes)
     {
@@ -36,8 +38,9 @@ public sealed class TxnLoad : IDisposable
     public bool IsTooLarge => _left <= 0;
 
     /// <summary>
-    /// Limits how much a transaction's range reads may scan while it is applied. They can reach this limit if the table has grown since the
-    /// cost was estimated. They then return partial results with <c>more</c> set. The transaction's writes always complete.
+    /// The most data that a transaction's range reads may scan while it is applied. Expensive transactions are rejected before they are
+    /// proposed, but the table can grow after that check. A read that reaches this limit returns a partial result with <c>more</c> set. The
+    /// transaction's writes always complete.
     /// </summary>
     internal static ScanWork OfRanges => new(2 * Most);
 
@@ -81,7 +84,7 @@ public sealed class TxnLoad : IDisposable
         Compare? previous = null;
         foreach (Compare compare in compares)
         {
-            // Do not charge for a compare on a range's key count if the previous compare already scans that range.
+            // Comparing the number of keys in a range adds no work if the previous compare already scans the same range.
             if (compare.Target != CompareTarget.Count || previous is not { Target: not CompareTarget.Count, Keys: var keys }
                 || !AreSame(keys, compare.Keys))
                 yield return new Part(new RangeQuery(compare.Keys, 0, KeysOnly: false, CountOnly: !compare.Keys.IsSingle), budget);

@@ -14,7 +14,8 @@ internal sealed class DeletedRanges
     /// <summary>Whether the key lies in a deleted range, even if a later command has put the key again.</summary>
     public bool Covers(ReadOnlySpan<byte> key) => Covers(key, out _);
 
-    /// <param name="range">The range that covers the key.</param>
+    /// <summary>Finds the deleted range that contains the key. Returns false if there is none.</summary>
+    /// <param name="range">The range that was found. Valid only if the method returns true.</param>
     public bool Covers(ReadOnlySpan<byte> key, out KeyRange range)
     {
         int below = 0;

@@ -124,7 +124,7 @@ internal sealed class RecentHeaders
     /// <summary>One cache entry. It holds no references, so the garbage collector does not scan the slots.</summary>
     private struct Slot
     {
-        /// <summary>The tag of the table that owns this cache entry, or 0 if the entry is unused.</summary>
+        /// <summary>Identifies the table that owns this cache entry (see <c>_owner</c>). It is 0 if the entry is unused.</summary>
         public long Owner;
         public RecordHeader Header;
         public byte Length;

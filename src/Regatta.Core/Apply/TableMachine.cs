@@ -14,7 +14,7 @@ public sealed class TableMachine(ITableStore store, int pageBytes, Guid site)
 {
     private readonly TableStep _step = new(new StepView(), pageBytes, site);
 
-    /// <summary>The applied state after this machine's last write to the store. Null before its first write.</summary>
+    /// <summary>The applied state that this state machine last wrote to the store. Null before its first write.</summary>
     private AppliedState? _last;
 
     public TableMachine(ITableStore store, Guid site)

@@ -30,8 +30,8 @@ internal sealed partial class TableStep
         return null;
     }
 
-    // A staged table and its rings share one sequence of revisions, and each may use only its own numbers (see Staging). These overloads
-    // rewrite an epoch change or a history break so that its revision is one of this table's numbers.
+    // A staged table and each ring's copy of it may use only every 64th revision, each at a different offset (see Staging). These overloads
+    // round the revision of an epoch change or a history break up to one that this table may use.
     private TableCommand InSlot(EpochCommand command) => Staging.IsStaged
         ? new ReleaseCommand(_incarnation, Revision, Staging.After(Revision), Staging) { Epoch = command.Epoch }
         : command;

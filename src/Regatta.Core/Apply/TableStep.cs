@@ -45,8 +45,8 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
     public long Revision => view.Revision;
 
     /// <summary>
-    /// Whether the write batch should be written to the store before another entry is applied. Only the old values that it copies to the
-    /// changelog count toward the size limit.
+    /// Whether the write batch has copied so many bytes of old values to the changelog that it should be written to the store before
+    /// another entry is applied.
     /// </summary>
     public bool IsFull => _changes.SavedBytes > ChangeWriter.MaxSavedBytes / 4;
 
@@ -149,7 +149,7 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
             RevokeLeaseCommand revoke => Revoke(revoke, wantResult),
             DummyCommand => wantResult ? new DummyResult(Revision) : null,
             EpochCommand epoch => Write(epoch),
-            // An InstallCommand that is alone in its entry is handled before the state machine runs, so this one shares its entry.
+            // A valid InstallCommand never gets here: it has a log entry to itself, and is handled before the state machine runs.
             InstallCommand => throw new InvalidDataException("a snapshot installation must be the only command in its entry"),
             _ => throw new InvalidOperationException($"{command.GetType().Name} is not executed here."),
         };
@@ -451,11 +451,15 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
             Batch.Replace(key, Revision, replaced);
     }
 
-    /// <summary>Copies a key's previous value to the changelog, if that value was written before revision <c>_savesBefore</c>.</summary>
+    /// <summary>
+    /// Copies a key's previous value to the changelog if it was written before revision <c>_savesBefore</c>. The original changelog record
+    /// of such an old value might soon be compacted.
+    /// </summary>
     /// <param name="replaced">Mod revision of the overwritten or deleted record, or 0 if the key did not exist.</param>
     private void SaveReplaced(ReadOnlySpan<byte> key, long replaced)
     {
-        // Read directly from the store. A value written before revision _savesBefore is too old to be among the pending writes.
+        // TryGetReplaced ignores the writes in the current batch. That is safe, because a value older than revision _savesBefore is already
+        // in the store.
         if (replaced != 0 && replaced < _savesBefore && view.TryGetReplaced(key, out RecordHeader header, out ReadOnlyMemory<byte> value))
             _changes.Save(key, header, value.Span, Batch, Revision);
     }

@@ -68,7 +68,8 @@ public static class ChangeCodec
     }
 
     /// <summary>
-    /// Whether a changelog record is of a kind that <c>parts</c> selects. A revision's main record (part 0) is always selected.
+    /// Whether a changelog record passes the <c>parts</c> filter. Part 0, which holds the revision's changes, always passes. The filter
+    /// applies only to the extra records, which hold removed keys or old values.
     /// </summary>
     public static bool IsWanted(int part, ReadOnlySpan<byte> record, ChangeParts parts) =>
         part == 0 || parts == ChangeParts.All || (parts == ChangeParts.RemovedKeys && record is [Format, ..]);

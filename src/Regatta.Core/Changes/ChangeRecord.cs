@@ -68,7 +68,7 @@ public abstract record Change
 
     /// <summary>The leader site changed, which starts a new epoch. This is always the only change in its revision.</summary>
     /// <param name="Incarnation">
-    /// Identifies the table whose leader site changed. If this change is copied into a different table, that table keeps its own epoch.
+    /// Identifies the table whose leader site changed. Any other table that replays this change records it, but keeps its own epoch.
     /// </param>
     public sealed record Epoch(SiteEpoch Begun, Incarnation Incarnation) : Change;
 

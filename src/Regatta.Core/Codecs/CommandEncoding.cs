@@ -494,8 +494,8 @@ internal static class CommandEncoding
     private static TxnOp ReadOperation(ref ByteReader reader, bool isEtcd)
     {
         byte kind = reader.Byte();
-        // Operation kinds above Range are only valid in etcd transactions. ConditionalPut is the exception, because a put with a lease is
-        // replicated to other sites inside an ordinary transaction.
+        // The OperationKind values after Range are valid only in etcd transactions. ConditionalPut is valid in any transaction, because it
+        // is also used to replicate a put with a lease to other sites.
         if ((OperationKind)kind > OperationKind.Range && (isEtcd || (OperationKind)kind == OperationKind.ConditionalPut))
             return ReadEtcdOperation(ref reader, kind);
         switch ((OperationKind)kind)

@@ -62,8 +62,8 @@ public ref struct EntryReader
             _ => before + 1,
         };
 
-        // An upper bound is not enough for replicated commands, because the next replicated batch is applied only if the table is at
-        // exactly the revision that it expects.
+        // Unlike After, this must return the exact revision. A replicated batch applies only at the revision that it expects, so an
+        // overestimate would make After treat the next batch as skipped.
         static long AfterReplicated(long before, TableCommand next) =>
             (next as ReleaseCommand)?.Revision ?? (next as BreakCommand)?.Revision ?? before + 1;
     }

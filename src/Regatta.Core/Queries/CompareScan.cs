@@ -123,10 +123,12 @@ internal sealed class CompareScan : IDisposable
     private static bool HoldsForMissing(in Compare compare) =>
         compare.Target is not (CompareTarget.Exists or CompareTarget.Value) && Matches(compare, default, default);
 
-    /// <summary>
-    /// Evaluates range compares. A compare holds if every key in its range matches. A range without keys fails, unless etcd's rules apply
-    /// and it is treated as a missing key.
-    /// </summary>
+    /// <summary>Evaluates the next group of compares whose ranges overlap. A compare holds if every key in its range matches.</summary>
+    /// <remarks>
+    /// A compare on a range without keys normally fails. Under etcd's rules, it is evaluated as for a missing key instead. A compare of the
+    /// key count simply sees 0.
+    /// </remarks>
+    /// <returns>Whether all compares of the group hold, or null if the work budget ran out first.</returns>
     private bool? HoldForRanges(ref ScanWork work)
     {
         if (_cursor is null)

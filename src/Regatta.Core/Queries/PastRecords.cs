@@ -17,7 +17,7 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
     /// <summary>For each changed key, its first change after the requested revision.</summary>
     private readonly Dictionary<ReadOnlyMemory<byte>, FirstChange> _replaced = new(KeyComparer.Instance);
 
-    /// <summary>The old records found so far for the changed keys.</summary>
+    /// <summary>The records that the changed keys had at the requested revision. Filled in as they are found.</summary>
     private readonly Dictionary<ReadOnlyMemory<byte>, KeyRecord> _records = new(KeyComparer.Instance);
 
     /// <summary>
@@ -36,8 +36,8 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
     public long Bytes { get; private set; }
 
     /// <summary>
-    /// The changed keys in key order, each with its old record, or with null if it did not exist then. The list is complete once
-    /// <see cref="Advance"/> returns false.
+    /// The changed keys in key order, each with its record at the past revision, or null if the key did not exist then. The list is
+    /// complete once <see cref="Advance"/> returns false.
     /// </summary>
     public IReadOnlyList<KeyValuePair<ReadOnlyMemory<byte>, KeyRecord?>> Records =>
         [.. _replaced.Keys.Order(KeyComparer.Instance).Select(key => KeyValuePair.Create(key, _records.GetValueOrDefault(key)))];
@@ -119,7 +119,7 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
 
     private void Note(ReadOnlyMemory<byte> key, FirstChange change)
     {
-        // Store a copy of the key, because it is a slice of the changelog record.
+        // The key is a slice of the changelog record. Store a copy, so that we do not hold on to the record's buffer.
         if (!_replaced.TryGetValue(key, out FirstChange known))
         {
             _replaced.Add(key.ToArray(), change);
@@ -133,7 +133,8 @@ public sealed class PastRecords(ITableReader table, long revision, long until)
         }
     }
 
-    /// <summary>Looks up the old values of a group of keys in the revision that wrote them.</summary>
+    /// <summary>Loads from the changelog the records that one revision wrote for the given keys.</summary>
+    /// <param name="keys">The keys to load. The grouping's <c>Key</c> is the revision.</param>
     private void LookUp(IGrouping<long, ReadOnlyMemory<byte>> keys)
     {
         HashSet<ReadOnlyMemory<byte>> wanted = new(keys, KeyComparer.Instance);

@@ -7,7 +7,7 @@ namespace Regatta.Core.Queries;
 /// <param name="present">A view at a later revision. It is disposed with this one.</param>
 /// <param name="replaced">
 /// Opens a cursor over the old records in a key range, in key order. For each key, the cursor yields the first record that was overwritten
-/// or deleted after <paramref name="revision"/>. If that record was also written after the revision, the key did not exist at the revision.
+/// or deleted after <paramref name="revision"/>. It may include keys that were created after that revision; this view skips them.
 /// </param>
 public sealed class PastView(ITableView present, long revision, Func<KeyRange, ITableCursor> replaced) : ITableView
 {
@@ -72,8 +72,8 @@ public sealed class PastView(ITableView present, long revision, Func<KeyRange, I
         }
 
         /// <summary>
-        /// Advances to the smallest remaining key in either cursor. If both contain that key, uses the old record instead of the current
-        /// one.
+        /// Advances to the next key among both the current records and the old (overwritten or deleted) ones. If a key has both kinds of
+        /// record, uses the old one.
         /// </summary>
         private bool Step()
         {

@@ -24,10 +24,16 @@ public sealed class RevisionLog(ITableReader table, ReadOnlyMemory<byte> prefix,
     /// <summary>The changelog's oldest revision, if reading stopped because older ones were compacted. Otherwise 0.</summary>
     public long CompactedBefore { get; private set; }
 
-    /// <summary>The bytes read for the revisions summarized so far, plus a fixed cost for each seek.</summary>
+    /// <summary>
+    /// An estimate of the work done so far, in bytes. Each summarized revision adds the bytes read for it, plus a fixed amount for the
+    /// seek.
+    /// </summary>
     public long Cost { get; private set; }
 
-    /// <summary>Continues summarizing revision <c>Next</c> by reading from the changelog once. Requires <c>Next &gt; 0</c>.</summary>
+    /// <summary>
+    /// Reads one part of revision <c>Next</c> from the changelog, and summarizes the revision once all parts have been read. Requires
+    /// <c>Next &gt; 0</c>.
+    /// </summary>
     /// <returns>The finished summary, or null if more calls are needed or no revision is left.</returns>
     /// <exception cref="TableClosedException">The table was closed.</exception>
     public RevisionSummary? Advance()
@@ -42,7 +48,8 @@ public sealed class RevisionLog(ITableReader table, ReadOnlyMemory<byte> prefix,
                 foreach (StoredChange part in parts.TakeWhile(one => one.Revision == Next))
                     _open.AddRemovedKeys(part.Record);
                 break;
-            // A history break or a release skipped the revision that we asked for. Continue with the last revision before the gap.
+            // Revision Next does not exist, because a history break or a release jumped over it. We read backwards, so continue with the
+            // last revision before the jump.
             case ChangelogRead.Records { Items: [var first, ..] } when _open is null && first.Revision > Next:
                 Next = Previous(first);
                 return null;

@@ -6,10 +6,10 @@ namespace Regatta.Core.Queries;
 /// </summary>
 internal struct ScanWork(long units)
 {
-    /// <summary>Cost of a seek to a key.</summary>
+    /// <summary>Cost of a seek to a key, where reading one byte costs 1.</summary>
     private const int Seek = 4 << 10;
 
-    /// <summary>Cost of moving to the next record.</summary>
+    /// <summary>Moving to the next record costs as much as reading this many bytes.</summary>
     private const int Record = 512;
 
     public static ScanWork Unlimited => new(long.MaxValue);

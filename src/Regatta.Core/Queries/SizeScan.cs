@@ -5,7 +5,10 @@ public static class SizeScan
 {
     /// <summary>Reads more records from the cursor, and adds their sizes to the counter.</summary>
     /// <param name="units">Approximately how long to read, in nanoseconds.</param>
-    /// <returns>True if the scan is over, because the cursor has reached its end or the counter has become invalid.</returns>
+    /// <returns>
+    /// True if the scan is over: either the cursor has reached its end, or the count is no longer usable (see
+    /// <c>SizeCounter.IsInvalid</c>).
+    /// </returns>
     public static bool Advance(ITableCursor cursor, SizeCounter counter, long units)
     {
         ArgumentNullException.ThrowIfNull(cursor);

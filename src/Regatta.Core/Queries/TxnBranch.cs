@@ -32,7 +32,10 @@ internal sealed class TxnBranch
     public TxnRefusal? Refusal(ITableView view, LeaseIndex leases, long revision, long compacted) =>
         PutRefusal(view, leases) ?? ReadRefusal(revision, compacted);
 
-    /// <summary>Returns the error for the first put that needs a missing key or lease, or null if there is no such put.</summary>
+    /// <summary>
+    /// Returns the error for the first invalid put, or null if all are valid. A put is invalid if its lease does not exist, or if it may
+    /// only update an existing key and that key does not exist.
+    /// </summary>
     private TxnRefusal? PutRefusal(ITableView view, LeaseIndex leases)
     {
         int inner = 0;

@@ -30,7 +30,8 @@ internal sealed partial class PortFactory(NodeOptions options, NodeEnvironment e
     public ClientConnections ForClients() => Connections(_bytes, eighths: 5, options.ApiMaxConcurrentConnections);
 
     /// <summary>
-    /// Creates the limits of replication.address. That port has its own budget, so that clients cannot starve replication.
+    /// Creates the connection and memory limits of the replication port (replication.address). It has its own limits so that clients cannot
+    /// starve replication.
     /// </summary>
     public ClientConnections ForSites() => Connections(_bytes / 2, eighths: 2, options.ApiMaxConcurrentConnections);
 
@@ -56,6 +57,7 @@ internal sealed partial class PortFactory(NodeOptions options, NodeEnvironment e
         await server.DisposeAsync();
     }
 
+    /// <summary>Creates a port's connection and memory limits.</summary>
     /// <param name="eighths">The port's share, in eighths, of the file descriptors that are available for connections.</param>
     private ClientConnections Connections(long bytes, int eighths, long connections) => new(
         ConnectionLimits.Of(

@@ -36,6 +36,7 @@ internal static class GroupHosting
         return await new LeaderSiteHistory(sites, progress, time, loggers.CreateLogger<LeaderSiteHistory>()).AskAsync(cancellationToken);
     }
 
+    /// <summary>Opens gRPC channels to the configured addresses of the leader site.</summary>
     /// <param name="isGo">True if the leader site is known to run Go Regatta.</param>
     public static ChannelSet LeaderSiteChannels(
         NodeOptions options, NodeCertificates certificates, bool isGo, TimeProvider time, OpenChannel? open) =>

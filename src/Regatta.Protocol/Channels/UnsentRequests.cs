@@ -4,7 +4,7 @@ namespace Regatta.Protocol.Channels;
 
 /// <summary>
 /// An HTTP handler that reports a connection error if a request fails before its body is sent, so that callers know it is safe to retry.
-/// This happens when a stopping node closes a new connection, and .NET does not distinguish it from other failures. See
+/// .NET does not distinguish such failures from others. They occur when a node that is shutting down closes a new connection. See
 /// <c>BrokenCall.NeverSent</c>. Thread-safe.
 /// </summary>
 internal sealed class UnsentRequests(HttpMessageHandler inner) : DelegatingHandler(inner)

@@ -19,8 +19,9 @@ public readonly record struct SeenTable(Guid History, long Number, long Revision
 
     /// <summary>Returns the newer of two entries for the same table name and history ID.</summary>
     /// <remarks>
-    /// Normally <c>Number</c> is compared first, because a recreated table can have a lower revision: Go Regatta (jamf/regatta) restarts it
-    /// at 0. After a history break, the revision is compared first, because a recovery can bring back a table with a lower <c>Number</c>.
+    /// Normally the later incarnation (the higher <c>Number</c>) wins, even if its revision is lower, because Go Regatta restarts a
+    /// recreated table at revision 0. After a history break, the higher revision wins, because a recovery can bring back an earlier
+    /// incarnation.
     /// </remarks>
     internal static SeenTable Later(in SeenTable one, in SeenTable other) => one.Rank().CompareTo(other.Rank()) >= 0 ? one : other;
 

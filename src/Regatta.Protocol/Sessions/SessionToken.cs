@@ -36,7 +36,8 @@ public sealed class SessionToken
     private const int MaxVarint = 9;
     private const int MaxBytes = MaxLength / 4 * 3;
 
-    // The maximum number of bytes that one table adds to an encoded token. In the worst case, the table also needs a new section header.
+    // The maximum number of bytes that one table adds to an encoded token. This includes a history ID and a table count, in case the table
+    // is the first one with that history ID.
     private const int MaxEntryBytes = HistoryBytes + MaxVarint + NameBytes + MaxVarint + MaxVarint;
 
     private readonly SortedList<Key, SeenTable> _seen;
@@ -140,7 +141,7 @@ public sealed class SessionToken
         return new SessionToken(all);
     }
 
-    /// <summary>Merges two tokens.</summary>
+    /// <summary>Returns a token with the entries of both tokens. If both have an entry for a table, the newer one is kept.</summary>
     public SessionToken Merge(SessionToken other)
     {
         if (Count == 0 || other.Count == 0)
@@ -175,8 +176,9 @@ public sealed class SessionToken
     }
 
     /// <summary>
-    /// Returns the table's lowest revision among the tokens that <see cref="Join"/> combined into this one. Returns null if no such
-    /// revision was recorded, or if <see cref="Instead"/> has since reset the table's entry.
+    /// Returns the table's lowest revision among the tokens that <see cref="Join"/> combined into this one. That revision is kept only if a
+    /// history break might lie between the tokens. Returns null if it was not kept, or if <see cref="Instead"/> has since replaced the
+    /// table's entry.
     /// </summary>
     public long? FindLowest(Guid history, ReadOnlySpan<byte> table) =>
         _seen.TryGetValue(new Key(history, ~NameOf(table)), out SeenTable note) ? long.MaxValue - note.Revision : null;

@@ -12,8 +12,7 @@ public sealed partial class RaftCore
     /// </summary>
     /// <param name="index">The index of the last entry that the snapshot covers.</param>
     /// <param name="membership">
-    /// The membership as of the snapshot. It must exclude this node if the node's disk has since been replaced. See
-    /// <see cref="EntryHeader"/>.
+    /// The membership as of the snapshot. Leave this node out if its disk has since been replaced, because it may have forgotten a vote.
     /// </param>
     /// <param name="senderTerm">
     /// The term of the node that sent the snapshot. It may have increased since the snapshot was requested.

@@ -83,8 +83,8 @@ public sealed partial class RaftCore
     /// </summary>
     public void Reconnect(int node)
     {
-        // If the other node is our leader, it may have restarted and lost its leadership. Treat it as timed out until a message shows that
-        // it still leads.
+        // If the connection to our leader broke, the leader might have restarted and lost its leadership. Treat it as timed out until a
+        // message shows that it still leads.
         if (Leader == node)
             IsLeaderSilent = true;
         int at = IndexOf(node);

@@ -111,7 +111,7 @@ public sealed partial class RaftCore
         _messages.Clear();
     }
 
-    /// <summary>Tells the core that the log has been synced to disk up to the given extent.</summary>
+    /// <summary>Tells the core that the log entries up to index <c>extent.Last</c> have been synced to disk.</summary>
     public void Persisted(LogExtent extent)
     {
         // Ignore the sync if the log was truncated in the meantime; a later write covers the replacement entries.

@@ -126,8 +126,8 @@ public sealed partial class ConsensusLoop
 
         if (group.CampaignAt == 0)
         {
-            // Schedule an election. If we still hear from the leader's node, wait a full election timeout, so that it can confirm that it
-            // still leads this group.
+            // Schedule an election. The leader's node can be reachable and yet no longer lead this group, for example after a restart. If
+            // it is reachable, give it a full election timeout to show that it still leads.
             group.CampaignAt = After(now, isHeard ? _options.ElectionTimeout : Delay(group));
         }
         else if (now >= group.CampaignAt)

@@ -159,8 +159,8 @@ public sealed partial class ConsensusLoop
     {
         if (IsRunning(group))
         {
-            // Step down before removing the group. Heartbeats are sent per node, not per group, so they continue and the followers would
-            // never notice that their leader is gone.
+            // Step down before removing the group. Otherwise the followers would never notice that their leader is gone: heartbeats are
+            // sent per node, not per group, so they would keep arriving.
             group.Core.StepDown();
             Settle(group);
             _groups.Remove(group.Id);

@@ -71,7 +71,7 @@ public sealed class LoopGroup
 
     internal List<(TaskCompletionSource<bool> Confirmed, long Since)> Confirmations { get; } = [];
 
-    /// <summary>Asks the loop to call <see cref="IReplica.TakeTurn"/>.</summary>
+    /// <summary>Asks the loop to call <see cref="IReplica.TakeTurn"/>, which proposes the group's queued writes.</summary>
     public void RequestTurn() => _loop.RequestTurn(this);
 
     /// <summary>

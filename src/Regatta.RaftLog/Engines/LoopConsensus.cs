@@ -108,8 +108,8 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
         using TimeLimit limit = new(_context.Options.CampaignTimeout, _context.Time, cancellationToken);
         try
         {
-            // Return as soon as any node is elected, even if it is not the transfer's target. Writes are blocked until we return, and a
-            // node that has forwarded a write to us gives up soon after the leader changes.
+            // Return as soon as any node is elected, even if it is not the transfer's target. Writes are blocked until we return. Waiting
+            // longer could make forwarded writes fail, because the forwarding node gives up soon after the leader changes.
             long elected = await WaitForLeaderAsync(
                 view => view.Leader != 0 && (view.Leader != _context.NodeId || view.Term > term), limit.Token).ConfigureAwait(false);
             return elected == peer.NodeId ? null : $"Node {elected} was elected instead of node {peer.NodeId}.";

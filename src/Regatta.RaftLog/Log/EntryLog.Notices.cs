@@ -30,8 +30,8 @@ internal sealed partial class EntryLog
         Task durable;
         lock (_gate)
         {
-            // Keep whichever position is newer, unless the stored one has a higher term than this node's current term. Always overwrite
-            // such a position, or every later notice would look outdated in comparison.
+            // Normally keep the newer position. But always replace a stored position whose term is above this node's current term, because
+            // it would block every update from the current term.
             if (news.CompareTo(known) > 0 || known.Term > _hard.Term)
                 known = news;
             end = Math.Min(_leaderCommit.Index, _matched.Index);

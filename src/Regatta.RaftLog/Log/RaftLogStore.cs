@@ -233,7 +233,8 @@ internal sealed class RaftLogStore : IDisposable
             : "";
 
     /// <summary>
-    /// Returns the number of synced write batches (group commits) in the database. Throws if the sync counter shows that some were lost.
+    /// Returns the number of synced write batches (group commits) in the database. Throws if it is below the count that <c>SyncCounter</c>
+    /// keeps in a separate file, because that means that synced writes were lost.
     /// </summary>
     /// <param name="newest">
     /// The file to name in the error: the write-ahead log that was newest before the database was opened. Null if there was none.

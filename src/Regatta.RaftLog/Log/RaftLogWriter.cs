@@ -78,7 +78,7 @@ internal sealed class RaftLogWriter(
         Wake();
     }
 
-    /// <summary>Wakes the writer thread because the consensus loop has work to do.</summary>
+    /// <summary>Wakes the writer thread, which also runs the consensus loop. Call this when the loop has work to do.</summary>
     public void Wake()
     {
         lock (_gate)

@@ -11,7 +11,9 @@ internal readonly record struct StateSwitch(UInt128? State, long Index, long Ter
     /// <summary>The current term of the node that sent the snapshot. If this node's term is lower, it advances to this term.</summary>
     public long LeaderTerm { get; init; }
 
-    /// <summary>The vote to record if this node adopts <c>LeaderTerm</c> as a new term, or 0 for none.</summary>
+    /// <summary>
+    /// The node id to store as this node's vote (Raft's votedFor) if its term advances to <c>LeaderTerm</c>. 0 means no vote.
+    /// </summary>
     public long Vote { get; init; }
 
     /// <summary>

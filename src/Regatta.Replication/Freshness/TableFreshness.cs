@@ -10,7 +10,7 @@ namespace Regatta.Replication.Freshness;
 /// </remarks>
 public sealed class TableFreshness(ITableGroup group)
 {
-    /// <summary>The timestamp of a table whose staleness is not known yet.</summary>
+    /// <summary>Used in place of a timestamp when it is not yet known how stale the table is.</summary>
     public const long Unknown = long.MinValue;
 
     /// <summary>
@@ -21,7 +21,10 @@ public sealed class TableFreshness(ITableGroup group)
 
     private readonly Lock _gate = new();
 
-    /// <summary>The watermarks whose revisions this node has not yet reached or verified, oldest first.</summary>
+    /// <summary>
+    /// The pending watermarks, oldest first. A watermark takes effect once this node has reached its revision and has checked that the
+    /// history hashes match.
+    /// </summary>
     private readonly List<FreshnessWatermark> _waiting = [];
 
     private long _timestamp = Unknown;
@@ -64,8 +67,8 @@ public sealed class TableFreshness(ITableGroup group)
     }
 
     /// <summary>
-    /// Whether a watermark has confirmed that this node's copy of the table has the same history as the leader site's. Stays true after a
-    /// history break.
+    /// Whether a watermark has confirmed that this node's copy of the table has the same history as the leader site's. A history break
+    /// resets <c>Timestamp</c>, but not this property. It is reset only if the copy is replaced by an older one.
     /// </summary>
     public bool HasMatched => Timestamp != Unknown || _hasMatched;
 

@@ -23,8 +23,8 @@ public sealed record PullOptions
     public TimeSpan LongestWait { get; init; } = TimeSpan.FromSeconds(5);
 
     /// <summary>
-    /// How long to wait before reopening a stream that the leader site has closed, as Go Regatta does after the newest change. Also the
-    /// delay between attempts to apply a replicated compaction.
+    /// How long to wait before reopening a replication stream that the leader site has closed. Go Regatta closes the stream whenever it has
+    /// sent its newest change. This is also the delay between attempts to apply a replicated compaction.
     /// </summary>
     public TimeSpan PollInterval { get; init; } = TimeSpan.FromSeconds(1);
 

@@ -10,9 +10,9 @@ namespace Regatta.Replication.Pull;
 /// meanwhile form the next batch. Stops after the first failed batch. Used by one <c>TablePuller</c>.
 /// </summary>
 /// <remarks>
-/// Pipelining batches would be unsafe. A batch is applied whenever the table is at the expected revision, regardless of how it got there.
-/// If the leader site was restored from a backup and written to again, another node's puller could have brought the table to that revision
-/// with different changes.
+/// Pipelining would be unsafe, because a batch checks the table's revision but not its content. Suppose that the leader site was restored
+/// from a backup and written to again. Another node's puller could then apply different changes with the same revisions as our first batch.
+/// That batch would fail, but our second would be applied on top of the wrong changes.
 /// </remarks>
 /// <param name="mostBytes">Roughly how many bytes of commands to buffer. A larger batch is accepted only if the buffer is empty.</param>
 /// <param name="failed">The window cancels this when a batch fails.</param>
@@ -33,14 +33,14 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
     /// <summary>Why a batch was not applied; null while none has failed.</summary>
     public string? Failure => _failure;
 
-    // Whether the buffer must not be proposed yet, because its last change is below the revision passed to HoldBelow. Only ring tables are
-    // held back, and they receive only release and history break commands, so other commands need no check.
+    // Whether proposing must wait, because the buffered changes have not reached the revision passed to HoldBelow. Checking two command
+    // types is enough: HoldBelow is used only for ring tables, which receive no other commands.
     private bool IsHeld => _waiting is [.., { Commands: [.., var last] }]
         && ((last as ReleaseCommand)?.Revision ?? (last as BreakCommand)?.Revision) < _leastEnd;
 
     /// <summary>
-    /// Delays proposing until all changes up to the given revision are buffered. This puts an aborted release and its revert into the same
-    /// batch.
+    /// Delays proposing until all changes up to the given revision are buffered. The caller uses this to apply an aborted release in the
+    /// same batch as the change that reverts it, so that readers skip the release.
     /// </summary>
     /// <returns>The number of bytes that are currently held back.</returns>
     public long HoldBelow(long revision)
@@ -89,7 +89,8 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
         }
     }
 
-    /// <returns>True if no proposal is running, so the caller must start one.</returns>
+    /// <summary>Adds a batch to the buffer.</summary>
+    /// <returns>True if <c>ProposeAsync</c> is not running, so the caller must start it.</returns>
     private bool Add(ReplicatedBatch batch, long bytes)
     {
         lock (_gate)
@@ -128,8 +129,8 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
     }
 
     /// <summary>
-    /// Removes all buffered changes and returns them as one batch. Returns null if there are none, if they are held back, or if an earlier
-    /// batch has failed.
+    /// Removes all buffered changes and returns them as one batch. Returns null if there are none, if they have not yet reached the
+    /// revision passed to <c>HoldBelow</c>, or if an earlier batch has failed.
     /// </summary>
     private ReplicatedBatch? Take()
     {

@@ -19,8 +19,8 @@ public sealed partial class TablePuller
         CompactCommand compact = new(revision);
         while (IsPending())
         {
-            // Check IsPending again to avoid a redundant proposal. The revert of an aborted release also compacts the table, and one might
-            // have been applied just before we read the revision.
+            // Check IsPending again after reading the revision, to avoid a redundant proposal. The table might have just reached this
+            // revision by reverting an aborted release, which also compacts it.
             if (revision <= group.Reader.Revision && IsPending())
                 await group.ProposeAsync(compact, ending).ConfigureAwait(false);
             if (IsPending())

@@ -43,7 +43,10 @@ public sealed partial class TablePuller
         return null;
     }
 
-    /// <summary>Records a divergence, and returns whether the operator has agreed to replace the table at this revision.</summary>
+    /// <summary>
+    /// Returns true if the table has diverged and the operator has agreed to replace it with the leader site's copy. The agreement counts
+    /// only if the table's revision has not changed since. Also records the revision of a diverged table.
+    /// </summary>
     private bool IsAdoptionOrdered(Interruption interruption, long revision)
     {
         if (interruption.IsFork)

@@ -3,20 +3,21 @@ using Regatta.Replication.Feed;
 
 namespace Regatta.Replication.Pull;
 
-// Keeps readers from seeing a release that this site knows was aborted (guarantee G10). The site can learn of an abort before the revert
-// arrives: reverting a release also compacts the table, and every message from the leader site carries the compacted revision.
+// Keeps readers from seeing a release that this site knows was aborted (guarantee G10). When the leader site reverts a release, it also
+// compacts the table up to the revert. Each of its messages carries the compacted revision, so a lagging site learns of the abort early.
+// That site then buffers the release's changes and applies them together with the revert.
 public sealed partial class TablePuller
 {
     /// <summary>
-    /// The highest revision at which an aborted release is known to have been reverted. It is kept across reconnects, because the next
-    /// stream might come from a relay that has not received the revert yet.
+    /// The latest known revision that reverts an aborted release. It is kept across reconnects, because the next stream might come from a
+    /// relay that has not received that revision yet.
     /// </summary>
     private long _retracted;
 
     /// <summary>
-    /// Buffers the changes of an aborted release until the change that reverts them arrives, so that both are applied in one step.
+    /// Keeps readers from seeing an aborted release. Buffers its changes until their revert arrives, so that both are applied in one step.
     /// </summary>
-    /// <returns>A request for a snapshot if the buffered changes exceed the limit, otherwise null.</returns>
+    /// <returns>A request for a snapshot if the buffered changes exceed <c>HeldBytes</c>, otherwise null.</returns>
     private Interruption? HoldBack(PullWindow window, PulledItem item)
     {
         if (item.IsStaged && item.Item is not (FeedItem.Diverged or FeedItem.LeaderBehind))

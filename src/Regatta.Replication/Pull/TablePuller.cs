@@ -215,8 +215,8 @@ public sealed partial class TablePuller(
     {
         while (Hold?.Invoke(answered) is { } hold)
         {
-            // Report the pause as CatchingUp, with one exception: a table that needs a snapshot stays in the Snapshot state if the pause is
-            // routine (its Reason is empty).
+            // Report the table as CatchingUp while it waits. If it is in the Snapshot state, do so only when there is a reason to show to
+            // the operator.
             if (hold.Reason.Length > 0 || _current.State != PullState.Snapshot)
                 SetState(PullState.CatchingUp, hold.Reason);
             await hold.Changed.WaitAsync(cancellationToken).ConfigureAwait(false);
@@ -237,8 +237,8 @@ public sealed partial class TablePuller(
     /// <param name="heard">The leader site's last message.</param>
     /// <param name="least">Minimum revision of the snapshot.</param>
     /// <param name="adopts">
-    /// For a diverged table, the revision at which the operator agreed to replace it. Null if the snapshot only brings the table up to
-    /// date.
+    /// If the operator has agreed to overwrite a diverged local table, that table's revision at the time. The installation fails if the
+    /// revision has changed since. Null if the table is only catching up.
     /// </param>
     private async Task InstallAsync(
         ISnapshotSource snapshots, PulledItem heard, long least, long? adopts, CancellationToken cancellationToken)
@@ -262,8 +262,8 @@ public sealed partial class TablePuller(
     }
 
     /// <summary>
-    /// Downloads a snapshot, then waits until the <c>Hold</c> callback allows installing it. The check before the download is not enough,
-    /// because an interrupted download can resume from another node with a different history.
+    /// Downloads a snapshot, then waits for as long as the <c>Hold</c> callback pauses replication. The callback must be asked again after
+    /// the download, because an interrupted download can resume from another node with a different history.
     /// </summary>
     private async Task<InstallCommand> StageAsync(ISnapshotSource snapshots, long least, CancellationToken cancellationToken)
     {
@@ -273,8 +273,9 @@ public sealed partial class TablePuller(
     }
 
     /// <summary>
-    /// Sets the state to Following and records the leader site's revision, even if it has decreased. A lower revision cannot be a stale
-    /// read, because the sender performs a linearizable read before it starts the stream.
+    /// Sets the state to Following and records the leader site's revision, even if it is lower than before. Such a decrease is real, as
+    /// after a restore from a backup. It cannot come from a lagging node, because the sender performs a linearizable read before it starts
+    /// the stream.
     /// </summary>
     private void OnItem(PulledItem item)
     {
@@ -290,7 +291,7 @@ public sealed partial class TablePuller(
     {
         (PullState state, string reason, _) = interruption;
         PullerState before = _current;
-        // The leader site's revision can decrease, if that site was restored from an older backup.
+        // Record the leader site's revision even if it is lower than before. That happens when the site is restored from an older backup.
         _current = heard is { LeaderSiteRevision: > 0 } item
             ? new PullerState(state, reason, item.LeaderSiteRevision, item.Item.BytesBehind)
             : before with { State = state, Reason = reason };
@@ -299,8 +300,8 @@ public sealed partial class TablePuller(
     }
 
     /// <summary>
-    /// The table's replication state, the reason for any interruption, and the leader site's last reported revision. Immutable, so that
-    /// other threads read them together.
+    /// The table's replication state, the reason for any interruption, and the leader site's last reported revision. They form one
+    /// immutable record, so that other threads never see a partial update.
     /// </summary>
     /// <param name="Bytes">Lag in bytes, as of the leader site's last message.</param>
     private sealed record PullerState(PullState State, string Reason, long LeaderSiteRevision, long Bytes);

@@ -22,12 +22,14 @@ public enum RelayRefusal
     /// <summary>The relay's copy of the table has diverged from the site that the relay pulls from.</summary>
     Fenced,
 
-    /// <summary>The caller's copy of the table is ahead of the relay's.</summary>
+    /// <summary>The relay's copy of the table is behind the requesting site's copy.</summary>
     Behind,
 }
 
 /// <summary>The state of a relay's copy of a table.</summary>
 /// <param name="Epoch">The latest epoch recorded in the copy.</param>
+/// <param name="HasArrived">Whether the copy has finished its initial sync.</param>
+/// <param name="IsFenced">Whether the copy has diverged from the relay's upstream.</param>
 public readonly record struct RelayedTable(SiteEpoch Epoch, bool HasArrived, bool IsFenced);
 
 /// <summary>
@@ -39,8 +41,8 @@ public static class RelayRules
     /// <param name="latest">The latest epoch that the relay knows.</param>
     /// <param name="followed">The latest epoch that the requesting site knows.</param>
     /// <param name="hasHandedOver">
-    /// Whether the relay was the leader site until a planned promotion began <paramref name="latest"/>. If so, all of its writes remain
-    /// valid.
+    /// Whether the relay is the previous leader site, and was replaced in a planned promotion. If so, all of its writes remain valid in
+    /// epoch <paramref name="latest"/>.
     /// </param>
     public static RelayRefusal? Refusal(RelayedTable table, SiteEpoch latest, SiteEpoch followed, bool hasHandedOver) =>
         followed > latest || (!hasHandedOver && (followed < latest || table.Epoch > latest)) ? RelayRefusal.OtherEpoch

@@ -5,7 +5,7 @@ namespace Regatta.Replication.Relays;
 /// docs/design/decisions/0054. Reads no clock and does no I/O. Not thread-safe.
 /// </summary>
 /// <param name="margin">
-/// An upstream counts as lagging if its copy of a table is more than this much staler than the freshest upstream's copy.
+/// How far an upstream's copy of a table may fall behind the freshest upstream's copy before it counts as lagging.
 /// </param>
 public sealed class UpstreamChoice(TimeSpan margin)
 {
@@ -19,8 +19,8 @@ public sealed class UpstreamChoice(TimeSpan margin)
     private static readonly TimeSpan LastingReturn = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan LongestReturnAfter = TimeSpan.FromSeconds(16);
 
-    // How long to stay with a relay that is still fetching a table. Without this wait, all sites would fetch each large new table from the
-    // leader site.
+    // How long to stay with a relay that lags only because it is still fetching a table. Without this wait, each large new table would make
+    // all sites leave their relays and fetch it from the leader site.
     private static readonly TimeSpan FetchPatience = TimeSpan.FromSeconds(30);
 
     private TimeSpan? _betterSince;
@@ -73,9 +73,9 @@ public sealed class UpstreamChoice(TimeSpan margin)
             return null;
         Dictionary<long, TimeSpan> best =
             own.Staleness.Keys.ToDictionary(table => table, table => candidates.Min(one => one.Offer.Of(table)));
-        // Ignore a table that is stale at every upstream, unless some upstream's copy is much fresher than ours. The leader site might have
-        // deleted that table. Only relays that have stopped replicating would still offer it, so counting it would keep this node on such a
-        // relay.
+        // If a table is stale at every upstream, the leader site might have deleted it. Only relays that have stopped replicating would
+        // still have the table, which would make them look like the best upstreams. So ignore such a table, unless some upstream's copy is
+        // much fresher than ours.
         TimeSpan fresh = best.Values.DefaultIfEmpty().Min() + margin;
         best = best.Where(table => table.Value <= fresh || table.Value + margin < own.Of(table.Key)).ToDictionary();
         int freshest = usable.MinBy(index => (Lags(index, margin).Length, candidates[index].Rank));
@@ -93,8 +93,8 @@ public sealed class UpstreamChoice(TimeSpan margin)
     }
 
     /// <summary>
-    /// Whether an upstream is worth considering. It must offer at least one table. In addition, either one of its tables must be fresher
-    /// than this node's copy, or none may be staler than this node's copy by more than the margin.
+    /// Whether an upstream is worth considering. It is ruled out if it offers no tables. It is also ruled out if it is ahead of this node
+    /// in no table, and more than <c>margin</c> behind in at least one.
     /// </summary>
     private bool IsUsable(UpstreamOffer offer, UpstreamOffer own) => offer.Staleness.Count > 0
         && (own.Staleness.Any(table => offer.Of(table.Key) < table.Value)

@@ -3,18 +3,23 @@ using System.Collections.Immutable;
 namespace Regatta.Replication.Relays;
 
 /// <summary>The tables that one upstream could send to this node, and how stale they are. Tables are identified by Raft group id.</summary>
-/// <param name="Staleness">The staleness of each table that the upstream would send, capped at <see cref="Unknown"/>.</param>
+/// <param name="Staleness">
+/// The staleness of each table that the upstream would send. The largest possible value, <see cref="Unknown"/>, stands for unknown
+/// staleness.
+/// </param>
 public sealed record UpstreamOffer(IReadOnlyDictionary<long, TimeSpan> Staleness)
 {
     /// <summary>A very large value that stands for unknown staleness.</summary>
     public static readonly TimeSpan Unknown = TimeSpan.FromDays(1000);
 
-    /// <summary>The empty offer, used for an upstream that does not answer or that would create a replication cycle.</summary>
+    /// <summary>
+    /// Offers no tables. Used when an upstream does not answer, or when pulling from it would create a replication cycle.
+    /// </summary>
     public static readonly UpstreamOffer None = new(ImmutableDictionary<long, TimeSpan>.Empty);
 
     /// <summary>
-    /// The tables that the upstream cannot send yet because it is still fetching them. Empty if the upstream's own replication is not
-    /// keeping up.
+    /// The tables that the upstream cannot send yet because it is still fetching them. If only these tables lag, a follower waits longer
+    /// before it switches upstreams. An upstream whose own replication is not keeping up leaves this set empty.
     /// </summary>
     public IReadOnlySet<long> Fetching { get; init; } = ImmutableHashSet<long>.Empty;
 

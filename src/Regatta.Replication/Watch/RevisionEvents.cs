@@ -26,15 +26,15 @@ internal sealed class RevisionEvents(ChainHash? before)
     /// <summary>True if all events of <see cref="Revision"/> were returned.</summary>
     public bool IsComplete => _at == _changes.Length;
 
-    /// <summary>The hash of the table's history up to the last fully converted revision, or null if unknown.</summary>
+    /// <summary>The hash of the table's history up to the last revision whose events were all returned, or null if unknown.</summary>
     public ChainHash? Chain => IsComplete && _current is not null ? _current.Chain : Before;
 
     /// <summary>The hash of the table's history before <see cref="Revision"/>, or null if unknown.</summary>
     public ChainHash? Before => _current is null ? before : _current.Before;
 
     /// <summary>
-    /// Whether the record directly follows the history whose hash was passed to the constructor. Only the first record is checked. Returns
-    /// true for later records, or if that hash is unknown.
+    /// Detects a diverged history: returns false if the first record does not continue the hash chain from <c>before</c>. Always returns
+    /// true for later records, or if <c>before</c> is null.
     /// </summary>
     public bool Continues(in StoredChange record) =>
         _current is not null || before is not { } known || ChangeCodec.Continues(known, record.Revision, record.Record);

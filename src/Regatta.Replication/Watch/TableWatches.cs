@@ -33,7 +33,7 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
     private bool _isRunning;
     private bool _isDisposed;
 
-    /// <summary>The revision that the shared reader hands out next.</summary>
+    /// <summary>The next revision to deliver to the watches that have caught up.</summary>
     private long _next;
 
     /// <summary>Creates a <see cref="Watch"/> on the given keys, starting at the given revision.</summary>
@@ -45,7 +45,8 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
     }
 
     /// <summary>
-    /// Stops the shared changelog reader and ends the watches that it serves. Other watches end once they have caught up.
+    /// Stops the shared changelog reader and ends the watches that use it. A watch that is still catching up on its own ends later, when it
+    /// tries to join the shared reader.
     /// </summary>
     public async ValueTask DisposeAsync()
     {
@@ -114,7 +115,10 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         return Joining.Joined;
     }
 
-    /// <summary>Adds a watch to the shared reader, if the reader is running and has not passed the watch's position.</summary>
+    /// <summary>
+    /// Tries to move a watch back to the changelog reader that all caught-up watches share. Fails if that reader is not running or is
+    /// already past the watch's position.
+    /// </summary>
     internal bool TryRejoin(Watch watch, in WatchPosition at)
     {
         lock (_gate)
@@ -190,8 +194,8 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
         Task next = group.WaitForRevisionAsync(_next, ending.Token).AsTask();
         try
         {
-            // Wake up periodically to check for a rollback. Keep awaiting the same task, because cancelling and restarting the wait would
-            // throw several exceptions each time, for every idle table.
+            // Wake up periodically to check whether the table's revision has gone backwards. Keep awaiting the same task, because
+            // cancelling and restarting the wait would throw several exceptions each time, for every idle table.
             while (await Task.WhenAny(next, Task.Delay(time.Align(Glance), time, ending.Token)).ConfigureAwait(false) != next)
             {
                 ending.Token.ThrowIfCancellationRequested();
@@ -242,7 +246,9 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
     }
 
     /// <summary>Converts changelog records to events, and queues the events for the matching watches.</summary>
-    /// <returns>False if the shared reader must stop, because a revision was too large and all watches were detached.</returns>
+    /// <returns>
+    /// False if a revision has too many events to share. The caller must then stop, and each watch reads the changelog on its own.
+    /// </returns>
     private bool TakeAll(ImmutableArray<StoredChange> records)
     {
         lock (_gate)
@@ -280,12 +286,15 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
     }
 
     /// <summary>
-    /// Checks the history hash of each unverified watch against a changelog record, and marks the watches that match as verified.
+    /// Verifies the watches whose history hash could not be compared with the table's when they joined. A watch passes if the given
+    /// changelog record continues the history that the watch has seen.
     /// </summary>
     /// <param name="first">The first record of a revision.</param>
     private void Prove(StoredChange first) => _unproven.RemoveWhere(watch => watch.IsContinuedBy(first));
 
-    /// <summary>Ends, with a compaction error, all watches that wait for a revision before the given history break.</summary>
+    /// <summary>
+    /// Handles a history break at the given revision: every watch that still needs an earlier revision ends with a compaction error.
+    /// </summary>
     private void EndBefore(long revision)
     {
         foreach (Watch watch in All().Where(watch => watch.Awaited < revision).ToArray())
@@ -297,8 +306,9 @@ public sealed class TableWatches(ITableGroup group, TimeProvider time) : IAsyncD
 
     private void HandOut()
     {
-        // Do not deliver this revision to a watch whose history hash has not been verified. Detach the watch instead. It then reads the
-        // changelog on its own, and ends with an error if its history differs.
+        // A watch can carry a hash of the history that it has seen so far. If this reader has not matched that hash against the changelog
+        // yet, detach the watch instead of delivering this revision. The watch then reads the changelog on its own, and fails if the hashes
+        // differ.
         if (_unproven.Count > 0)
             _detached.AddRange(_unproven.Where(watch => watch.Awaited <= _reading.Revision));
         Detach();

@@ -59,8 +59,8 @@ public sealed class Watch
     private bool _isProven;
 
     /// <summary>
-    /// The value of <c>_withLast</c> before <c>Next</c> returned its latest batch of events. The watch restarts from here if that batch is
-    /// not sent.
+    /// If the latest batch of events began in the middle of a revision, holds that revision and the number of its events returned before
+    /// the batch. The watch restarts from here if the batch is not sent.
     /// </summary>
     private (long Revision, long Events) _beforeLast;
 
@@ -105,9 +105,7 @@ public sealed class Watch
     /// <summary>Whether the watch was closed. Used by <see cref="TableWatches"/> while holding its lock.</summary>
     internal bool IsClosed { get; set; }
 
-    /// <summary>
-    /// The next revision that this watch needs from the shared reader. Read by <see cref="TableWatches"/> while holding its lock.
-    /// </summary>
+    /// <summary>The next revision to deliver to this watch. <see cref="TableWatches"/> reads this while holding its own lock.</summary>
     internal long Awaited => Volatile.Read(ref _next);
 
     /// <summary>Whether a progress notification was requested and is still outstanding.</summary>
@@ -230,7 +228,7 @@ public sealed class Watch
                     break;
             }
 
-            // Ask for another call of Next, because more items might be waiting after this piece.
+            // More items might be waiting after this message, so schedule another call to Next.
             Schedule();
             if (piece.Length == events.Items.Length)
             {
@@ -323,8 +321,8 @@ public sealed class Watch
                     case ChangelogRead.Records { Items: [var first, ..] } when !_reading.Continues(first):
                         return Ended(Strayed());
                     case ChangelogRead.Records { Items: var records } when Events(records) is { } events:
-                        // Try to join the shared reader without waiting to reach the end of the changelog. Under steady writes, the watch
-                        // might never get there.
+                        // Try to switch from reading the changelog to having TableWatches push the events. Do not wait for the end of the
+                        // changelog, because under steady writes the watch might never reach it.
                         if (_reading.IsComplete && _table.TryRejoin(this, new WatchPosition(_next, _before, _isProven)))
                             _changes = null;
                         Schedule();
@@ -451,8 +449,8 @@ public sealed class Watch
 
     /// <summary>Queues a batch of events for this watch. Called by <see cref="TableWatches"/> while holding its lock.</summary>
     /// <param name="oldest">
-    /// The lowest <see cref="EventBatch.Offset"/> that may still be queued. This limits the queue's size in bytes: a queue with an older
-    /// batch counts as full.
+    /// A byte offset in the stream of events, which limits how far the watch can lag. The queue counts as full if its first batch starts
+    /// before this offset.
     /// </param>
     /// <returns>False if the queue is full. The caller must then call <see cref="FallBehind"/>.</returns>
     internal bool Offer(EventBatch batch, long oldest)
@@ -487,7 +485,8 @@ public sealed class Watch
     }
 
     /// <summary>
-    /// Ends this watch, because the shared reader can no longer serve it. Called by <see cref="TableWatches"/> while holding its lock.
+    /// Ends this watch with the given reason. Called by <see cref="TableWatches"/>, under its lock, when it can no longer deliver events to
+    /// this watch.
     /// </summary>
     internal void Fail(WatchEnd end)
     {
@@ -503,8 +502,8 @@ public sealed class Watch
     /// Returns a progress notification if one was requested and all queued events were sent, otherwise null. Called by
     /// <see cref="TableWatches"/> while holding its lock.
     /// </summary>
-    /// <param name="next">The next revision that the shared reader will deliver.</param>
-    /// <param name="before">The chain hash at the revision before <c>next</c>, or null if unknown.</param>
+    /// <param name="next">The next revision that <c>TableWatches</c> will deliver to its watches.</param>
+    /// <param name="before">The hash of the table's history at revision <c>next - 1</c>, or null if unknown.</param>
     internal WatchItem.Progress? TakeProgress(long next, ChainHash? before)
     {
         lock (_gate)

@@ -11,7 +11,7 @@ internal readonly record struct WatchPosition(long Next, ChainHash? Before, bool
 /// <summary>The result of a watch's attempt to join the changelog reader that all caught-up watches of a table share.</summary>
 internal enum Joining
 {
-    /// <summary>The watch has joined.</summary>
+    /// <summary>The watch now gets its events from the table's shared changelog reader.</summary>
     Joined,
 
     /// <summary>The shared reader is ahead of the watch, so the watch must keep reading the changelog on its own.</summary>

@@ -22,8 +22,8 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
     public SiteEpoch Epoch { get; init; }
 
     /// <summary>
-    /// Descriptions of the rules and tokens that a former leader site revoked, but that stay valid here until an administrator decides
-    /// whether to keep them. See <see cref="AccessRecord.IsRevocationPending"/>.
+    /// Describes the rules and tokens that a former leader site revoked, but whose removal here would leave no administrator. They stay
+    /// valid until an administrator decides whether to keep them.
     /// </summary>
     public ImmutableArray<string> PendingRevocations { get; init; } = [];
 
@@ -74,13 +74,14 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
             : Unidentified(caller, "list tables, nodes and sites");
 
     /// <summary>
-    /// Returns the OpenID Connect user if a rule grants that user any right, and a refused caller otherwise. Regatta's administrators do
-    /// not control who has an account at the identity provider, so an account alone must not give any access.
+    /// Admits an OpenID Connect user if a rule grants that user any right. An account alone must not give access, because Regatta's
+    /// administrators do not control who has one at the identity provider.
     /// </summary>
+    /// <returns>The given user if admitted. Otherwise, a <c>Caller</c> that holds the reason for the refusal.</returns>
     public Caller AdmitSignedIn(Caller user)
     {
-        // Also admit the user while there are no rules. Everybody has access then anyway, and only an identified caller can add or restore
-        // the first rules.
+        // While there are no rules, admit every user. Everybody has access then anyway. The user must keep their identity, because an
+        // anonymous caller cannot add or restore the first rules.
         if (!user.IsKnown || IsOpen || Rules.Any(rule => (rule.Rights & ~AccessRights.OfSites) != 0 && rule.Concerns(user)))
             return user;
         const int MostShown = 10;

@@ -220,7 +220,8 @@ internal sealed partial class AccessRecords : JsonSerializerContext
         Rules =
         {
             policy.Rules.Select(static rule => Encoding.UTF8.GetString(Encode(rule))),
-            // Placements are stored with the rules, so that a restore never brings back a site's rights without its table limits.
+            // A placement limits which tables a site may store. Back up the placements together with the rules, so that a restore never
+            // brings back a site's rights without that limit.
             policy.Placements.Values.Where(_ => !policy.IsOpen).Select(static one => Encoding.UTF8.GetString(Put(one).Value.Span)).Order(),
         },
         Tokens = { policy.Tokens },

@@ -14,8 +14,8 @@ internal sealed partial class AuditLog : IAsyncDisposable
     private const int MaxWaiting = 10_000;
 
     /// <summary>
-    /// The maximum number of refused calls logged per second. It keeps an unauthorized client from flooding the log until rotation deletes
-    /// older entries.
+    /// The maximum number of refused calls logged per second. Without a limit, an unauthorized client could erase older entries by flooding
+    /// the log and forcing it to rotate.
     /// </summary>
     private const int MostRefused = 10;
 

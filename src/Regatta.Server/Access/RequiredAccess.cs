@@ -19,7 +19,8 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
     /// <summary>Whether this right is required of the calling site, rather than of the client on whose behalf the site calls.</summary>
     public bool IsOfSite => (Right & AccessRights.OfSites) != 0;
 
-    /// <param name="right">One of <see cref="AccessRights.OfSites"/>.</param>
+    /// <summary>Returns a requirement that the calling site has the given right on all tables.</summary>
+    /// <param name="right">One of <see cref="AccessRights.OfSites"/>: follow, forward or promote.</param>
     public static RequiredAccess OfSite(AccessRights right) => new(right, AccessRule.AllTables, AllKeys);
 
     /// <summary>The access that a site needs to replicate any data of a table.</summary>
@@ -27,7 +28,7 @@ internal readonly record struct RequiredAccess(AccessRights Right, string Table,
 
     public static RequiredAccess Admin(string table) => new(AccessRights.Admin, table, AllKeys);
 
-    /// <summary>The access needed to read a whole table, or all tables.</summary>
+    /// <summary>The access needed to read all keys of a table. Pass <c>AccessRule.AllTables</c> to require it for every table.</summary>
     public static RequiredAccess ReadAll(string table) => new(AccessRights.Read, table, AllKeys);
 
     /// <summary>

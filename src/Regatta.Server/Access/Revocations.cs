@@ -13,11 +13,14 @@ namespace Regatta.Server.Access;
 /// </remarks>
 internal static class Revocations
 {
-    // The maximum number of revocations to report, so that they fit in one request. If there are more, we send the newest, which the leader
-    // site is most likely to have missed.
+    // The maximum number of revoked tokens and rules to report to a new leader site, so that they fit in one request. If there are more, we
+    // send the newest, which that site is most likely to have missed.
     private const int Most = 10_000;
 
-    /// <summary>Lists the revocations in a catalogue's changelog, including any that the leader site has already applied.</summary>
+    /// <summary>
+    /// Lists the revoked tokens and rights in a catalogue's changelog, so that they can be reported to a new leader site. The list can
+    /// include revocations that the leader site has already applied.
+    /// </summary>
     /// <exception cref="InvalidDataException">This version of Regatta cannot read one of the records.</exception>
     public static IEnumerable<Revocation> Of(ITableReader catalogue) => SurplusChanges.Read(catalogue, first: 1, catalogue.Revision)
         .Where(static change => change.Replaced != 0 && AccessRecords.IsRecord(change.Key.Span))
@@ -54,7 +57,8 @@ internal static class Revocations
     private static ByteString Chain(ITableReader catalogue, long revision) =>
         WireBytes.Hash(catalogue.ReadChain(revision) is { Found: true } read ? read.Chain : null);
 
-    /// <returns>Null if this site does not have the revoked version of the record, or if the revocation removes no rights.</returns>
+    /// <summary>Finds the access rule or token in this site's catalogue that a revocation applies to.</summary>
+    /// <returns>Null if this site does not have the version that was revoked, or if the revocation removes no rights.</returns>
     private static Revoked? Find(Revocation revocation, ITableReader catalogue)
     {
         if (!AccessRecords.IsRecord(revocation.Key.Span) || catalogue.Get(revocation.Key.Span, withValue: true) is not { Found: true } read)
@@ -63,14 +67,15 @@ internal static class Revocations
         long revision = (long)revocation.Revision;
         if (revision == 0 || (revision != read.Header.ModRevision && revision != record.Granted))
             return null;
-        // Equal revisions are not enough: after diverging, the two sites might each have granted this rule at the same revision. So also
-        // compare the hashes of their histories up to that revision.
+        // A matching revision does not prove that this is the grant that the other site revoked. After diverging, each site might have made
+        // its own grant at that revision. So also compare the hashes of their histories up to that revision.
         if (!revocation.ChainHash.IsEmpty && Chain(catalogue, revision) is { IsEmpty: false } chain && chain != revocation.ChainHash)
             return null;
         AccessRights remaining = (AccessRights)revocation.RemainingRights;
         if (record is RuleRecord rule && Implied(rule.Rights) == (Implied(rule.Rights) & Implied(remaining)))
             return null;
-        // Keep the revision of the original grant, so that a later revocation of the same grant from a third site still matches.
+        // A revocation identifies a record by its mod revision, which changes when we rewrite the record. Save the original revision in
+        // Granted, so that another site's revocation of the same record still matches.
         return new Revoked(
             revocation.Key, record with { Granted = record.Granted != 0 ? record.Granted : revision },
             record is RuleRecord reduced ? Implied(reduced.Rights) & Implied(remaining) : AccessRights.None);

@@ -24,8 +24,9 @@ internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord 
     public IEnumerable<TxnOp> Revoke(string site) => _bySite[site].Select(static one => TableCatalogue.Delete(one.Key));
 
     /// <summary>
-    /// Returns why a site's certificate is rejected, or null if it is accepted. Once a join token exists for a site name, only nodes that
-    /// redeemed such a token can use the name. An earlier site with that name is rejected, no matter which CA signed its certificate.
+    /// Returns why a site's certificate is rejected, or null if it is accepted. Creating a join token reserves the site's name for
+    /// certificates that were issued for its join tokens. Any other site certificate with that name is rejected, no matter which CA signed
+    /// it.
     /// </summary>
     /// <param name="site">See <see cref="Call.Site"/>.</param>
     public ServerError? Objection(Caller? site) => site is null || Admits(site)

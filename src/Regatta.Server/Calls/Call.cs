@@ -24,7 +24,7 @@ internal abstract class Call
     public abstract string? BearerToken { get; }
 
     /// <summary>
-    /// The identity in the client's certificate. For a call from another site, the client on whose behalf that site calls.
+    /// The identity in the client's certificate. If another site forwarded the call, this is the original client's identity.
     /// </summary>
     public abstract Caller Identity { get; }
 
@@ -39,7 +39,7 @@ internal abstract class Call
 
     /// <summary>
     /// The site where the call originated, followed by the relays that forwarded it. Only the last one, <see cref="Site"/>, is
-    /// authenticated. Access is therefore granted only if every site in the list is allowed.
+    /// authenticated, and it could lie about the others. Access is therefore granted only if every site in the list is allowed.
     /// </summary>
     public abstract IReadOnlyList<Caller> Sites { get; }
 
@@ -86,8 +86,8 @@ internal abstract class Call
     public abstract IReplyMemory Memory { get; }
 
     /// <summary>
-    /// Whether the call numbers revisions as etcd does, even if it is a plain put. In etcd, a new store starts at revision 1, so the first
-    /// put gets revision 2.
+    /// Whether the call follows etcd's semantics where they differ from Regatta's. For example, the first put to a new table then gets
+    /// revision 2 instead of 1, because a new etcd store starts at revision 1.
     /// </summary>
     public bool HasEtcdRules { get; set; }
 
@@ -95,8 +95,8 @@ internal abstract class Call
     public bool CoversSteps => StepsRunAs is not null;
 
     /// <summary>
-    /// For a call that is authorized once and then performs several reads and writes, such as acquiring a lock, the caller's identity at
-    /// the start. These steps are forwarded under that identity even if the caller's token expires. Null for other calls.
+    /// The caller's identity at the start of a multi-step call, such as acquiring a lock. Null for other calls. A multi-step call is
+    /// authorized only once, so its reads and writes are forwarded under this identity even if the caller's token expires.
     /// </summary>
     public Caller? StepsRunAs { get; set; }
 
@@ -137,13 +137,14 @@ internal interface IReplyMemory
     bool TryTakeReply(long bytes);
 
     /// <summary>
-    /// Reserves memory for the next reply, waiting if too little is free. The caller must not hold the reply in memory during the wait.
+    /// Reserves memory for the next reply, waiting if too little is free. Do not keep the reply in memory while waiting, because the node's
+    /// memory budget does not cover it yet.
     /// </summary>
     ValueTask TakeReplyAsync(long bytes, CancellationToken cancellationToken);
 
     /// <summary>Reserves a fixed amount of memory for a reply whose size is not known yet. Waits if too little is free.</summary>
     ValueTask TakeToReadAsync(CancellationToken cancellationToken);
 
-    /// <summary>Shrinks the reservation to at most <paramref name="needed"/> bytes, and releases the rest.</summary>
+    /// <summary>Keeps at most <paramref name="needed"/> bytes of the memory reserved for the reply, and releases the rest.</summary>
     void TrimReply(long needed);
 }

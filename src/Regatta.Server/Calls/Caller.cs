@@ -64,7 +64,10 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
     /// <summary>Creates a site's identity from its name alone. The name is also used as its only group.</summary>
     public static Caller OfSiteName(string name) => new(name, [name]);
 
-    /// <summary>Returns the site identity in a node's validated certificate. A client certificate is refused.</summary>
+    /// <summary>
+    /// Identifies a calling site from its node's validated certificate. Refuses a certificate that was issued for a client rather than a
+    /// node.
+    /// </summary>
     public static Caller OfSite(X509Certificate2? certificate) => certificate switch
     {
         null => UncertifiedSite,

@@ -40,7 +40,8 @@ internal abstract record Query
 internal readonly record struct Recency(ReadConsistency Consistency, long MinRevision = 0, ulong MaxStalenessMs = 0)
 {
     /// <summary>
-    /// Normally 0. If a restore has replaced the table but the old table still serves this read, this is the old table's Raft group id.
+    /// After a restore, a node keeps serving the old table until it has fetched the new one. If this read goes to the old table, this is
+    /// that table's Raft group id. Otherwise it is 0.
     /// </summary>
     public long ReplacedGroup { get; init; }
 

@@ -7,14 +7,17 @@ namespace Regatta.Server.Catalogue;
 /// <param name="revision">The initial value of <see cref="Revision"/>.</param>
 internal sealed class Arrival(long revision)
 {
-    /// <summary>The value used until this node learns the leader site's revision.</summary>
+    /// <summary>
+    /// The value of <c>Revision</c> until this node learns the leader site's revision. No table reaches it, so the initial sync cannot
+    /// finish before then.
+    /// </summary>
     public const long Unknown = long.MaxValue;
 
     private long _revision = revision;
 
     /// <summary>
-    /// The revision that the table must reach before it is served, or 0 if this site created the table. It only decreases, and
-    /// <see cref="ArrivalStore"/> persists a new value before setting it.
+    /// The revision that the table must reach before it is served, or 0 if this site created the table. The value only decreases, for
+    /// example from <c>Unknown</c> to the leader site's revision. <see cref="ArrivalStore"/> persists each new value before setting it.
     /// </summary>
     public long Revision
     {

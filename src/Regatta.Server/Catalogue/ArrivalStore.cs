@@ -53,12 +53,11 @@ internal sealed class ArrivalStore
         }
     }
 
-    /// <summary>
-    /// Records that Raft groups need an initial sync; call this before creating them. Also forgets deleted groups, because their ids can be
-    /// reused.
-    /// </summary>
-    /// <param name="fetched">The new groups whose content comes from another site.</param>
-    /// <param name="onDisk">The groups that exist.</param>
+    /// <summary>Records that new Raft groups need an initial sync from another site. Call this before creating them.</summary>
+    /// <param name="fetched">The ids of the new groups.</param>
+    /// <param name="onDisk">
+    /// The ids of the existing groups. Old entries for any other id are removed, because a deleted group's id can be reused.
+    /// </param>
     public void Expect(IReadOnlyCollection<long> fetched, IReadOnlyCollection<long> onDisk)
     {
         lock (_gate)
@@ -123,8 +122,8 @@ internal sealed class ArrivalStore
         DurableFile.Replace(_path, JsonSerializer.SerializeToUtf8Bytes(new ArrivalFile(isNew, groups), ArrivalJson.Default.ArrivalFile));
 }
 
-/// <summary>The content of <c>arrivals.json</c>.</summary>
-/// <param name="Groups"><see cref="Arrival.Revision"/> by group id.</param>
+/// <summary>The content of <c>arrivals.json</c>, which tracks the initial sync of tables copied from another site.</summary>
+/// <param name="Groups">For each table, by Raft group id, the revision at which its initial sync is complete.</param>
 internal sealed record ArrivalFile(bool IsNew, Dictionary<long, long> Groups);
 
 /// <summary>Encodes and decodes <see cref="ArrivalFile"/>.</summary>

@@ -79,7 +79,7 @@ internal sealed class ListedGroup(ITableGroup group, TableCatalogue catalogue) :
         }
         catch (TableClosedException)
         {
-            // Do not rethrow: the exception would wrongly tell a writer that nothing was written.
+            // Do not rethrow. A writer would take this exception to mean that nothing was written, but its write has already been applied.
             return new BarrierOutcome(GroupFailure.Stopped, "this node is stopping");
         }
     }

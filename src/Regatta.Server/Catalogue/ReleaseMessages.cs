@@ -100,6 +100,7 @@ internal static class ReleaseMessages
     public static RingPlan RingOf(this ReleasePlan plan, string site) =>
         plan.Rings.FirstOrDefault(ring => ring.Sites.Any(pattern => Matches(pattern, site))) ?? plan.Rings[^1];
 
+    /// <summary>Whether a site's name matches a pattern.</summary>
     /// <param name="pattern">A site's name, or a prefix followed by *.</param>
     public static bool Matches(string pattern, string site) =>
         pattern.EndsWith('*') ? site.AsSpan().StartsWith(pattern.AsSpan(0, pattern.Length - 1)) : pattern == site;

@@ -21,12 +21,15 @@ internal sealed class RingAlias(
 {
     private (ServedTable Source, long Planned)[] _announced = [];
 
-    /// <summary>Raised shortly after the reads of any staged table have been redirected to a different table.</summary>
+    /// <summary>
+    /// Raised shortly after a different table starts to serve the reads of a staged table, for example when the ring's content has been
+    /// replicated to this node.
+    /// </summary>
     public Signal Changed { get; } = new();
 
     /// <summary>
-    /// Returns the table that serves reads of the given table. For a staged table, that is this site's ring table, once it is on this node.
-    /// Otherwise it is the given table itself.
+    /// Returns the table to read from. For a staged table, that is the copy with the content released to this site's ring, if this node has
+    /// that copy. In all other cases it is the given table.
     /// </summary>
     public ServedTable Serving(ServedTable table) => Resolve(table)?.Ring ?? table;
 
@@ -61,7 +64,10 @@ internal sealed class RingAlias(
         }
     }
 
-    /// <summary>Raises <c>Changed</c> whenever the reads of a staged table move to a different table. Runs until cancelled.</summary>
+    /// <summary>
+    /// Raises <c>Changed</c> whenever reads of a staged table are redirected, for example to a ring table that has just finished its
+    /// initial sync. Runs until cancelled.
+    /// </summary>
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(AnnounceAsync, [served.Published], time, logger, stopping);
 
     private RingChoice? Choose(ServedTable table, (TableSnapshot Tables, long Revision) now)
@@ -76,14 +82,16 @@ internal sealed class RingAlias(
         ServedTable? current = now.Tables.Find(table.Name);
         if (current == table)
             return choice with { MadeAt = now };
-        // A restore has replaced this table. Keep reading from its old ring table until this node has synced the new table.
+        // A restore has replaced this table. Until this node has synced the new table, keep serving the old table's copy for this site's
+        // ring.
         return current is { HasArrived: false } && ring?.Group.Reader.Staging.Fork < current.First ? choice : choice with { Ring = null };
     }
 
     private Task<TimeSpan> AnnounceAsync(NextChange next, CancellationToken stopping)
     {
         IReadOnlyList<ServedTable> tables = served.Snapshot.Tables;
-        // Watch for the two events that redirect reads: a staged table's plan changes, or a ring table finishes its initial sync.
+        // Reads of a staged table can move to another table when its release plan (which assigns sites to rings) changes, or when a ring's
+        // copy of it finishes its initial sync. Watch for both.
         HashSet<string> names = [.. tables.Select(static table => table.Name).Where(StagedName.IsCompanion).Select(StagedName.TableOf)];
         ServedTable[] watched = [.. tables.Where(table =>
             StagedName.IsRing(table.Name) ? !table.HasArrived : names.Contains(table.Name) || table.Group.Reader.Staging.IsStaged)];

@@ -28,8 +28,8 @@ internal sealed record RingChoice(ServedTable Table, ServedTable? Ring, ByteStri
     public (TableSnapshot Tables, long Revision) MadeAt { get; init; }
 
     /// <summary>
-    /// Whether the revision comes from this site's ring table, and that table has not been replicated to this node yet. Each ring uses its
-    /// own revision numbers.
+    /// Whether the revision belongs to this site's ring, but the ring's content has not been replicated to this node yet. Each ring uses
+    /// its own revision numbers, so the number identifies the ring.
     /// </summary>
     public bool Awaits(long revision) =>
         Ring is null && Table.Group.Reader.Staging is var own && !own.Owns(revision) && (own with { Slot = Slot }).Owns(revision);

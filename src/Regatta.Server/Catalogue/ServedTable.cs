@@ -35,7 +35,7 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     /// </summary>
     public bool IsReadOnly { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
-    /// <summary>The cached result of the last <see cref="RingAlias"/> lookup for this table.</summary>
+    /// <summary>For a staged table, caches which ring's copy serves its reads on this node. Set by <see cref="RingAlias"/>.</summary>
     public RingChoice? LastChoice { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     public TableFreshness Freshness { get; } = new(group);
@@ -51,8 +51,8 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
     public bool HasArrived => (CompleteAt == 0 || CompleteAt <= Group.Reader.Revision) && !Group.Reader.IsErased;
 
     /// <summary>
-    /// The old table that this one replaced in a restore, or null. The old table no longer changes, and is kept until this node has synced
-    /// the new one.
+    /// The old table that this one replaced in a restore, or null. The old table no longer changes, and is kept until the new one has been
+    /// replicated to this node.
     /// </summary>
     public ServedTable? Replaced
     {
@@ -72,9 +72,10 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
         HasArrived ? Task.CompletedTask : NextChange.TryUntilAsync(next => WatchedBy(next).HasArrived, time, cancellationToken);
 
     /// <summary>
-    /// Registers <c>next</c> to be signalled when this table's initial sync might have finished. If the sync is already complete,
-    /// <c>next</c> is signalled when the table changes. Returns this table.
+    /// Makes a wait on <c>next</c> end when this table's initial sync might have finished. If the sync has already finished, the wait ends
+    /// at the table's next revision.
     /// </summary>
+    /// <returns>This table.</returns>
     public ServedTable WatchedBy(NextChange next)
     {
         next.Of(Arrival.Changed);

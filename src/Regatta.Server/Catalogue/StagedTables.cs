@@ -63,8 +63,8 @@ internal sealed class StagedTables(ServedTables served)
         served.Snapshot.Tables.Where(ring => StagedName.IsRing(ring.Name) && StagedName.TableOf(ring.Name) == table.Name);
 
     /// <summary>
-    /// Whether the table <c>ring</c> can serve reads for the ring <c>target</c>. It must have finished its initial sync, and must not be
-    /// left over from an earlier release plan or from before a restore.
+    /// Whether <c>ring</c>, a copy of the staged table, can serve reads for the ring that <c>target</c> describes. The copy must have
+    /// finished its initial sync, and must not be left over from an earlier release plan or from before a restore.
     /// </summary>
     public static bool Serves(ServedTable ring, ServedTable table, RingTarget target) =>
         ring.HasArrived && ring.Group.Reader.Staging is var staging && staging.Slot == target.Slot

@@ -20,8 +20,8 @@ internal sealed class StagedView(ITableReader table, Incarnation incarnation) : 
 
     public ITableView Keys { get; } = table.OpenView();
 
-    // Keep the initializers in this order: Keys, Epoch, Break. Break is read last so that it reveals any forced promotion that happens
-    // during construction.
+    // Keep the initializers in this order: Keys, Epoch, Break. A forced promotion can happen between these reads. If Keys or Epoch is from
+    // after the promotion, then Break (the revision of the latest history break) must be too.
     public SiteEpoch Epoch { get; } = table.Epoch;
 
     public long Break { get; } = table.Break.Revision;
@@ -41,7 +41,7 @@ internal sealed class StagedView(ITableReader table, Incarnation incarnation) : 
     public Decision? ReadDecision() =>
         !Staging.IsRing && Keys.GetHidden(StateRecord) is { IsEmpty: false } record ? Decision.Parser.ParseFrom(record.Span) : null;
 
-    /// <summary>Reads the ring's release state. Valid only if this is a view of a ring table.</summary>
+    /// <summary>Reads a ring's release state. Valid only if this view shows a ring's copy of a staged table.</summary>
     public RingState ReadRingState() => RingState.Parser.ParseFrom(Keys.GetHidden(StateRecord).Span);
 
     public IReadOnlyList<ValueChange> ReadChanges(long release) => ReleaseChanges.Parser.ParseFrom(Keys.GetHidden(release).Span).Changes;

@@ -45,8 +45,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     public CataloguePlace Place => new(Epoch, Group.Reader.Revision);
 
     /// <summary>
-    /// Records that the leader site no longer runs Go Regatta (jamf/regatta). Call this when a reply from the leader site contains our
-    /// history id, because Go Regatta has no such id.
+    /// Records that the leader site no longer runs Go Regatta (jamf/regatta). Call this when a reply from the leader site contains this
+    /// catalogue's <c>History</c> id. Go Regatta never sends such an id.
     /// </summary>
     public void NoteRegattaLeaderSite() => _mayFollowGo = false;
 
@@ -81,7 +81,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
             ProposalOutcome outcome = await Group.ProposeAsync(
                 new TxnCommand([Absent(key), Same(deleted, seen)], [new TxnOp.Put(key, record, WantPrevious: false)], []),
                 cancellationToken);
-            // Retry only if the transaction failed and a table of this name was deleted concurrently.
+            // Retry a failed transaction only if a table of this name was deleted in the meantime. The new table's first revision must then
+            // be recomputed, to stay above the deleted table's revisions.
             if (outcome.Result is not TxnResult { Succeeded: false } || Written(deleted) == seen)
                 return outcome;
         }
@@ -117,7 +118,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     {
         if (Group.Reader.Get(CatalogueKeys.Deleted(name), withValue: true) is { Found: true } deleted)
             return CatalogueRecords.DecodeDeleted(deleted.Value.Span).Revision;
-        // If writes were ever lost, as in a forced promotion, they might have created a table with this name.
+        // No deletion is recorded. But if writes were ever lost, as in a forced promotion, a table with this name might have been lost with
+        // them. Its revision is unknown, so return 0.
         return Recovery is not null ? 0 : null;
     }
 
@@ -125,8 +127,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     public bool HasDeleted(string name) => Written(CatalogueKeys.Deleted(name)) > 0;
 
     /// <summary>
-    /// Whether a table with this name was deleted, and the client's revision <c>seen</c> is so high that it must come from after the
-    /// deletion. This happens if the table was recreated, or if the deletion was lost in a disaster recovery.
+    /// Whether a table with this name was deleted, but the client has seen a revision far above that table's last one. Such a jump means
+    /// that the table has since been recreated, or that a disaster recovery has undone the deletion.
     /// </summary>
     public bool IsAfterDeletion(string name, long seen) => HasDeleted(name) && HistoryBreak.IsBetween(FormerRevision(name) ?? 0, seen);
 
@@ -136,12 +138,12 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     public long BreakAbove(long known) => HistoryBreak.Above(known, time.GetUtcNow(), ClockOffset);
 
     /// <summary>
-    /// The offset added to the clock-based revision that a history break jumps to. It is the sum of the <c>--bump-revision</c> values of
-    /// all forced promotions so far.
+    /// The sum of the <c>--bump-revision</c> values of all forced promotions so far. To choose the revision to jump to, a history break
+    /// converts the current time to a revision and adds this offset.
     /// </summary>
     public long ClockOffset => Recovery?.ClockOffset ?? 0;
 
-    /// <summary>The <c>--bump-revision</c> that the operator gave for the latest forced promotion.</summary>
+    /// <summary>The extra amount by which the latest forced promotion advances revisions, as set with <c>--bump-revision</c>.</summary>
     public long Bump => Recovery?.Bump ?? 0;
 
     /// <summary>
@@ -151,9 +153,9 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
         Group.Reader.Get(CatalogueKeys.Recovery.Span, withValue: false) is { Found: true } read ? read.Header.ModRevision : 0;
 
     /// <summary>
-    /// Builds a put that records a loss of writes at the leader site. Tables created afterwards start with a history break.
+    /// Builds the catalogue write that records that the leader site has lost writes. Tables created afterwards start with a history break.
     /// </summary>
-    /// <param name="bump">An amount to add to the revisions of all later history breaks.</param>
+    /// <param name="bump">How many extra revisions to add to the revision that each later history break jumps to.</param>
     public PutCommand NoteRecovery(long bump) => new(
         CatalogueKeys.Recovery,
         CatalogueRecords.Encode(new RecoveryRecord(CatalogueRecords.CurrentFormat, ClockOffset + bump, bump)),
@@ -163,8 +165,10 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// Records a promotion by starting a new site epoch. For a forced promotion, the same write also records that a leader site was lost.
     /// <see cref="ReplicatedResult.IsApplied"/> is false if a later epoch has already begun.
     /// </summary>
-    /// <param name="bump">For a forced promotion, an amount to add to the revisions of its history breaks and of all later ones.</param>
-    /// <param name="more">For a forced promotion, additional writes to apply atomically with it.</param>
+    /// <param name="bump">
+    /// The <c>--bump-revision</c> of a forced promotion. From now on, it is added to the revision that each history break jumps to.
+    /// </param>
+    /// <param name="more">Additional writes to apply atomically with a forced promotion.</param>
     public async ValueTask<ProposalOutcome> BeginEpochAsync(
         SiteEpoch epoch, long bump, PutCommand[] more, CancellationToken cancellationToken)
     {
@@ -176,7 +180,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
                 return await Group.ProposeAsync(begin, cancellationToken);
             ProposalOutcome outcome = await Group.ProposeAsync(
                 new ReplicatedBatch(Incarnation, revision, [begin, NoteRecovery(bump), .. more]), cancellationToken);
-            // Retry if the batch was not applied because changes from the former leader site were committed first.
+            // The batch applies only if the catalogue is still at the revision read above. Retry if changes replicated from the former
+            // leader site have advanced it.
             if (outcome.Result is not ReplicatedResult { IsApplied: false })
                 return outcome;
         }
@@ -190,11 +195,11 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     public ValueTask<ProposalOutcome> DeleteAsync(CatalogueTable table, long revision, CancellationToken cancellationToken) =>
         Group.ProposeAsync(Removal(table, revision, [Tombstone(table)]), cancellationToken);
 
-    /// <summary>
-    /// Removes a table from the catalogue but keeps its data. No tombstone is written, so every site moves its copy to the quarantine
-    /// directory. If the table replaced older tables, their tombstones are removed, because one of those tables might be the last full copy
-    /// of the data.
-    /// </summary>
+    /// <summary>Removes a table from the catalogue but keeps its data: every site moves its copy to the quarantine directory.</summary>
+    /// <remarks>
+    /// A tombstone tells the nodes to delete a table's data, so none is written. If this table replaced older tables, their tombstones are
+    /// removed, because one of those tables might be the last full copy of the data.
+    /// </remarks>
     /// <param name="revision">The table's highest known revision.</param>
     public ValueTask<ProposalOutcome> ForgetAsync(CatalogueTable table, long revision, CancellationToken cancellationToken) =>
         Group.ProposeAsync(Forgetting(table, revision), cancellationToken);
@@ -346,7 +351,9 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
             await Group.ProposeAsync(new PutCommand(key, record, WantPrevious: false), cancellationToken);
     }
 
-    /// <summary>Returns every site's nodes that have registered a replication address. Reads the local copy of the catalogue.</summary>
+    /// <summary>
+    /// Returns the nodes of all sites, except nodes that have not registered a replication address. Reads the local copy of the catalogue.
+    /// </summary>
     public ImmutableArray<SiteNodeRecord> SiteNodes() => Parsed().Addressed;
 
     /// <summary>

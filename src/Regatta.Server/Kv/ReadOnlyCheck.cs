@@ -16,8 +16,8 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
         : ValueTask.CompletedTask;
 
     /// <summary>
-    /// Checks whether it is safe to acknowledge a write to a draft that is marked for deletion. The risk is that <c>regatta release
-    /// remove</c> has not seen the write and is about to delete it along with the draft.
+    /// Called after a write to a draft that is marked for deletion. Throws unless the draft turns out to be kept, because <c>regatta
+    /// release remove</c> might have missed the write and would then discard it.
     /// </summary>
     /// <exception cref="ServerException">The write must not be acknowledged.</exception>
     public async Task ConfirmDraftAsync(ServedTable draft, CallDeadline deadline)
@@ -28,7 +28,8 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
             bool isKept = served.Snapshot.Find(name) is { } table
                 ? (await table.Group.ReadBarrierAsync(deadline.Token)).Succeeded && !alias.IsEnding(table)
                 : catalogue.Find(name) is null;
-            // Run the draft's read barrier last, because it fails if the draft has been deleted in the meantime.
+            // A successful read barrier proves that the draft still exists. Run it last, in case the draft was deleted during the check
+            // above.
             if (isKept && (await draft.Group.ReadBarrierAsync(deadline.Token)).Succeeded)
                 return;
         }
@@ -42,8 +43,8 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
     }
 
     /// <summary>
-    /// Called after a write to a table that is marked for removal. Throws if an import is replacing the table: the import might have found
-    /// the table empty just before the write, and would then discard the write.
+    /// Checks whether it is safe to acknowledge a write to a table that is marked for removal. The risk is that an import found the table
+    /// empty just before the write, and is about to replace it. The write would then be lost.
     /// </summary>
     /// <remarks>Reading the local catalogue is enough, because <see cref="ListedGroup"/> has already run a read barrier on it.</remarks>
     /// <exception cref="ServerException">The write must not be acknowledged.</exception>
@@ -77,8 +78,8 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
     }
 
     /// <summary>
-    /// Catches up with the catalogue before refusing a write to a table that is being imported. Another node might just have finished the
-    /// import, and the next write must then succeed.
+    /// Throws if the table is still being imported. Brings this node's catalogue up to date first, so that a write is not refused right
+    /// after the import was finished through another node.
     /// </summary>
     private async ValueTask ConfirmAsync(ServedTable table, CallDeadline deadline)
     {

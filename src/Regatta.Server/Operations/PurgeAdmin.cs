@@ -60,6 +60,7 @@ internal sealed class PurgeAdmin(
         }
     }
 
+    /// <summary>Looks up the table, and throws if it cannot be purged as requested.</summary>
     /// <returns>The table to purge, or null if it has been deleted.</returns>
     private async Task<ServedTable?> CheckAsync(PurgeRequest request, CallDeadline deadline)
     {
@@ -108,8 +109,8 @@ internal sealed class PurgeAdmin(
             return Remnants(order, latest, differing: []);
         }
 
-        // Also check that each site's history matches ours. A diverged site can reach the last revision to purge without ever applying the
-        // write that deleted the unwanted value.
+        // Also check that each site's history matches ours. A site that has diverged can reach revision order.Through without ever applying
+        // the write that deleted the unwanted value.
         RevisionSitesResponse compared = await revisions.LookAsync(
             new RevisionSitesRequest { Table = ByteString.CopyFromUtf8(order.Table) }, (ulong)order.Through, cancellationToken);
         return Remnants(order, latest, [.. compared.Sites.Where(static site => site.Presence is Presence.Absent or Presence.Unknown)]);

@@ -12,8 +12,8 @@ using Regatta.Tables;
 namespace Regatta.Server.Releases;
 
 /// <summary>
-/// Commits the steps of a release, such as start, pass and abort. Each step updates the staged table's release state (its decision), which
-/// records what each ring should contain. Runs on any node of the leader site. Thread-safe.
+/// Commits the steps of a release, such as starting or aborting it. Each step updates the staged table's <c>Decision</c>, the release state
+/// that says what each ring should contain. Runs on any node of the leader site. Thread-safe.
 /// </summary>
 internal sealed partial class Decisions(
     StagedTables staged, ServedTables served, SiteLeadership leadership, TableReconciler reconciler,
@@ -71,7 +71,8 @@ internal sealed partial class Decisions(
     }
 
     /// <summary>
-    /// Returns the staged table's existing ring tables, after waiting for this node to open them and apply their committed entries.
+    /// Returns each ring's copy of a staged table, if it exists. First waits for this node to open the copies and apply their committed
+    /// entries.
     /// </summary>
     public async Task<ServedTable[]> CatchUpOnRingsAsync(ServedTable table, CallDeadline deadline)
     {

@@ -13,7 +13,7 @@ namespace Regatta.Server.Releases;
 
 /// <summary>The unreleased changes of a draft.</summary>
 /// <param name="Revision">The draft's revision.</param>
-/// <param name="Violations">A message for each violation of the plan's guards (checks on a release's content).</param>
+/// <param name="Violations">Messages that describe which of the table's pre-release checks the changes fail.</param>
 /// <param name="Hotfixed">The changed keys that are left out of the release because they have a hotfix.</param>
 internal sealed record DraftChanges(
     long Revision, IReadOnlyList<ValueChange> Changes, IReadOnlyList<string> Violations, IReadOnlyList<ByteString> Hotfixed);
@@ -48,6 +48,9 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
         return served.Find(name) is null && served.Snapshot.Fault(name.Span) is null ? null : served.Get(name);
     }
 
+    /// <summary>
+    /// Compares a staged table with its draft. Returns the changes that a release would make, and any rules that they violate.
+    /// </summary>
     /// <param name="decision">The release state that was read from <paramref name="table"/>.</param>
     public async Task<DraftChanges> CompareAsync(StagedView table, Decision decision, CallDeadline deadline)
     {

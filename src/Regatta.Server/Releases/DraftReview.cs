@@ -30,8 +30,8 @@ internal sealed class DraftReview(
     private IEnumerable<ReadRange> ReadRanges => FeedbackSums.Sum(FirstRing).ReadRanges;
 
     /// <summary>
-    /// Returns the baseline to store when the release starts: which sites have already stopped reporting, and which keys clients are
-    /// reading.
+    /// Captures the situation at the start of a release, for judging the release later: which sites have already stopped reporting, which
+    /// keys clients are reading, and which changes have failed before.
     /// </summary>
     public KeptEvidence Evidence()
     {

@@ -66,7 +66,7 @@ internal sealed class ReleaseAccess(Authorizer access)
             texts.Add(Hidden);
         }
 
-        // An application's reason for rejecting a release can quote a value.
+        // Hide the applications' reasons for rejecting the release, because they could quote values that the caller is not allowed to read.
         foreach (Evidence evidence in shown.Judgement?.Evidence.Where(static one => one.Kind == Evidence.Types.Kind.Applications) ?? [])
             evidence.Detail = Hidden;
         // Hide the release messages that the caller did not write, because they could mention keys that the caller is not allowed to read.

@@ -10,7 +10,10 @@ using Regatta.Tables.Hosting;
 
 namespace Regatta.Server.Releases;
 
-/// <summary>Refuses a plan or a release that the site could not carry out, before anything is written. Thread-safe.</summary>
+/// <summary>
+/// Checks a new release or release plan before anything is written. Refuses it if the site could not carry it out, for example because disk
+/// space is low or a ring has no sites. Thread-safe.
+/// </summary>
 internal sealed class ReleaseAdmission(
     ServedTables served, TableAdmission tables, SiteReports reports, IGroupHost groups, ServerOptions options, TimeProvider time)
 {
@@ -19,6 +22,9 @@ internal sealed class ReleaseAdmission(
     private static readonly TimeSpan NewSiteWait = TimeSpan.FromSeconds(4);
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(100);
 
+    /// <summary>
+    /// Throws if the site could not carry out a release plan, for example because disk space is low or the plan needs too many tables.
+    /// </summary>
     /// <param name="plan">Must be valid according to <see cref="PlanRules.Problem"/>.</param>
     public async Task AdmitPlanAsync(string table, ReleasePlan plan, CallDeadline deadline)
     {

@@ -204,12 +204,11 @@ internal sealed class ReleaseOperations(
 
     /// <summary>
     /// Returns the current release state if it already contains this plan, so that repeating <c>release init</c> commits nothing. Returns
-    /// null if the plan must be committed. That is also the case after a restore, because the commit causes a missing draft to be
-    /// recreated.
+    /// null if the plan must be committed. After a restore, even an unchanged plan must be committed, so that a missing draft is recreated.
     /// </summary>
     /// <remarks>
-    /// A needless commit is harmful while the ring tables are still being copied. Readers would see a revision that the ring tables lack,
-    /// which would end their sessions and watches.
+    /// A needless commit is harmful while the table is still being copied for each ring. Readers would see a revision that the copies lack,
+    /// so their sessions and watches would end when they switch to a copy.
     /// </remarks>
     private async Task<Decision?> FindSamePlanAsync(ServedTable table, ReleasePlan plan, CallDeadline deadline)
     {
@@ -220,13 +219,13 @@ internal sealed class ReleaseOperations(
     }
 
     /// <summary>
-    /// Writes a hotfix to the draft. If the disk is full or there is no draft, returns <c>IsMissed</c> instead of failing. The hotfix still
-    /// takes effect, and a guard later refuses any release that would undo it.
+    /// Writes a hotfix to the draft. If the disk is full or there is no draft, sets <c>IsMissed</c> in the result instead of failing. The
+    /// hotfix still takes effect in the rings, and a later release is refused if it would undo the hotfix.
     /// </summary>
     private async Task<(long Revision, bool IsMissed)> WriteDraftAsync(Decision decision, TxnCommand write, CallDeadline deadline)
     {
-        // There is no draft to write to, so return the hotfix's own revision. If a draft is later copied or restored, all its keys will be
-        // older than that revision, so none is mistaken for an edit made after the hotfix.
+        // A draft key that is newer than the returned revision counts as edited after the hotfix. If there is no draft, return the hotfix's
+        // own revision: a draft that is copied or restored later starts with only older keys.
         if (drafts.FindDraft(decision.Table) is not { } draft)
             return (decision.Mark, true);
         ProposalOutcome outcome =

@@ -29,7 +29,9 @@ internal sealed partial class RingTables(
     public static bool IsBeingRemoved(ServedTable table, Decision decision) =>
         decision.Phase == ReleasePhase.Removing || decision.Table != table.Name;
 
-    /// <summary>Keeps the draft and ring tables in line with the release plans, until cancelled.</summary>
+    /// <summary>
+    /// Creates and deletes the tables that hold each staged table's draft and rings, as its release plan requires. Runs until cancelled.
+    /// </summary>
     public Task RunAsync(CancellationToken stopping) =>
         WorkLoop.RunAsync(PassAsync, [served.Published, decisions.Committed], time, logger, stopping);
 
@@ -46,7 +48,8 @@ internal sealed partial class RingTables(
             {
                 while (NextTask(table, deadline) is not null)
                 {
-                    // Catch up on the ring tables first and the plan second, so that no ring table we see is newer than the plan.
+                    // Refresh this node's view of the ring tables first, and of the release plan second. In the other order, a newly
+                    // created ring table could be missing from the plan that we see, and would be deleted as obsolete.
                     await decisions.CatchUpOnRingsAsync(table, deadline);
                     await decisions.RecoverAsync(table, deadline);
                     await (NextTask(table, deadline)?.Invoke() ?? Task.CompletedTask);
@@ -74,8 +77,8 @@ internal sealed partial class RingTables(
             return () => UnstageAsync(table, decision, deadline);
         if (staged.NamedAfter(table).FirstOrDefault(ring => !IsPlanned(ring)) is { } obsolete)
             return () => DeleteAsync(obsolete, deadline);
-        // Create a missing draft, unless the plan came from a restored backup. In that case the draft is expected to be restored too. If it
-        // never is, the next `release init` creates it.
+        // Create the draft if it is missing. Skip this if the table's release plan was restored from a backup, because the draft is then
+        // expected to be restored too. If that never happens, the next `release init` creates the draft.
         if (decision?.Planned > table.First && catalogue.Find(StagedName.DraftOf(table.Name)) is null)
             return () => CopyAsync(table, StagedName.Draft, slot: 0, deadline.Token);
         return decision?.Rings.FirstOrDefault(ring => catalogue.Find(StagedName.RingOf(table.Name, ring.Name)) is null) is { } missing
@@ -86,7 +89,9 @@ internal sealed partial class RingTables(
     }
 
     /// <summary>Creates the draft or a ring table as a copy of the staged table.</summary>
-    /// <param name="slot">Selects the set of revision numbers that is reserved for the ring table. Pass 0 for the draft.</param>
+    /// <param name="slot">
+    /// 0 for the draft, or 1 to 31 for a ring table. Each slot uses different revision numbers, so that the rings' revisions never collide.
+    /// </param>
     private async Task CopyAsync(ServedTable table, string ring, int slot, CancellationToken cancellationToken)
     {
         string name = StagedName.RingOf(table.Name, ring);
@@ -121,8 +126,8 @@ internal sealed partial class RingTables(
         if (decision.Table == table.Name && served.Snapshot.Find(StagedName.DraftOf(table.Name)) is { } draft)
             await DeleteAsync(draft, deadline, decision.HasRemovableDraft ? decision.RemovableDraft : null);
         // Once staged releases are off, the table can use any revision number, including those that were reserved for its rings. Jump past
-        // the highest ring revision first, so that no number is used twice. A ring table might still apply one more command, which would
-        // raise its revision by Stride.
+        // the highest ring revision first, so that no number is used twice. Add Stride (the step between a ring's revisions), because a
+        // ring table might still apply one more command.
         long used = staged.NamedAfter(table).Select(static ring => ring.Group.Reader.Revision).Append(decision.Mark).Max();
         await breaks.EnsureAboveAsync(table, (ulong)(used + Staging.Stride), mayBreak: true, deadline);
         using StagedView view = StagedTables.Open(table);
@@ -138,8 +143,9 @@ internal sealed partial class RingTables(
         await retirement.AnnounceAsync(entry, deadline.Token);
         if (onlyAt is not null)
         {
-            // Keep the draft if a client has written to it since revision onlyAt. No write can be acknowledged after this check, because
-            // ReadOnlyCheck.ConfirmDraftAsync fails all writes once the deletion has been announced above.
+            // Keep the draft if a client has written to it since revision onlyAt. A write that commits after this check is deleted with the
+            // draft, but is never acknowledged. AnnounceAsync has marked the draft for deletion, so ReadOnlyCheck.ConfirmDraftAsync fails
+            // that write.
             await table.Group.BarrierBeforeWriteAsync(deadline);
             if (table.Group.Reader.Revision != onlyAt)
                 return;

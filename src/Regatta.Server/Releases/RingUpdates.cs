@@ -24,9 +24,11 @@ internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership
     /// </summary>
     private readonly ConditionalWeakTable<ServedTable, Tuple<long, long>> _lagging = [];
 
-    /// <summary>Updates the ring tables, and returns once all of them exist and reflect the given release state or a later one.</summary>
+    /// <summary>
+    /// Updates each ring's copy of a staged table. Returns once all copies exist and reflect the given release state or a later one.
+    /// </summary>
     /// <exception cref="ServerException">
-    /// The table was replaced, or the deadline passed. In the latter case the release controller finishes the updates.
+    /// The table was replaced, or the deadline passed. In the latter case the release controller finishes the updates in the background.
     /// </exception>
     public async Task CompleteAsync(ServedTable table, Decision decision, CallDeadline deadline)
     {
@@ -49,8 +51,8 @@ internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership
             }
         }));
 
-        // Confirm that a restore has not replaced the table in the meantime. A restored table's rings would pass the check above even if
-        // they lack this release step.
+        // The read barrier fails if a restore has replaced the table in the meantime. The loop above cannot detect that: the restored
+        // table's rings would look up to date even if they lack this release step.
         if (await table.Group.ReadBarrierAsync(deadline.Token) is { Succeeded: false } failed)
         {
             throw new ServerException(
@@ -60,24 +62,26 @@ internal sealed class RingUpdates(StagedTables staged, SiteLeadership leadership
         }
     }
 
-    /// <summary>Tries once to update each existing ring table that does not match the release state.</summary>
+    /// <summary>
+    /// Tries once to bring each ring's copy of a staged table up to date with the release. Skips copies that do not exist yet.
+    /// </summary>
     public Task TryUpdateAllAsync(ServedTable table, Decision decision, CancellationToken cancellationToken) => Task.WhenAll(
         decision.Rings.Where(ring => !Agrees(table, decision, ring)).Select(ring => TryUpdateAsync(table, ring.Name, cancellationToken)));
 
     /// <summary>
-    /// Like <see cref="TryUpdateAllAsync"/>, but only for ring tables that have been out of date for a while. This avoids duplicating the
-    /// work of the node that committed the step.
+    /// Like <see cref="TryUpdateAllAsync"/>, but updates a ring's table only after it has been out of date for <c>HeadStart</c>. The node
+    /// that changed the release state normally updates the rings itself, and the delay avoids duplicating its work.
     /// </summary>
     public Task TryUpdateOverdueAsync(ServedTable table, Decision decision, CancellationToken cancellationToken) => Task.WhenAll(
         decision.Rings.Where(ring => IsOverdue(table, decision, ring)).Select(ring => TryUpdateAsync(table, ring.Name, cancellationToken)));
 
-    /// <summary>Whether this node's copy of a ring table is up to date with the given release state.</summary>
+    /// <summary>Whether a ring's copy of a staged table, as stored on this node, is up to date with the given release state.</summary>
     public bool Agrees(ServedTable table, Decision decision, RingTarget target)
     {
         try
         {
-            // Compare epochs and history breaks too: after a forced promotion, a ring table can look newer and still lack this release
-            // state.
+            // Compare epochs and history breaks too. After a forced promotion, a ring table can refer to a higher revision of the release
+            // state without including this one.
             return staged.FindRing(table, target) is { } ring && RingCommands.Agrees(StagedTables.StateOf(ring), decision, target)
                 && ring.Group.Reader.Epoch == table.Group.Reader.Epoch && table.Group.Reader.Break.Revision == decision.HistoryBreak;
         }

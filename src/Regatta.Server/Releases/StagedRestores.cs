@@ -9,10 +9,14 @@ using Regatta.Server.Sites.Lifecycle;
 
 namespace Regatta.Server.Releases;
 
-/// <summary>Keeps a restore from turning off staged releases, replacing a plan, or undoing a hotfix or a rollback. Thread-safe.</summary>
+/// <summary>
+/// Ensures that restoring a table from a backup does not turn off staged releases, replace the release plan, or undo a hotfix or rollback.
+/// Thread-safe.
+/// </summary>
 /// <remarks>
-/// A restore registers in the catalogue and then reads the release state. A plan change, hotfix or rollback commits and then reads the
-/// catalogue in <see cref="FenceAsync"/>. So if they run concurrently, at least one sees the other.
+/// A restore first registers itself in the catalogue, and then reads the release state. A plan change, hotfix or rollback does the reverse:
+/// it first commits the release state, and then looks for restores in the catalogue (<see cref="FenceAsync"/>). So if the two run
+/// concurrently, at least one sees the other.
 /// </remarks>
 internal sealed class StagedRestores(
     TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, StagedTables staged, CallDeadlines deadlines)
@@ -87,8 +91,8 @@ internal sealed class StagedRestores(
     private static bool Stages(Decision decision, string name) => decision.Phase != ReleasePhase.Removing && decision.Table == name;
 
     /// <summary>
-    /// Whether a release in the backup has since been rolled back, so that a restore would bring it back. Returns false for an aborted
-    /// release: the ring tables record the abort, so a restore cannot undo it.
+    /// Whether a release was rolled back after the backup was taken, so that restoring the backup would undo the rollback. An aborted
+    /// release does not count: the rings' copies of the table record the abort, so a restore cannot undo it.
     /// </summary>
     private static bool IsRolledBackSince(Decision current, Release old) =>
         old is { IsRolledBack: false, RollbackTo: 0 } && !current.Aborted.Contains(old.Id)

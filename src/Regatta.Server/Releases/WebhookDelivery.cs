@@ -11,8 +11,8 @@ namespace Regatta.Server.Releases;
 /// Delivers one table's release events to its webhook. An instance runs on the Raft leader and lasts for one term. Not thread-safe.
 /// </summary>
 /// <remarks>
-/// HTTP requests run in the background, but their results are committed only between the release controller's steps, so that the two never
-/// conflict.
+/// HTTP requests run in the background, but only <c>StepAsync</c> commits their results. <c>ReleaseController</c> calls it between its own
+/// updates of the release state, so their commits never conflict.
 /// </remarks>
 internal sealed class WebhookDelivery(
     ServedTable table, StagedTables staged, Decisions decisions, ReleaseQueries queries, WebhookClient client, CallDeadlines deadlines,
@@ -62,17 +62,18 @@ internal sealed class WebhookDelivery(
     }
 
     /// <summary>
-    /// Whether the result of a delivery is still valid. It is not if the delivery cursor has moved in the meantime, or if the table was
-    /// staged again and has a new release log.
+    /// Whether the result of a delivery can still be recorded. Returns false if the stored delivery progress has changed since the delivery
+    /// began, or if staged releases were turned off and on again, which starts a new release log.
     /// </summary>
     /// <param name="from">The release state at the start of the delivery.</param>
     private bool Continues(Decision decision, Decision from) =>
         from.Webhook.Equals(decision.Webhook) && from.Mark >= table.Group.Reader.Staging.Since;
 
-    /// <summary>
-    /// Whether some sites are still fetching their ring tables after the first <c>release init</c>. Those sites serve the staged table
-    /// meanwhile, so committing delivery progress to it would end their clients' watches. See docs/design/decisions/0051.
-    /// </summary>
+    /// <summary>Whether some sites are still fetching their ring's copy of the table after the first <c>release init</c>.</summary>
+    /// <remarks>
+    /// Until that copy arrives, their clients watch the staged table itself, and a write to it would end those watches. Saving the result
+    /// of a delivery is such a write, so it must wait. See docs/design/decisions/0051.
+    /// </remarks>
     private bool AreRingsBeingCopied(Decision decision) => decision.Mark == table.Group.Reader.Staging.Since
         && queries.StatusOf(table, decision).Rings.SelectMany(static ring => ring.Sites).Any(static one => !one.IsCurrent && !one.IsSilent);
 

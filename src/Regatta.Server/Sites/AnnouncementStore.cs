@@ -17,16 +17,20 @@ internal sealed partial class AnnouncementStore(NodeDirectory directory, ILogger
 {
     private readonly Lock _gate = new();
 
-    /// <summary>The stored announcement, or null if there is none.</summary>
+    /// <summary>The stored announcement of an epoch and its leader site, or null if there is none.</summary>
     public Meeting? Stored { get; private set; } = Read(directory.AnnouncementPath);
 
-    /// <summary>Converts a verified announcement to an event for <see cref="SiteState"/>.</summary>
+    /// <summary>
+    /// Builds the event that gives <see cref="SiteState"/> an announced epoch and the addresses of its leader site. The announcement must
+    /// already have been verified.
+    /// </summary>
     public static SiteEvent.Hear EventOf(Meeting announcement) => new(
         CommandMessages.Read(announcement.Epoch),
         [.. announcement.LeaderAddresses.Select(static text => SiteAddress.TryRead(text, out Uri? url) ? url : null).OfType<Uri>()]);
 
     /// <summary>
-    /// Stores an announcement if it supersedes the stored one. The write is durable on return. Disk errors are only logged.
+    /// Durably stores an announcement of which site leads, if it supersedes the stored one. If the write fails, logs the error instead of
+    /// throwing.
     /// </summary>
     public void Keep(Meeting announcement)
     {

@@ -158,7 +158,7 @@ internal sealed partial class EpochGossip(
             _unrecorded = null;
         else if (!leadership.Leads && !sites.LeaderAddresses.IsEmpty)
             await AskToRegisterAsync(cancellationToken);
-        // The leader site records its own address only when there is another site.
+        // A node of the leader site adds itself to the catalogue only after another site has registered.
         else if (leadership.Leads && known.Any(node => node.Site != leadership.Site))
             await RegisterSelfAsync(cancellationToken);
 
@@ -178,8 +178,8 @@ internal sealed partial class EpochGossip(
 
         Hear(theirs);
         Caller? identity = path is [var first, ..] ? first : null;
-        // A relay could forge the sender's identity. So if the sender has the right to be promoted, register it only if every relay on the
-        // path has that right too.
+        // Registering publishes the sender's address to all sites, and a relay could forge the sender's identity. So if that identity has
+        // the right to be promoted, require every relay on the path to have that right too.
         bool isVouched = rights.Objection(identity) is not null || path.All(site => rights.Objection(site) is null);
         if (leadership.Leads && isVouched && theirs.Node is { } node)
             await RegisterAsync(node, identity, cancellationToken);
@@ -190,7 +190,7 @@ internal sealed partial class EpochGossip(
     /// Replies to gossip from a site that lacks the right to follow this one. The reply still includes the latest epoch, because the caller
     /// might be a former leader site that needs to learn that it was replaced.
     /// </summary>
-    /// <returns>Null if the caller has a different history id.</returns>
+    /// <returns>Null if the caller belongs to another deployment.</returns>
     public Meeting? AnswerRefused(Meeting theirs)
     {
         if (theirs.HistoryId != CommandMessages.Id(catalogue.History))
@@ -202,8 +202,8 @@ internal sealed partial class EpochGossip(
             : new Meeting { HistoryId = own.HistoryId, Epoch = own.Epoch, Witnesses = own.Witnesses, NeedsWitnesses = own.NeedsWitnesses };
     }
 
-    /// <summary>At the leader site: makes a node and its address known to all sites.</summary>
-    /// <param name="identity">See <see cref="Call.Site"/>.</param>
+    /// <summary>Makes a node and its address known to all sites. Runs at the leader site.</summary>
+    /// <param name="identity">The calling site, as named in its certificate. See <see cref="Call.Site"/>.</param>
     /// <exception cref="InvalidDataException">The node's site id is malformed.</exception>
     public async Task RegisterAsync(SiteNode node, Caller? identity, CancellationToken cancellationToken)
     {
@@ -292,8 +292,8 @@ internal sealed partial class EpochGossip(
     }
 
     /// <summary>
-    /// Checks whether the promotion that began a new epoch bypassed the witnesses. This shows as an outdated witness set in the
-    /// announcement, because a valid promotion always announces a newer set, even if it removes the witnesses.
+    /// Checks whether the promotion that began a new epoch bypassed the witnesses. A valid promotion always announces a new version of the
+    /// witness set, even if it removes all witnesses. So an epoch that comes with an older version than ours must be rejected.
     /// </summary>
     /// <returns>The reason to reject the epoch, or null if there is none.</returns>
     private string? ObjectionOfWitnesses(SiteEpoch epoch, Meeting theirs) =>
@@ -341,7 +341,7 @@ internal sealed partial class EpochGossip(
     private partial void LogDoubted(long epoch, string reason);
 
     /// <summary>
-    /// The last signed announcement that this node accepted. <c>At</c> is when it was verified, or null if it was loaded from disk.
+    /// A signed epoch announcement that this node accepted. <c>At</c> is when it was verified, or null if it was loaded from disk.
     /// </summary>
     private sealed record Believed(SiteEpoch Epoch, Meeting Said, long? At);
 
@@ -349,8 +349,8 @@ internal sealed partial class EpochGossip(
     private sealed record Doubted(SiteEpoch Epoch, string Reason, long At);
 
     /// <summary>
-    /// Tracks this node's attempts to register while its entry is missing from the catalogue. <c>Answers</c> counts the leader site's
-    /// replies, and <c>At</c> is the timestamp of the last one.
+    /// Tracks this node's requests to be added to the catalogue, until its entry appears. <c>Answers</c> is how many of them the leader
+    /// site has answered, and <c>At</c> is the timestamp of the last answer.
     /// </summary>
     private sealed record Unrecorded(int Answers, long At);
 }

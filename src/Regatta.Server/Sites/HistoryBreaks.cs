@@ -17,7 +17,8 @@ internal sealed partial class HistoryBreaks(
 {
     private const ulong LargestBump = 10_000_000_000_000;
 
-    // The message suggests the last --bump-revision value plus one, because a command with the same value is ignored as a retry.
+    // The suggested --bump-revision is one more than the value that was last used. With the same value, `regatta site promote` would be
+    // taken for a retry and ignored.
     private ServerError NotTrusted => ServerError.Precondition(
         "the follower site must discard revisions that the leader site does not have, but it lacks the 'promote' right to request "
             + "the history break that this needs. If you trust that site, cause the break yourself (it ends watches and locks): run "
@@ -59,7 +60,8 @@ internal sealed partial class HistoryBreaks(
     /// <exception cref="ServerException">The break was refused, or timed out.</exception>
     public async Task EnsureAboveAsync(ServedTable table, ulong revision, bool mayBreak, CallDeadline deadline)
     {
-        // The break must also be past revision + 1, because a watch that has seen the discarded revision resumes there.
+        // A watch that saw the last discarded write resumes at revision + 1. The history break must come after that, so that the watch runs
+        // into it.
         long next = (long)Math.Min(revision, long.MaxValue - 1) + 1;
         await table.Group.BarrierBeforeWriteAsync(deadline);
         while (table.Group.Reader.Break.Revision <= next)
@@ -80,7 +82,8 @@ internal sealed partial class HistoryBreaks(
     /// <returns>False if a table still lacks its break, in which case the next startup must try again.</returns>
     public async Task<bool> BreakAllAsync(CancellationToken cancellationToken)
     {
-        // Record the recovery in the catalogue, because whole tables may have been lost, too.
+        // Whole tables may have been lost, too. Record the recovery in the catalogue, so that tables created from now on start with a
+        // history break and do not reuse a lost table's revisions.
         bool isDone = await RepeatAsync(
             () => leadership.Leads, () => catalogue.Group.ProposeAsync(catalogue.NoteRecovery(bump: 0), cancellationToken));
         foreach (ServedTable table in served.Snapshot.Tables)

@@ -11,7 +11,10 @@ namespace Regatta.Server.Sites;
 /// </summary>
 internal sealed class RoundTrips(TimeProvider time)
 {
-    /// <summary>The hard timeout of a call. The first call on a connection needs four round trips, of up to two seconds each.</summary>
+    /// <summary>
+    /// The time after which a call is cancelled, even in the background. It leaves room for the first call on a connection, which needs
+    /// four round trips of up to two seconds each.
+    /// </summary>
     public static readonly TimeSpan Longest = TimeSpan.FromSeconds(12);
 
     private static readonly TimeSpan Negligible = TimeSpan.FromMilliseconds(250);

@@ -48,7 +48,9 @@ internal abstract record SiteEvent
     /// </summary>
     public sealed record Follow(SiteEpoch Epoch, bool KnowsLeaderSite, bool MayUseRelays) : SiteEvent;
 
-    /// <summary>The node has checked whether it reaches the leader site without its relay.</summary>
+    /// <summary>
+    /// The node, which pulls from a relay, has tried to contact the leader site directly. <c>IsDirect</c> is true if it succeeded.
+    /// </summary>
     public sealed record Reach(bool IsDirect) : SiteEvent;
 
     /// <summary>The node has checked for a replication cycle. <c>Cycle</c> describes the cycle, or is null if none was found.</summary>
@@ -70,6 +72,6 @@ internal enum SiteEffects
     /// <summary>Raise <see cref="SiteLeadership.UpstreamChanged"/>.</summary>
     Reconnect = 4,
 
-    /// <summary>Raise <see cref="SiteLeadership.ReachDoubted"/>.</summary>
+    /// <summary>Check whether this node can reach the leader site without a relay.</summary>
     CheckReach = 8,
 }

@@ -103,8 +103,8 @@ internal sealed partial class SiteLeadership
     public bool IsCurrent(ServedTable table) => table.Group.Reader.Epoch == Latest;
 
     /// <summary>
-    /// Whether this site created the table with the given incarnation number while it was the leader site. Only the current epoch counts
-    /// or, if this site has just handed the leadership over, the previous one.
+    /// Whether the table with the given incarnation number was created in the epoch that this site leads. If this site has just handed the
+    /// leadership over, checks the epoch that it led until then.
     /// </summary>
     public bool HasCreated(long number) => Current switch
     {
@@ -178,7 +178,7 @@ internal sealed partial class SiteLeadership
         }
         catch (Exception e) when (e is OperationCanceledException or TableClosedException)
         {
-            // Do not rethrow: the exception would wrongly tell the writer that nothing was written.
+            // The client's write is already committed, so do not rethrow: the client would be told that nothing was written.
             return e is TableClosedException && _lease.WasValid;
         }
     }

@@ -38,8 +38,8 @@ internal sealed class SiteLease(TableCatalogue catalogue, TimeProvider time)
     {
         get
         {
-            // Read the catalogue's position before the record. A concurrent change then causes only an extra read, never a stale cache
-            // entry.
+            // The witness set is cached until catalogue.Place changes. Read Place first, so that a concurrent change causes at worst an
+            // extra read, never a stale cache entry.
             CataloguePlace place = catalogue.Place;
             if (_parsed is not { } parsed || parsed.Place != place)
                 _parsed = parsed = new Parsed(place, catalogue.Read(Read));

@@ -11,8 +11,8 @@ namespace Regatta.Server.Sites;
 
 /// <summary>Looks up a site's placement, which is the set of tables that it is allowed to store. Thread-safe.</summary>
 /// <remarks>
-/// This class looks up other sites by name. In contrast, <see cref="Authorizer"/> uses only the caller's certificate to authorize an
-/// incoming call.
+/// This class identifies other sites by name. To authorize an incoming call, use <see cref="Authorizer"/> instead, which identifies the
+/// calling site only by its certificate.
 /// </remarks>
 internal sealed class SitePlacements(
     AccessControl control, PromotionRights rights, SiteLeadership leadership, EpochGossip gossip, ServerOptions options)
@@ -105,16 +105,16 @@ internal sealed class SitePlacements(
     }
 
     /// <summary>
-    /// Whether a caller can act on behalf of the site with the given id and names. It must either be that site, or have the right to be
-    /// promoted.
+    /// Whether a caller can act on behalf of the site with the given id. A caller with the right to be promoted always can. Any other
+    /// caller must be allowed to use all the given site names, and every name that is registered for that id.
     /// </summary>
     public bool SpeaksFor(Caller site, Guid id, string[] names) =>
         IsTrusted(site) || Current().ById[id].Select(static node => node.SiteName).Concat(names).All(name => IsOwnName(site, name));
 
-    /// <summary>Whether a site is allowed to use a name. The names in its certificate are always allowed.</summary>
+    /// <summary>Whether the caller can use the given site name. The names in its certificate are always allowed.</summary>
     /// <remarks>
-    /// Any other name is allowed under two conditions. First, the site is not restricted to certain tables. Second, neither the requested
-    /// name nor any name in its certificate is already registered as a certificate-verified site name.
+    /// Any other name is refused in three cases: the caller is restricted to certain tables; a registered site has proved the requested
+    /// name with a certificate; or a registered site has proved one of the caller's own names in that way.
     /// </remarks>
     public bool IsOwnName(Caller site, string name) => site.HasName(name)
         || (control.Policy.LimitOf(site) is null && !site.Groups.Append(site.Name).Append(name).Any(Current().Certified.Contains));

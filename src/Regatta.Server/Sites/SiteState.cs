@@ -9,7 +9,10 @@ internal enum SiteRole
     /// <summary>The site pulls changes from its upstream, and forwards writes.</summary>
     Follower,
 
-    /// <summary>The site accepts writes to the catalogue, and to every table that has entered the current epoch.</summary>
+    /// <summary>
+    /// The site is the leader site. It accepts writes to the catalogue, and to each table once that table has recorded the start of the
+    /// current epoch.
+    /// </summary>
     Leader,
 
     /// <summary>The site has handed the leadership over and now follows. The new leader site might still need its last writes.</summary>
@@ -40,10 +43,12 @@ internal enum SiteRole
 /// </param>
 internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds)
 {
-    // The highest epoch number that fits into table ids. Accepting a higher one could never be undone, because epoch numbers only grow.
+    // The highest valid epoch number. An epoch must fit into the upper bits of a table's incarnation number. Epochs only grow, so accepting
+    // a higher one could never be undone.
     private const long MostNumber = int.MaxValue - 1;
 
-    // Caps clock-based epoch numbers at the year 2089, so that a wrong clock cannot use up all remaining numbers.
+    // A promotion can use the number of seconds since 2026 as its epoch number. This cap, reached in 2089, keeps a wrong clock from using
+    // up all remaining epoch numbers.
     private const long LastSecond = 2_000_000_000;
 
     private const string NotAsked = "asking other sites whether one of them was promoted";
@@ -71,8 +76,9 @@ internal sealed record SiteState(Guid Site, bool HasFounded, SiteEpoch? Succeeds
     public bool Leads => Role == SiteRole.Leader;
 
     /// <summary>
-    /// The id of the site whose writes this site must replicate. This is normally the leader site. After a handover to this site, it is the
-    /// former leader site. Null in epoch 0, where it means the original leader site.
+    /// The id of the site whose writes this site must replicate. This is normally the leader site. If the leadership was handed to this
+    /// site, it is the former leader site, whose last writes this site needs. Null before the first promotion, when the source is the
+    /// original leader site.
     /// </summary>
     public Guid? Source => Latest.Number == 0 ? null : Latest.Site == Site ? Latest.By : Latest.Site;
 

@@ -19,10 +19,10 @@ internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalo
 {
     private const int Parallelism = 8;
 
-    // Kept short, because writes to a table wait until its epoch marker has been committed.
+    // Retry quickly, because writes to a table are blocked until it has committed the entry that starts the new epoch.
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(20);
 
-    /// <summary>Runs until it is cancelled.</summary>
+    /// <summary>Starts the current epoch in each table that needs it and that this node leads. Runs until cancelled.</summary>
     public Task RunAsync(CancellationToken cancellationToken) =>
         WorkLoop.RunAsync(BeginMissingAsync, [served.Published, leaders.Changed], time, logger, cancellationToken);
 
@@ -36,8 +36,8 @@ internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalo
             missing, parallel, async (table, token) =>
             {
                 long latest = table.Group.Reader.Break.Revision;
-                // Keep this check after the read of `latest`. If another node starts the epoch after the check, `latest` is outdated, so
-                // the BreakCommand below is skipped instead of causing a second history break.
+                // Read `latest` before this check. If another node writes the history break after the check, our BreakCommand then carries
+                // an outdated `latest` and is skipped, so the table does not get a second break.
                 if (leadership.HasBegun(table))
                     return;
                 ProposalOutcome outcome = BreakOf(table, epoch) is > 0 and var revision
@@ -62,8 +62,8 @@ internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalo
             : table.HasArrived ? 0 : table.First;
 
     /// <summary>
-    /// Whether the table was created in the current epoch, but before the latest recovery. It can look unused even though it received
-    /// writes that the recovery lost. The revisions of those writes must not be reused.
+    /// Whether the table was created in the current epoch, and the catalogue has recorded a loss of writes since then. Such a table might
+    /// look unused only because its writes were lost. It needs a history break, so that their revisions are not reused.
     /// </summary>
     private bool MayHaveBegunBefore(ServedTable table) =>
         leadership.IsNew(table) && CatalogueKeys.RevisionOf(table.Incarnation.Number) < catalogue.RecoveryRevision;

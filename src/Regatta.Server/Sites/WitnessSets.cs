@@ -24,7 +24,8 @@ internal static class WitnessSets
         (set.Sites.Count == 0 || IsMost(set.Sites, agrees)) && (set.Former.Count == 0 || IsMost(set.Former, agrees));
 
     /// <summary>
-    /// Whether a majority of a witness site's nodes agrees. A site's vote counts only then, so any two quorums share at least one node.
+    /// Whether a majority of a witness site's nodes agrees. Requiring a majority within each site ensures that any two quorums of sites
+    /// have at least one node in common.
     /// </summary>
     public static bool HasMajority(this Witness site, Func<ByteString, bool> agrees) => IsMost(site.Voters.Values, agrees);
 

@@ -15,7 +15,10 @@ internal static class CopyDetector
 {
     private const string FileName = "place";
 
-    /// <summary>Whether the directory is a copy. False if the marker file is missing, because a copy cannot be detected then.</summary>
+    /// <summary>
+    /// Whether the data directory is a copy of the one on which <c>Mark</c> was called. Returns false if there is no way to tell, for
+    /// example because the file that <c>Mark</c> writes is missing.
+    /// </summary>
     public static bool IsCopy(string root)
     {
         string file = Path.Combine(root, FileName);

@@ -58,8 +58,8 @@ public sealed class NodeDirectory : IDisposable
     public bool IsCopy { get; }
 
     /// <summary>
-    /// Whether the directory counts as the node's original one. For a copy, such as a restored backup, this is false until <c>TakeCopy</c>
-    /// accepts its data or <c>StartOver</c> wipes it.
+    /// False if the directory is a copy, such as a restored backup, and the node has not yet accepted its data with <c>TakeCopy</c> or
+    /// wiped it with <c>StartOver</c>.
     /// </summary>
     public bool IsInPlace { get; private set; }
 
@@ -267,8 +267,8 @@ public sealed class NodeDirectory : IDisposable
     }
 
     /// <summary>
-    /// Durably accepts a copied directory as the original. Deletes the votes that the node stored as a witness, because it might have voted
-    /// again after the copy was made.
+    /// Durably marks a copied data directory, such as a restored backup, as the node's original one. Deletes the votes that the node stored
+    /// as a witness. They could be outdated, because the node might have voted again after the copy was made.
     /// </summary>
     public void TakeCopy()
     {
@@ -279,9 +279,10 @@ public sealed class NodeDirectory : IDisposable
     }
 
     /// <summary>
-    /// Durably deletes the log and tables of a copied directory, which might lack acknowledged writes. The node then recovers as if it had
-    /// lost its disk. The log and tables must be closed. If this is interrupted, the next start repeats it.
+    /// Durably deletes the log and tables, so that the node recovers as if it had lost its disk. Used when the data directory is a copy,
+    /// which might lack writes that the node acknowledged after the copy was made.
     /// </summary>
+    /// <remarks>Close the log and tables first. If the deletion is interrupted, the next start repeats it.</remarks>
     public void StartOver()
     {
         // Give the directory a new id, because the votes and log entries recorded under the old id are about to be deleted.

@@ -28,8 +28,8 @@ public enum NodeState
     Member = 3,
 
     /// <summary>
-    /// <c>regatta site recover</c> has begun to make this directory a site of its own. Its tables may have applied entries that the former
-    /// site has never committed, so no node may start from it until the command has completed.
+    /// <c>regatta site recover</c> has begun to turn this node into a separate site. The node must not start until the command has
+    /// completed, because its tables might have applied entries that its former site never committed.
     /// </summary>
     Detaching = 4,
 }
@@ -74,13 +74,14 @@ public sealed record NodeIdentity(NodeRole Role, long NodeId, Guid History, Guid
     public string ConfiguredAddress { get; init; } = "";
 
     /// <summary>
-    /// If <c>regatta site recover</c> created this site from a node of the leader site, the epoch in which that site led. Otherwise null.
-    /// As long as this is the latest epoch, the recovered site has yet to complete its forced promotion.
+    /// The epoch of the lost leader site, if <c>regatta site recover</c> created this site from one of its nodes. Otherwise null. Until a
+    /// later epoch begins, this site still has to complete its forced promotion.
     /// </summary>
     public SiteEpoch? Succeeds { get; init; }
 
     /// <summary>
-    /// Whether this site is the original leader site, which leads in epoch 0. Unlike later epochs, epoch 0 stores no site id.
+    /// Whether this site is the original leader site, which leads in epoch 0. Later epochs store the id of their leader site, but epoch 0
+    /// does not, so callers check this property instead.
     /// </summary>
     public bool LeadsFirstEpoch => Role == NodeRole.Leader && Succeeds is null;
 

@@ -19,7 +19,7 @@ namespace Regatta.Storage.DataDirectory;
 /// <param name="root">The path of <c>tables/GROUP</c>; the directory need not exist.</param>
 public sealed class TableStates(string root)
 {
-    /// <summary>The name of the directory in which a newly created table stores its data.</summary>
+    /// <summary>The directory name of a newly created table. Names are numbers, so its data is in <c>tables/GROUP/0</c>.</summary>
     public static readonly UInt128 First = 0;
 
     /// <summary>The directory names of all copies of the table on this node.</summary>
@@ -71,10 +71,10 @@ public sealed class TableStates(string root)
     }
 
     /// <summary>
-    /// Lists the directories that can be deleted: all except the copy in use and the snapshots that the table can still install. Damaged
-    /// snapshots are listed too, since they can be fetched again.
+    /// Lists the table's directories that can be deleted. Only the current database and the snapshots that can still be installed must be
+    /// kept. A damaged snapshot can be deleted, because it can be fetched again.
     /// </summary>
-    /// <param name="current">The name of the copy in use.</param>
+    /// <param name="current">The directory name of the table's current database.</param>
     /// <param name="isNewer">Given a snapshot's applied state, returns whether the table can still install that snapshot.</param>
     public IReadOnlyList<string> Obsolete(UInt128 current, Func<AppliedState, bool> isNewer)
     {
@@ -91,7 +91,9 @@ public sealed class TableStates(string root)
         if (Directory.Exists(root)) DurableFile.MoveDirectory(root, target);
     }
 
-    /// <summary>Deletes all copies of the table, if there are any. Safe to repeat after a crash.</summary>
+    /// <summary>
+    /// Deletes the table's directory, if it exists, including any snapshots waiting to be installed. Safe to repeat after a crash.
+    /// </summary>
     public void Drop() => TableDirectory.Drop(root);
 
     private static UInt128? NameOf(string path)

@@ -76,6 +76,7 @@ internal static class MetaRecord
         BinaryPrimitives.WriteUInt32LittleEndian(target[17..], Check(key, target[..17]));
     }
 
+    /// <summary>Decodes an entry of the changelog's sparse index.</summary>
     /// <exception cref="StorageCorruptionException">The record is damaged.</exception>
     internal static ChangelogMark DecodeMark(ReadOnlySpan<byte> key, ReadOnlySpan<byte> record, string directory)
     {
@@ -104,6 +105,9 @@ internal static class MetaRecord
         return record;
     }
 
+    /// <summary>
+    /// Verifies and returns the content of a hidden record, which holds replicated metadata outside the table's key space.
+    /// </summary>
     /// <exception cref="StorageCorruptionException">The record is damaged.</exception>
     internal static ReadOnlySpan<byte> DecodeHidden(long id, ReadOnlySpan<byte> record, string directory) =>
         BinaryPrimitives.TryReadUInt64LittleEndian(record, out ulong check) && check == XxHash3.HashToUInt64(record[sizeof(ulong)..], id)

@@ -1,8 +1,8 @@
 namespace Regatta.Storage.Rocks;
 
 /// <summary>
-/// Lends a node's spare file descriptors to tables that need more open SST files than the number reserved for each table
-/// (<c>OpenFileLimit.DataFilesPerTable</c>). It lends only while <c>lent &lt;= limit.SpareFiles(open tables)</c>. Thread-safe.
+/// Shares a node's spare file descriptors among its tables. Each table can keep <c>OpenFileLimit.DataFilesPerTable</c> SST files open. A
+/// table that needs more borrows spare descriptors, as long as any are left. Thread-safe.
 /// </summary>
 internal sealed class OpenFileBudget(OpenFileLimit limit)
 {
@@ -19,10 +19,10 @@ internal sealed class OpenFileBudget(OpenFileLimit limit)
     private readonly Dictionary<object, int> _loans = [];
     private long _lent;
 
-    /// <summary>Adjusts the file descriptors lent to a table to match its number of SST files.</summary>
+    /// <summary>Adjusts a table's share of the node's spare file descriptors to match its number of SST files.</summary>
     /// <returns>
-    /// The <c>max_open_files</c> to set for the table. It is unlimited if the budget allows, because with all files open, reads are faster,
-    /// damaged or missing files are detected at startup, and reads can continue after the table is dropped.
+    /// The <c>max_open_files</c> to set for the table, which is unlimited if there are enough descriptors for all its files. Keeping all
+    /// files open makes reads faster, reveals damaged or missing files at startup, and lets reads continue after the table is dropped.
     /// </returns>
     internal int Reserve(object table, int files)
     {

@@ -35,7 +35,10 @@ public sealed class StorageEnvironment : IDisposable
 
     public void Dispose() => _shared.Dispose();
 
-    /// <summary>Runs <paramref name="body"/> and keeps the native objects alive meanwhile.</summary>
+    /// <summary>
+    /// Calls <paramref name="body"/> with the shared RocksDB resources. They stay valid until it returns, even if this object is disposed
+    /// in the meantime.
+    /// </summary>
     internal T Share<T>(Func<SharedResources, T> body)
     {
         bool held = false;

@@ -79,8 +79,8 @@ internal sealed class Changelog
     }
 
     /// <summary>
-    /// Creates an entry for the changelog's index that timestamps the newest revision, for compaction by age. Returns null if the changelog
-    /// is empty, if that revision already has an entry, or if the last entry is less than a minute old.
+    /// Creates a mark that pairs the newest revision with the current time, so that the changelog can be compacted by age. Returns null if
+    /// the changelog is empty, if that revision already has a mark, or if the last mark is less than a minute old.
     /// </summary>
     internal ChangelogMark? AgeMark(long applied)
     {
@@ -112,7 +112,8 @@ internal sealed class Changelog
         MetaRecord.EncodeFloor(record, floor);
         batch.PutRaw(Family.Meta, MetaRecord.FloorKey, record);
 
-        // Delete the obsolete index entries one by one: range tombstones in the meta family would slow down reads of the applied state.
+        // Delete the obsolete entries of the changelog's index one by one. A range tombstone would slow down reads of the applied state,
+        // which is in the same column family.
         Span<byte> mark = stackalloc byte[MetaRecord.MarkKeyBytes];
         foreach (long revision in _marks.UselessBelow(floor))
         {
@@ -134,8 +135,8 @@ internal sealed class Changelog
     internal void Marked(ChangelogMark? mark) => _marks.Written(0, _marks.Revision, mark);
 
     /// <summary>
-    /// Deletes the SST files that contain only compacted revisions. Compactions that have not been flushed are ignored: a crash would undo
-    /// such a compaction but not the deletion of the files, leaving a gap in the changelog.
+    /// Deletes the SST files that contain only compacted revisions. Uses the compacted revision that was last flushed to disk. A newer
+    /// value could be lost in a crash while the files stay deleted, which would leave a gap in the changelog.
     /// </summary>
     internal void DeleteFiles()
     {
@@ -148,7 +149,8 @@ internal sealed class Changelog
             ChangelogRecord.EncodeKey(end, MetaRecord.DecodeFloor(stored.Bytes, _database.Directory), 0);
         }
 
-        // The range includes its end. The revision alone, without a part number, sorts just before the oldest record to keep.
+        // The upper bound is inclusive, but `end` is the key of the oldest record to keep. So pass only that key's revision prefix, which
+        // sorts just before it.
         _database.DeleteFiles(Family.Changelog, first, end[..sizeof(long)]);
     }
 
@@ -176,8 +178,8 @@ internal sealed class Changelog
     }
 
     /// <summary>
-    /// Returns the oldest readable revision, given the changelog's first record. If that record follows a gap in the revision numbers, the
-    /// result is the start of the gap.
+    /// Returns the oldest readable revision, given the changelog's first record. Skipped revision numbers count as readable: if the record
+    /// is a history break or release that jumps from 10 to 500, the result is 11.
     /// </summary>
     private static long FloorAt(in FamilyIterator record, string directory) =>
         ChangeCodec.ReadPrevious(ChangelogRecord.Decode(record.Value, record.Key, directory)) + 1

@@ -44,7 +44,10 @@ internal sealed class ChangelogMarks
         return marks;
     }
 
-    /// <summary>The mark (index entry) to store with a write. Null if too few bytes were written since the previous mark.</summary>
+    /// <summary>
+    /// Returns a new entry for the changelog's sparse index, to be stored with the current write. Returns null if too few bytes have been
+    /// written since the previous entry.
+    /// </summary>
     internal ChangelogMark? Due(long revision, long addedBytes, long now)
     {
         long bytes = TotalBytes + addedBytes;
@@ -54,7 +57,9 @@ internal sealed class ChangelogMarks
     /// <summary>Creates a mark (index entry) for the current end of the changelog.</summary>
     internal ChangelogMark Now(long revision, long now) => MarkAt(revision, now, TotalBytes);
 
-    /// <summary>Updates the totals after a successful write, and adds the write's mark (index entry) if it has one.</summary>
+    /// <summary>
+    /// Updates <c>TotalBytes</c> and <c>Revision</c> after a successful write. If <c>mark</c> is not null, adds it to the in-memory index.
+    /// </summary>
     internal void Written(long addedBytes, long revision, ChangelogMark? mark)
     {
         lock (_gate)

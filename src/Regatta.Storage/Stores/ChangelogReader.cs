@@ -14,8 +14,8 @@ namespace Regatta.Storage.Stores;
 public sealed class ChangelogReader(TableStore store, long from, ChangeParts parts) : IChangeReader
 {
     /// <summary>
-    /// The limit on the bytes of unwanted records that one read skips. Past this limit, the read ends as soon as it has at least one record
-    /// to return.
+    /// A read skips the records that <c>parts</c> does not select. After skipping more than this many bytes, it ends as soon as it has a
+    /// record to return.
     /// </summary>
     private const long MostSkipped = 4 << 20;
 

@@ -49,8 +49,8 @@ internal sealed class Durability
     }
 
     /// <summary>
-    /// Returns the applied index and revision that are on disk, after recording them in the <c>FLUSHED</c> file. The caller must keep the
-    /// database open.
+    /// Returns the last applied index and revision that RocksDB has flushed to disk. Also records them in the <c>FLUSHED</c> file, which is
+    /// used to detect data loss when the table is reopened. The caller must keep the database open.
     /// </summary>
     internal AppliedState Flushed()
     {

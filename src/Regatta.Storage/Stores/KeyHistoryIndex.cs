@@ -8,15 +8,16 @@ namespace Regatta.Storage.Stores;
 /// index entries.
 /// </summary>
 /// <remarks>
-/// The index holds only metadata; the old values are in the changelog. Once the changelog has been compacted, reads can go back only about
-/// half its length. Writers must hold the store's write lock, but any thread can read <c>Start</c>.
+/// The index holds only metadata; the old values are in the changelog. Once the changelog has been compacted, reads can go back only to
+/// about its midpoint, because reads at older revisions could need values that the compaction removed. Writers must hold the store's write
+/// lock, but any thread can read <c>Start</c>.
 /// </remarks>
 internal sealed class KeyHistoryIndex(TableDatabase database)
 {
     /// <summary>The maximum number of index entries that one call to <see cref="Sweep"/> examines.</summary>
     private const int SweepRecords = 50_000;
 
-    /// <summary>The minimum number of revisions that must become unreadable before the index is cleaned up again.</summary>
+    /// <summary>How far the oldest readable revision must advance after one cleanup pass before the next pass is due.</summary>
     private const long LeastUseless = 10_000;
 
     private long _start = long.MaxValue;
@@ -41,7 +42,8 @@ internal sealed class KeyHistoryIndex(TableDatabase database)
         using PinnedValue stored = database.Get(Family.Meta, database.PointOptions, HistoryRecord.StartKey);
         if (!isKept)
         {
-            // Old key versions are no longer recorded. Delete the index's start revision, so that the index is not mistaken for complete.
+            // The index is turned off, so it will miss the writes from now on. Delete its start revision, so that it is not considered
+            // complete if it is turned on again.
             if (stored.Found) batch.DeleteRaw(Family.Meta, HistoryRecord.StartKey);
             return stored.Found;
         }

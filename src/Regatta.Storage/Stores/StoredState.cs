@@ -10,6 +10,7 @@ namespace Regatta.Storage.Stores;
 /// </summary>
 internal static class StoredState
 {
+    /// <summary>Writes the applied state as part of the given batch.</summary>
     /// <param name="hasHistory">Whether the index of old key versions is complete up to the state's revision.</param>
     internal static void Put(TableBatch batch, in AppliedState state, bool hasHistory)
     {
@@ -17,7 +18,8 @@ internal static class StoredState
     }
 
     /// <summary>
-    /// Returns the <c>hasHistory</c> flag stored by the latest <see cref="Put"/>. The caller must keep the database open.
+    /// Returns whether the index of old key versions is complete, as recorded by the latest <see cref="Put"/>. The caller must keep the
+    /// database open.
     /// </summary>
     internal static bool HasHistory(TableDatabase database)
     {

@@ -15,7 +15,8 @@ internal sealed unsafe class TableBatch(TableDatabase database, Action<TableBatc
     private const int KeepBytes = 128 << 10;
 
     /// <summary>
-    /// The assumed number of keys that a range delete removes. It is high because range deletes are used only for many keys.
+    /// How much one RocksDB range delete adds to the <c>Deletions</c> estimate. It is high because range deletes are used only to remove
+    /// many keys.
     /// </summary>
     private const int DeletionsOfRange = 10_000;
 

@@ -82,8 +82,8 @@ public sealed partial class TableStore
     /// <summary>Durably records that this node no longer has any copy of the table's history up to the given revision.</summary>
     /// <param name="logIndex">The index up to which entries have been physically removed from the Raft log.</param>
     /// <returns>
-    /// False if the Raft log might still contain purged values, because it holds a batch from another site that was skipped instead of
-    /// applied.
+    /// False if the Raft log still holds a batch from another site that was skipped instead of applied. Such a batch might repeat the
+    /// purged revisions, so the purge is not recorded.
     /// </returns>
     public bool TryMarkPurged(long through, long logIndex)
     {
@@ -107,8 +107,8 @@ public sealed partial class TableStore
         lock (_marking)
         {
             _skippedIndex = index;
-            // Keep the table marked as purged if the batch contains only revisions after the purged ones. That does not apply to a
-            // completely erased table (_purged == 0), where any batch puts data back on disk.
+            // The purge still holds if the batch starts after the last purged revision. The exception is _purged == 0, which means that the
+            // whole table was erased: then any batch puts its data back on disk.
             if (_purged != 0 && _purged <= batch.Before) return;
             PurgedFile.Write(Directory, []);
             Volatile.Write(ref _purged, NotPurged);
@@ -136,7 +136,7 @@ public sealed partial class TableStore
         /// </summary>
         public long Sequence { get; set; }
 
-        /// <summary>The old files that RocksDB has yet to delete after the rewrite. Null before the rewrite.</summary>
+        /// <summary>The obsolete files that RocksDB has yet to delete. Null until the purge has rewritten the SST files.</summary>
         public HashSet<string>? FormerFiles { get; set; }
     }
 }

@@ -18,7 +18,9 @@ namespace Regatta.Storage.Stores;
 /// </remarks>
 public sealed partial class TableStore : ITableStore, IDisposable
 {
-    /// <summary>The number of tombstones that slows a range read down by a few milliseconds.</summary>
+    /// <summary>
+    /// The threshold for <c>HasManyDeletions</c>. Skipping this many RocksDB tombstones adds a few milliseconds to a range read.
+    /// </summary>
     private const int ManyDeletions = 10_000;
 
     private readonly TableDatabase _database;
@@ -96,7 +98,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
 
     /// <summary>
     /// The applied index and revision that are on disk. They survive any crash, so the Raft log can be compacted up to that index. They are
-    /// also recorded in <c>FLUSHED</c>, so that the store refuses to open with an older state.
+    /// also saved in the table's <c>FLUSHED</c> file, so that the store can refuse to open a database that has lost flushed writes.
     /// </summary>
     /// <exception cref="StorageException">The flushed state cannot be read or recorded.</exception>
     public AppliedState Flushed
@@ -229,9 +231,10 @@ public sealed partial class TableStore : ITableStore, IDisposable
     public Task Closed => _database.Released;
 
     /// <summary>
-    /// Reads the flushed index and revision of the table or checkpoint in <paramref name="directory"/>, whether or not it is open.
+    /// Returns the last Raft index and revision known to be on disk for the table or checkpoint in <paramref name="directory"/>. Works
+    /// whether or not the table is open.
     /// </summary>
-    /// <exception cref="StorageCorruptionException">The record is missing or damaged.</exception>
+    /// <exception cref="StorageCorruptionException">The directory's <c>FLUSHED</c> file is missing or damaged.</exception>
     public static AppliedState ReadFlushed(string directory) => FlushedFile.Read(Path.GetFullPath(directory));
 
     /// <summary>
@@ -394,7 +397,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
     }
 
     /// <summary>
-    /// Returns the setting last passed to <see cref="KeepHistory"/>. The setting is stored, so it survives reopening the table.
+    /// Whether reads at past revisions are turned on, as last set by <see cref="KeepHistory"/>. The setting is stored, so it survives
+    /// reopening the table.
     /// </summary>
     public bool HasKeptHistory()
     {
@@ -466,8 +470,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
         string full = Path.GetFullPath(directory);
         if (Path.Exists(full)) throw new IOException($"{full} exists: a checkpoint goes into a new directory");
         using DatabaseLease lease = _database.Lease();
-        // Block writes, because RocksDB flushes again for the checkpoint. A concurrent write would end up in its files but not in the
-        // recorded state.
+        // Block writes until the checkpoint is complete. RocksDB does its own flush for a checkpoint, so a write made after our flush would
+        // be in the checkpoint's files, but not in the state that we save in FlushedFile.
         _durability.FlushAll(_writing, flushed =>
         {
             string staging = TableDirectory.Stage(full);
@@ -488,10 +492,11 @@ public sealed partial class TableStore : ITableStore, IDisposable
         _database.VerifyChecksums();
     }
 
-    /// <summary>
-    /// The oldest revision at which the table can be read. Once the changelog has been compacted, reads can go back only to about its
-    /// midpoint (<c>SavesBefore</c>), because older reads could need values that the compaction removed.
-    /// </summary>
+    /// <summary>The oldest revision at which the table can be read.</summary>
+    /// <remarks>
+    /// Once the changelog has been compacted, only about its newer half is readable (from <c>SavesBefore</c> on). A read in the older half
+    /// could need a value that was written much earlier, in a changelog record that is now gone.
+    /// </remarks>
     private long OldestReadable => Math.Max(_history.Start, _changelog.Floor <= 1 ? 0 : Math.Min(SavesBefore, Revision));
 
     /// <summary>

@@ -70,8 +70,8 @@ internal sealed class Applier : IThreadPoolWorkItem
     public bool IsStalled { get; private set; }
 
     /// <summary>
-    /// The index of the last entry that installed a snapshot, or the applied index at startup if none has since. The table's history before
-    /// this index is unknown. Thread-safe.
+    /// The Raft index at which an install command last replaced the table with a snapshot. Initially, this is the applied index at startup.
+    /// The applier does not know the table's history before this index. Thread-safe.
     /// </summary>
     public long Installed => Volatile.Read(ref _installed);
 

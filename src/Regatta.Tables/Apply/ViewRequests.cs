@@ -53,7 +53,8 @@ internal sealed class ViewRequests(ITableStore store)
     }
 
     /// <summary>
-    /// Truncates a batch so that the applier stops as soon as the table reaches the next revision for which a view is requested.
+    /// Truncates a batch after the first entry that reaches a requested revision, so that a view can be opened before later entries are
+    /// applied.
     /// </summary>
     /// <param name="entries">The entries after the applied index, in order.</param>
     /// <exception cref="InvalidDataException">An entry is malformed.</exception>
@@ -80,8 +81,8 @@ internal sealed class ViewRequests(ITableStore store)
     }
 
     /// <summary>
-    /// Opens a view for each request whose revision the table has reached. Call this after applying a batch that went through
-    /// <see cref="Shorten"/>.
+    /// Opens a view for each request whose revision the table has reached. Call <see cref="Shorten"/> before applying a batch of Raft
+    /// entries, and this method afterwards.
     /// </summary>
     public void Serve()
     {

@@ -24,6 +24,7 @@ internal sealed class DiskSpaceMonitor(long lowWater, Func<long> available)
 
     public long FreeBytes => Volatile.Read(ref _free);
 
+    /// <summary>Measures the free disk space, and sets <c>Level</c> to normal, low or full.</summary>
     /// <returns>True if the level has changed.</returns>
     public bool Measure()
     {

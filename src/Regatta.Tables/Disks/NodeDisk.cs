@@ -7,8 +7,8 @@ public enum DiskLevel : byte
     Normal = 0,
 
     /// <summary>
-    /// Free space is below the low-water mark. The remaining space is reserved for deletes, flushes and compactions. The node stores other
-    /// writes only while a majority of the site's nodes still has enough space.
+    /// Free space is below the low-water mark. The node still stores all writes while a majority of the site's nodes has enough space.
+    /// Without such a majority, the remaining space is reserved for deletes, flushes and compactions.
     /// </summary>
     Low = 1,
 

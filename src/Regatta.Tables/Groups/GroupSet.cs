@@ -18,7 +18,8 @@ internal sealed class GroupSet
 
     public bool TryGetSlot(long groupId, [NotNullWhen(true)] out GroupSlot? slot) => _slots.TryGetValue(groupId, out slot);
 
-    /// <exception cref="TableClosedException">The group does not run here.</exception>
+    /// <summary>Returns the <c>GroupSlot</c> of a running Raft group.</summary>
+    /// <exception cref="TableClosedException">The group is not running on this node.</exception>
     public GroupSlot RunningSlot(long groupId) =>
         _slots.GetValueOrDefault(groupId) is { Group: not null } slot ? slot : throw NotRunning(groupId);
 

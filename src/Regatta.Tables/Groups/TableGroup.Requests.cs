@@ -115,8 +115,8 @@ internal sealed partial class TableGroup
                 return new BarrierOutcome(GroupFailure.NoLeader, "This node is not the table's leader.");
             if (!await _consensus.ConfirmLeadershipAsync(deadline.Token).ConfigureAwait(false))
                 return new BarrierOutcome(GroupFailure.NoLeader, "The table has no leader.");
-            // Read the commit index only after confirming leadership. Before that, it could miss an entry that followers have already
-            // applied but the leader is still syncing to disk. After the confirmation, it also covers all entries from earlier terms.
+            // Read the commit index only after confirming leadership. Until then, the index might not cover entries from earlier terms, or
+            // an entry that followers have applied while the leader is still syncing it to disk.
             await _progress.WaitForIndexAsync(_entries.Commit, deadline.Token).ConfigureAwait(false);
             return default;
         }

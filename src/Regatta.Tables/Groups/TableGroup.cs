@@ -217,7 +217,9 @@ internal sealed partial class TableGroup : ITableGroup
     /// <inheritdoc cref="HistoryCheck.DiffersFrom"/>
     public bool DiffersFrom(long leader) => _history.DiffersFrom(leader);
 
-    /// <summary>Wakes the applier to retry a snapshot installation, because the missing snapshot may have arrived.</summary>
+    /// <summary>
+    /// Resumes applying the log. Call it after fetching a snapshot, because the next entry may be waiting to install that snapshot.
+    /// </summary>
     public void Resume() => _applier.Schedule();
 
     /// <summary>Runs periodic maintenance: flushes the table and compacts its log if needed, and checks the group's health.</summary>
@@ -226,7 +228,9 @@ internal sealed partial class TableGroup : ITableGroup
     /// <summary>Flushes the table now to free memory, then compacts its log.</summary>
     public Task FlushAsync() => MaintainAsync(flush: true);
 
-    /// <summary>Flushes, and deletes all applied entries from the log. A node that lacks them will need a snapshot.</summary>
+    /// <summary>
+    /// Flushes the table to disk, then deletes all applied entries from the Raft log. A node that lacks them will need a snapshot.
+    /// </summary>
     /// <returns>False if the log was not compacted because the group has stopped.</returns>
     public async Task<bool> TryCompactLogAsync()
     {

@@ -172,8 +172,8 @@ internal sealed partial class HistoryCheck(
 
     private void OnSame(Comparison same)
     {
-        // Ignore this match if an earlier check found that we had diverged from the same leader. The tables can be equal although the Raft
-        // logs differ in entries that carry no command. Only a snapshot or a new leader clears the divergence.
+        // Once we have diverged from a leader, a later match with that leader proves nothing: the tables can be equal while the Raft logs
+        // still differ in entries that carry no command. Only a snapshot or a new leader clears the divergence.
         if (same.Connection is not null && Present() is { IsSame: false })
             return;
         _last = same;

@@ -9,6 +9,7 @@ namespace Regatta.Tables.Histories;
 /// </summary>
 internal static class HistoryFork
 {
+    /// <summary>Finds the revision at which this node's copy of the table diverges from another node's.</summary>
     /// <param name="own">This node's copy of the table, which must not change during the search.</param>
     /// <param name="other">The node whose copy differs from this node's.</param>
     /// <returns>The first revision that is known to differ. If no difference is found, this node's revision plus 1.</returns>

@@ -9,7 +9,7 @@ namespace Regatta.Tables.Histories;
 /// all changes up to that revision).
 /// </summary>
 /// <param name="Term">
-/// The sender's Raft term. If it is 0, only the hash is compared, and the receiver does not have to be the leader.
+/// The sender's Raft term, in which the receiver must be the leader. If 0, any node can answer, and it compares only the hash.
 /// </param>
 /// <param name="Index">Raft index of the last entry applied.</param>
 internal readonly record struct HistoryPoint(long Term, long Index, long Revision, ChainHash Chain)
@@ -56,8 +56,8 @@ internal readonly record struct HistoryPoint(long Term, long Index, long Revisio
 internal enum HistoryVerdict : byte
 {
     /// <summary>
-    /// The receiver cannot tell: it is not the leader in the sender's term, has not applied the sender's index, or no longer has the
-    /// sender's revision in its changelog.
+    /// The receiver cannot tell whether the two histories match. It is not the leader in the sender's term, has not applied the sender's
+    /// index, or no longer has the sender's revision in its changelog.
     /// </summary>
     Unknown = 0,
 

@@ -23,8 +23,8 @@ internal sealed class HistoryVerifier(ITableStore store, Func<long, bool> leads,
         AppliedState here = store.Applied;
         if (here.Index < point.Index)
         {
-            // The follower has applied more entries than this leader. Applied entries are committed, so the leader must have caught up
-            // after a read barrier. If it has not, the histories have diverged.
+            // The follower has applied more entries than this leader. Use a read barrier to wait until the leader has applied all committed
+            // entries. If it is still behind then, the histories have diverged.
             if (!(await barrier.WaitAsync(cancellationToken).ConfigureAwait(false)).Succeeded || !leads(point.Term))
                 return HistoryVerdict.Unknown;
             here = store.Applied;

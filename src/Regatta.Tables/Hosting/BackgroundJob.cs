@@ -4,8 +4,8 @@ using Regatta.Platform;
 namespace Regatta.Tables.Hosting;
 
 /// <summary>
-/// A background task that runs within a fixed delay once it is scheduled, and repeats as long as it returns true. Runs never overlap. An
-/// unscheduled job causes no timer wake-ups. Thread-safe.
+/// Runs a background task on demand. <c>Schedule</c> starts the task after a delay, and the task repeats after another delay until it
+/// returns false. Runs never overlap, and no timer fires while the job is idle. Thread-safe.
 /// </summary>
 internal sealed partial class BackgroundJob : IAsyncDisposable
 {

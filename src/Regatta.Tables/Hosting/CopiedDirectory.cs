@@ -12,8 +12,8 @@ namespace Regatta.Tables.Hosting;
 internal static partial class CopiedDirectory
 {
     /// <summary>
-    /// Decides whether to keep or discard a copied data directory, waiting for the other nodes without a time limit. Must be called before
-    /// any database in the directory is opened.
+    /// Decides whether to keep or discard a data directory that is a copy, such as a restored backup. This can wait indefinitely for the
+    /// other nodes to say whether they have all the data. Call it before opening any database in the directory.
     /// </summary>
     public static async Task SettleAsync(
         NodeDirectory directory, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time, CancellationToken cancellationToken)

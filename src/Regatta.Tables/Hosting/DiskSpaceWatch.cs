@@ -21,7 +21,7 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
     private readonly BackgroundJob _move;
     private readonly BackgroundJob _release;
 
-    /// <summary>The Raft log's write counter when the log last freed disk space. We try again only after the counter has changed.</summary>
+    /// <summary>The Raft log's write count when we last asked the log to free disk space. We ask again only after further writes.</summary>
     private long _releasedAt;
 
     /// <param name="interval">The time between two measurements of free space while tables are being written.</param>
@@ -78,7 +78,8 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
         return true;
     }
 
-    /// <returns>True while space is low.</returns>
+    /// <summary>Frees unused space in the Raft log if disk space is low and the log has changed since the last attempt.</summary>
+    /// <returns>True while disk space is low.</returns>
     private bool ReleaseLogSpace()
     {
         long groupCommits = _context.Log.GroupCommits;

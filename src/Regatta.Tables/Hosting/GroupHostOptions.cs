@@ -33,8 +33,8 @@ public sealed record GroupHostOptions
     public long LowWaterBytes { get; init; } = 256L << 20;
 
     /// <summary>
-    /// How often free space is measured while tables are being written. The <see cref="LowWaterBytes"/> reserve must cover one interval: a
-    /// node writes up to about 100 MB/s, and several times that including compaction.
+    /// How often free disk space is measured while tables are being written. Keep this short enough that a node cannot use up
+    /// <see cref="LowWaterBytes"/> between two measurements. A node writes up to about 100 MB/s, or several times that with compaction.
     /// </summary>
     public TimeSpan DiskInterval { get; init; } = TimeSpan.FromMilliseconds(250);
 

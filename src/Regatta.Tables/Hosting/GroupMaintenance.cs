@@ -58,13 +58,14 @@ internal sealed class GroupMaintenance : IAsyncDisposable
     }
 
     /// <summary>
-    /// Schedules maintenance for all groups, including idle ones, when needed: for example after a peer reconnects or while disk space is
-    /// low. Call this every second, from one thread at a time.
+    /// Schedules maintenance for all groups, including idle ones, if it is due. It is due periodically and when a peer's connection
+    /// changes. It is always due if disk space is low or the Raft engine needs polling. Call this every second, from one thread at a time.
     /// </summary>
     public void Tick()
     {
         long now = _context.Time.GetTimestamp();
-        // A new connection can mean that the peer has restarted, so all groups must repeat their divergence check.
+        // A new connection can mean that the peer has restarted, possibly from an older copy of its data. Every group must then check again
+        // that its state matches the Raft leader's.
         object?[] connections = [.. _context.Members.Others.Select(static peer => peer.Connection)];
         bool isDue = _context.Time.GetElapsedTime(_idlePassAt, now) >= _idleInterval || !connections.SequenceEqual(_connections);
         if (!isDue && _context.Disk.Level == DiskLevel.Normal && !_context.Options.Engine.NeedsPolling)

@@ -56,7 +56,9 @@ public interface IGroupHost : IAsyncDisposable
     /// </summary>
     IReadOnlyList<ReplacedState> Replaced { get; }
 
-    /// <summary>Opens a replaced copy of a table for reading. Dispose the result to close the copy.</summary>
+    /// <summary>
+    /// Opens an old copy of a table that was replaced because its history had diverged. Dispose the result when you have finished reading.
+    /// </summary>
     /// <exception cref="StorageException">The copy is damaged, or already open.</exception>
     IDisposable OpenReplaced(ReplacedState replaced, out ITableReader table);
 

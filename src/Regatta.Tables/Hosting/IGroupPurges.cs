@@ -1,8 +1,8 @@
 namespace Regatta.Tables.Hosting;
 
 /// <summary>
-/// Physically removes old revisions and the data of deleted Raft groups from this node's disk. Purges must not overlap; the other members
-/// are thread-safe. It is safe to repeat any step after a crash.
+/// Physically removes old revisions and the data of deleted Raft groups from this node's disk. A purge can safely be repeated after a
+/// crash. Thread-safe, except that only one purge may run at a time.
 /// </summary>
 public interface IGroupPurges
 {

@@ -18,8 +18,8 @@ namespace Regatta.Tables.Hosting;
 public sealed class OfflineGroups : IDisposable
 {
     /// <summary>
-    /// The changelog limits to use offline, where the configured limits are unknown. Assuming the shortest changelog is safe: writes then
-    /// save the values that they overwrite, so reads at past revisions do not depend on the changelog.
+    /// The changelog limits to use offline, where the configured ones are unknown. A write saves a copy of the value that it overwrites
+    /// only if the original might soon be compacted. Assuming the shortest changelog is safe, because at worst it saves needless copies.
     /// </summary>
     private static readonly ChangelogLimits Shortest = new(Revisions: 1, null, null);
 
@@ -62,7 +62,7 @@ public sealed class OfflineGroups : IDisposable
             return null;
         state.Flush();
         AppliedState flushed = state.Flushed;
-        // Read the hard state again, because an applied entry may have changed it by installing a snapshot.
+        // Some log entries install a snapshot when they are applied. That changes the hard state, so read it again.
         hard = _log.ReadHardState(spec.GroupId)!.Value with { SnapshotIndex = flushed.Index, SnapshotTerm = flushed.Term, Members = null };
         await _log.Enqueue(LogOp.Delete(spec.GroupId, 1, long.MaxValue - 1), LogOp.Put(spec.GroupId, hard)).ConfigureAwait(false);
         SnapshotPaths.RemoveAll(_directory, spec.GroupId);

@@ -35,8 +35,8 @@ internal sealed partial class SnapshotCatchUp(
         // Every AppendEntries from the leader triggers this call again, but only one fetch per group is started.
         if (stopping.IsCancellationRequested || !groups.TryGetSlot(need.GroupId, out GroupSlot? slot))
             return;
-        // A leader id of 0 means that a log entry installs a snapshot that is missing here. Do nothing if SnapshotStaging is already
-        // fetching it. If that fetch fails, the group asks again.
+        // LeaderNodeId is 0 when the group needs the snapshot in order to apply a log entry that installs it. SnapshotStaging might already
+        // be fetching that snapshot, so do not start a second fetch. If the first one fails, the group calls this method again.
         if (need.LeaderNodeId == 0 && staging.IsFetching(need.GroupId))
             return;
         if (need.LeaderNodeId == 0 && context.Members.IsAlone)
@@ -74,8 +74,8 @@ internal sealed partial class SnapshotCatchUp(
                     _ =>
                     {
                         SnapshotInstall.Run(slot.State!, context.Log, fetched, replaced: null);
-                        // Tell RestartAsync whether the installed data is known to match the leader's. It is if the snapshot came from the
-                        // leader; an id of 0 means that any node could have supplied it.
+                        // Return true if the snapshot came from the leader, so that RestartAsync knows that the data matches the leader's.
+                        // If LeaderNodeId is 0, the snapshot could have come from any node.
                         return need.LeaderNodeId != 0;
                     }).ConfigureAwait(false);
                 LogCaughtUp(need.GroupId, fetched.Applied.Index, need.LeaderNodeId);
@@ -87,7 +87,8 @@ internal sealed partial class SnapshotCatchUp(
         }
         catch (Exception e)
         {
-            // The leader's next message triggers another attempt, which resumes this fetch.
+            // A failed fsync stops the node. Other failures need no retry here: the leader's next message triggers another attempt, which
+            // resumes the snapshot download.
             fetches.StopIfUnsynced(e);
             LogNotCaughtUp(e, need.GroupId, need.LeaderNodeId);
         }
@@ -98,10 +99,11 @@ internal sealed partial class SnapshotCatchUp(
         }
     }
 
-    /// <summary>Chooses the minimum index of the snapshot that will replace a diverged copy.</summary>
+    /// <summary>Chooses the minimum index of the snapshot that will replace this node's diverged copy of a table.</summary>
     /// <remarks>
-    /// The snapshot should contain all entries that this node has acknowledged, because they might be committed. But a leader that needs
-    /// this node for a quorum might never commit them. So after <c>BarrierTimeout</c>, any snapshot is accepted.
+    /// The snapshot should contain all entries that this node has acknowledged, because they might be committed. But a snapshot holds only
+    /// committed entries, and the leader might be unable to commit these without this node. To avoid waiting forever, we accept any
+    /// snapshot after <c>BarrierTimeout</c>.
     /// </remarks>
     private SnapshotNeed BeginOtherHistory(GroupSlot slot, SnapshotNeed need)
     {
@@ -129,8 +131,8 @@ internal sealed partial class SnapshotCatchUp(
             slot,
             group =>
             {
-                // Check for divergence again, because the leader may have changed during the fetch. The group is stopped now, so the result
-                // is final.
+                // Check again that our copy differs from the leader's, because another node may have become leader during the fetch. The
+                // group is stopped now, so the answer can no longer change.
                 isReplaced = group.DiffersFrom(need.LeaderNodeId);
                 if (!isReplaced)
                 {

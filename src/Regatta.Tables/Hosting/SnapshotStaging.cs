@@ -145,8 +145,8 @@ internal sealed partial class SnapshotStaging(
     {
         GroupSpec spec = slot.Spec!;
         SnapshotPaths paths = SnapshotPaths.OfStaged(directory, spec.GroupId);
-        // Allow more time if the snapshot was taken from a different table. A client supplies those files, and may have to download them
-        // first.
+        // Allow more time for a snapshot of a different table, as in a restore from a backup. In a restore, the client supplies the files
+        // and might have to download them first.
         SnapshotFetchOptions options = copied is null ? fetches.Options : fetches.Options with { CallTimeout = LongestFetchOfFile };
         SnapshotFetch fetch = new(
             paths, spec.GroupId, copied ?? spec.Incarnation, options, context.Time, context.Loggers.CreateLogger<SnapshotFetch>());

@@ -144,7 +144,10 @@ internal sealed class Batcher : IThreadPoolWorkItem
         proposal.Complete(untouched ? Taken() : Unknown());
     }
 
-    /// <summary>Completes each proposal that is still pending, either with its own result or with the given failure.</summary>
+    /// <summary>
+    /// Completes the given proposals, skipping any that are already done. If <c>failure</c> is <c>None</c>, each gets its own result.
+    /// Otherwise, they all fail.
+    /// </summary>
     public void Settle(ReadOnlySpan<Proposal> callers, GroupFailure failure, string? reason)
     {
         List<Proposal> due = new(callers.Length);

@@ -106,8 +106,8 @@ internal sealed class LeaderCalls(long groupId, GroupContext context, Func<long>
     private async Task<ProposalOutcome?> TryProposeAsync(IPeer leader, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
         using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        // When the leader changes, wait briefly instead of cancelling: after a leadership transfer, the old leader replies at once that the
-        // write had no effect. Only an unresponsive leader leaves the outcome unknown.
+        // If the leader changes during the call, give the old leader a moment to reply, because cancelling would leave the write's outcome
+        // unknown. After a leadership transfer, it promptly replies that the write had no effect, so the write can be retried.
         void Hurry() =>
             limit.CancelAfter(TimeToAnswer > leader.TimeSinceLastMessage ? TimeToAnswer - leader.TimeSinceLastMessage : TimeSpan.Zero);
         using CancellationTokenRegistration deposed = leadership.TokenOf(leader.NodeId).UnsafeRegister(_ => Hurry(), null);

@@ -15,11 +15,11 @@ namespace Regatta.Tables.Proposals;
 internal sealed class Linger(TimeProvider time, Action over)
 {
     /// <summary>
-    /// The maximum number of concurrent writers for which an entry is delayed. With more writers, batches are large enough anyway.
+    /// With more concurrent writers than this, a Raft entry is not delayed to collect more writes, because batches are large enough anyway.
     /// </summary>
     private const int MostCallers = 8;
 
-    /// <summary>If waiting for more writes times out too often, lingering is turned off for this number of log entries.</summary>
+    /// <summary>How many log entries are proposed without delay after waiting for more writes has timed out too often.</summary>
     private const int Pause = 64;
 
     /// <summary>
@@ -64,7 +64,7 @@ internal sealed class Linger(TimeProvider time, Action over)
         return true;
     }
 
-    /// <summary>Ends the delay of the next entry if all the expected writes are now queued.</summary>
+    /// <summary>Stops delaying the next entry if as many writes are queued as there were writers when the delay began.</summary>
     /// <returns>True if this call ended a delay, so that the entry can be proposed.</returns>
     public bool IsComplete(int waiting)
     {
@@ -75,8 +75,8 @@ internal sealed class Linger(TimeProvider time, Action over)
         return true;
     }
 
-    /// <summary>Stops waiting for more writes. Called when the linger timer fires.</summary>
-    /// <returns>True if an entry was still being delayed.</returns>
+    /// <summary>Stops waiting for more writes to batch into the next Raft entry. Called when the wait times out.</summary>
+    /// <returns>False if the wait had already ended.</returns>
     public bool GiveUp()
     {
         if (!IsOn)

@@ -4,15 +4,14 @@ namespace Regatta.Tables.Proposals;
 
 /// <summary>
 /// Throttles writes so that a table's revision does not outrun the <see cref="RevisionClock"/>, which converts the current time to a
-/// revision number.
+/// revision number. A history break jumps to that number, so it must stay above all revisions used so far.
 /// </summary>
 /// <remarks>
-/// Only a table whose revision is near or above the clock's value is throttled, for example after a recovery made the revision jump. Its
-/// revision then grows at most half as fast as the clock. Not thread-safe: only the table's <see cref="Batcher"/> uses it, one run at a
-/// time.
+/// Only a table whose revision is near or above the clock's value is throttled, for example right after a history break. Its revision then
+/// grows at most half as fast as the clock. Not thread-safe: only the table's <see cref="Batcher"/> uses it.
 /// </remarks>
-/// <param name="revision">The table's applied revision.</param>
-/// <param name="over">Called without locks when a delay has passed.</param>
+/// <param name="revision">Returns the table's applied revision.</param>
+/// <param name="over">Called when throttled writes can continue. No locks are held during the call.</param>
 internal sealed class RevisionPace(TimeProvider time, Func<long> revision, Action over)
 {
     /// <summary>
@@ -26,7 +25,7 @@ internal sealed class RevisionPace(TimeProvider time, Func<long> revision, Actio
 
     private TimeSpan Debt => _debt > TimeSpan.Zero && _debt - time.GetElapsedTime(_countedAt) is { Ticks: > 0 } left ? left : TimeSpan.Zero;
 
-    /// <summary>Counts the revisions that the given log entry can create towards the table's rate limit.</summary>
+    /// <summary>Charges a log entry against the table's rate limit. The cost is the number of revisions that the entry can use.</summary>
     public void Count(ReadOnlySpan<Proposal> entry)
     {
         long present = revision();

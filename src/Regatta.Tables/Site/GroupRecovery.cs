@@ -15,9 +15,9 @@ namespace Regatta.Tables.Site;
 /// snapshot from the leader before it takes part again, so that it cannot vote twice in a term or lose a committed entry.
 /// </summary>
 /// <remarks>
-/// The node first asks every other node for its term, because it might have voted for any of them. It then finds a confirmed leader whose
-/// term is at least as high as all the answers. Finally, it fetches a snapshot of everything that this leader has applied, and records a
-/// vote for this leader. See docs/design/decisions/0007.
+/// The node first asks all other nodes for their terms, because it might have voted for any of them. It then sends ReadIndex requests to
+/// find a leader whose term is at least the highest of those terms. Finally, it fetches a snapshot of everything that this leader has
+/// applied, and records a vote for this leader. See docs/design/decisions/0007.
 /// </remarks>
 /// <param name="meet">Connects to the nodes that peers have reported as members of the site.</param>
 internal sealed partial class GroupRecovery(
@@ -99,7 +99,8 @@ internal sealed partial class GroupRecovery(
                 new SnapshotFetchOptions(), time, loggers.CreateLogger<SnapshotFetch>());
             FetchedSnapshot fetched = await fetch.RunAsync(peer, new SnapshotOpenRequest(leadership.Index), cancellationToken)
                 .ConfigureAwait(false);
-            // Reject a snapshot from a newer term, because this node may have voted in that term before it lost its disk.
+            // Reject a snapshot from a term after the one that the leader confirmed. This node may have voted in that later term before it
+            // lost its disk, and must not risk voting in it again.
             if (fetched.Applied.Term > leadership.Term)
                 return $"node {peer.NodeId}, the leader in term {leadership.Term}, no longer leads the table";
             GroupMembers? groupMembers = await MembersRequest.AskAsync(

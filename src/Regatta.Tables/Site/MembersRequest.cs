@@ -37,8 +37,8 @@ internal static class MembersRequest
     }
 
     /// <summary>
-    /// Asks a peer for the members of a group that this node is joining. Returns null if the members are still the nodes that founded the
-    /// site. Throws instead if this node does not know which nodes those are.
+    /// Asks a peer for the members of a Raft group that this node is joining. If the peer answers that they are still the site's original
+    /// nodes, returns null. That answer does not list the nodes, so it causes an <c>IOException</c> if this node does not know them.
     /// </summary>
     public static async Task<GroupMembers?> AskAsync(
         IPeer peer, long group, long least, SiteMembers site, CancellationToken cancellationToken) =>

@@ -49,8 +49,8 @@ internal sealed partial class MembershipReconciler(GroupContext context, SiteMem
     }
 
     /// <summary>
-    /// Updates this node's address in the site's node list. Does nothing if there is no list yet, because the site's nodes have never been
-    /// changed.
+    /// Updates this node's address in the site's node list, if there is one. The list does not exist until the site's first membership
+    /// change.
     /// </summary>
     /// <returns>False if the update must be retried.</returns>
     private async Task<bool> MoveAsync(TableGroup catalogue, string address, CancellationToken cancellationToken)

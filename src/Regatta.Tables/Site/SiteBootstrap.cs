@@ -45,8 +45,8 @@ internal sealed partial class SiteBootstrap(
                 Join(site);
             else if (newHistory is not null && directory.Identity.NodeId == members.Ids[0] && known.Length >= Majority(others))
             {
-                // Getting the new site's history id can be slow, and the peers' answers may go stale meanwhile. So after getting it, loop
-                // and ask the peers again before creating the site.
+                // Creating the site takes two passes of this loop. The first calls newHistory, which can be slow. The second asks the peers
+                // again, because their answers might have changed meanwhile.
                 if (history is { } made)
                     await FoundAsync(made, known, cancellationToken).ConfigureAwait(false);
                 else

@@ -25,6 +25,7 @@ internal sealed record SiteInfo(Guid History, Guid Store, ImmutableArray<Guid> F
         .. Founders.SelectMany(founder => founder.ToByteArray()),
     ];
 
+    /// <summary>Decodes a message received from another node.</summary>
     /// <exception cref="InvalidDataException">The message is malformed.</exception>
     public static SiteInfo Decode(ReadOnlyMemory<byte> message)
     {

@@ -26,7 +26,10 @@ public sealed class SiteMembership : ISiteMembership
     /// </summary>
     internal static readonly Refusal LeaderChanged = new("the Raft leader that manages membership has changed", MayPass: true);
 
-    /// <summary>The marker for a membership that this node has inferred, and that is not yet recorded in the group's log.</summary>
+    /// <summary>
+    /// The value of <c>GroupMembers.Note</c> when this node has inferred a group's members from the catalogue, because the group's own log
+    /// does not record them yet.
+    /// </summary>
     private static readonly byte[] Assumed = [0];
 
     private static readonly TimeSpan LookAgain = TimeSpan.FromMilliseconds(10);
@@ -132,7 +135,8 @@ public sealed class SiteMembership : ISiteMembership
             await Task.Delay(LookAgain, _context.Time, cancellationToken).ConfigureAwait(false);
         }
 
-        // Throw instead of returning a refusal, because the entry of an earlier attempt might still be committed.
+        // The outcome is unknown, because an earlier attempt might still commit. Returning a refusal would wrongly tell the caller that
+        // nothing changed.
         throw new TimeoutException(reason);
     }
 
@@ -303,7 +307,7 @@ public sealed class SiteMembership : ISiteMembership
                     + $"{string.Join("; ", _network!.Unreachable)}");
     }
 
-    /// <summary>Whether a membership is recorded in the group's log, rather than only assumed by this node.</summary>
+    /// <summary>Whether a group's membership is recorded in its own log. False if this node only inferred it from the catalogue.</summary>
     internal static bool IsInLog(GroupMembers? members) => members is not null && !members.Note.Span.SequenceEqual(Assumed);
 
     internal bool IsConnected(int id) => _context.Members.Peer(id) is not { } peer || peer.IsConnected;

@@ -277,7 +277,7 @@ internal interface ISiteGroups
     /// <summary>Returns the group with the given id, or null if it is not running on this node.</summary>
     TableGroup? Find(long groupId);
 
-    /// <summary>Answers a <see cref="MembersRequest"/>.</summary>
+    /// <summary>Returns the members of a Raft group, encoded as the reply to a <see cref="MembersRequest"/>.</summary>
     /// <exception cref="IOException">The group is not running on this node, or has not committed the requested index.</exception>
     ReadOnlyMemory<byte> TellMembers(long groupId, ReadOnlyMemory<byte> request);
 

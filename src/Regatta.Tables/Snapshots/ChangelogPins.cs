@@ -17,8 +17,8 @@ public sealed class ChangelogPins(TimeProvider time)
     // The maximum lifetime of a pin, so that no site can block changelog compaction forever.
     private static readonly TimeSpan Longest = TimeSpan.FromHours(12);
 
-    // How long revisions stay pinned after Release is called. A site that follows a staged table needs them a second time, because it
-    // subscribes to the changes both before and after it installs the snapshot.
+    // How long compaction must still keep the pinned revisions after Release is called. A site that follows a staged table requests these
+    // revisions twice: before it installs the snapshot, and again afterwards.
     private static readonly TimeSpan Linger = TimeSpan.FromSeconds(5);
 
     private readonly long _started = time.GetTimestamp();

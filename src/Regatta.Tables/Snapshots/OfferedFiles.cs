@@ -21,7 +21,8 @@ public sealed class OfferedFiles(SnapshotManifest manifest, Func<int, long, int,
                 return SnapshotCloseRequest.Reply;
             default:
                 SnapshotReadRequest part = SnapshotReadRequest.Decode(request.Span);
-                // A different id means that the node is resuming the fetch of an earlier snapshot. "Gone" makes it open this one instead.
+                // If the id differs, the caller is trying to resume the download of an earlier snapshot. Reply that it is gone, so that the
+                // caller opens the current snapshot instead.
                 if (part.Id != manifest.Id)
                     return SnapshotReadReply.Gone;
                 ReadOnlyMemory<byte> bytes = await read(part.File, part.Offset, part.Count, cancellationToken).ConfigureAwait(false);

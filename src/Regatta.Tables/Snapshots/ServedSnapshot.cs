@@ -33,7 +33,9 @@ internal sealed class ServedSnapshot(Guid id, long group, UInt128 staged, string
     /// </summary>
     public HashSet<long> Users { get; } = [];
 
-    /// <summary>The kind of client that this snapshot was created for, and whose limit it counts towards.</summary>
+    /// <summary>
+    /// Who requested the snapshot: a node of this site, another site, or a backup. Each kind has its own limit on open snapshots.
+    /// </summary>
     public SnapshotReader Reader { get; init; }
 
     /// <summary>The number of reads in progress.</summary>

@@ -19,6 +19,7 @@ internal readonly record struct SnapshotCloseRequest(Guid Id)
         return request;
     }
 
+    /// <summary>Checks that a reply is well formed. The reply carries no data.</summary>
     /// <exception cref="InvalidDataException">The message is malformed.</exception>
     public static void DecodeReply(ReadOnlySpan<byte> message) =>
         new SnapshotMessageReader(message, "The reply to a request to close a snapshot", Format).End();

@@ -7,8 +7,8 @@ namespace Regatta.Tables.Snapshots;
 internal sealed class SnapshotQueue(TimeProvider time)
 {
     /// <summary>
-    /// How long a table keeps its place in the queue after the last site stops waiting, so that a retry need not start at the back. Other
-    /// tables can overtake it meanwhile.
+    /// How long a table keeps its place in the queue when no site is waiting for its snapshot any more. A site that retries within this
+    /// time need not start at the back. Other tables can move ahead in the meantime.
     /// </summary>
     private static readonly TimeSpan Kept = TimeSpan.FromMinutes(1);
 

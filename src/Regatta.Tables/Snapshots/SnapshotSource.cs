@@ -30,7 +30,7 @@ internal sealed partial class SnapshotSource(
     private readonly ByteRate _rate = new(options.BytesPerSecond, SnapshotReadRequest.MaxCount, time);
     private readonly CancellationTokenSource _stopping = new();
 
-    /// <summary>Number of snapshots, including those being created.</summary>
+    /// <summary>The number of snapshots that this node holds open for download, including those still being created.</summary>
     public int Open
     {
         get

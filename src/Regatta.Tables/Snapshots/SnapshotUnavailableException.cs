@@ -9,7 +9,7 @@ internal enum SnapshotRefusal
     /// <summary>The node's state is older than requested.</summary>
     Behind = 1,
 
-    /// <summary>The node deleted its snapshots before they could be read.</summary>
+    /// <summary>On every attempt, the node deleted the snapshot before the download had finished.</summary>
     Gone = 2,
 }
 

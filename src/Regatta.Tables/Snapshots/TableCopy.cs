@@ -13,6 +13,7 @@ internal sealed class TableCopy : ITableFiles
 
     public SnapshotManifest Manifest { get; }
 
+    /// <summary>Opens a copy of the table at <c>leastRevision</c> or later, and waits until it is ready.</summary>
     /// <exception cref="IOException">The node has reached its limit on open copies, or its disk failed.</exception>
     internal static async Task<ITableFiles> OpenAsync(
         SnapshotCalls calls, Func<Guid, IDisposable> keep, long leastRevision, CancellationToken cancellationToken)

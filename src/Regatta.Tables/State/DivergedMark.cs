@@ -8,7 +8,7 @@ namespace Regatta.Tables.State;
 /// </summary>
 internal static class DivergedMark
 {
-    /// <summary>Creates the marker file in the given directory and syncs it.</summary>
+    /// <summary>Durably marks the database in the given directory as having diverged from the Raft leader's.</summary>
     public static void Set(string state)
     {
         if (!IsIn(state))

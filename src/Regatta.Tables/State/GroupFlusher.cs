@@ -11,8 +11,8 @@ namespace Regatta.Tables.State;
 internal sealed class GroupFlusher(EntryLog log, IGroupState state, GroupOptions options, TimeProvider time)
 {
     /// <summary>
-    /// We check whether RocksDB has flushed on its own only when the unflushed bytes reach <see cref="GroupOptions.FlushBytes"/> divided by
-    /// this number. Below that, such a flush is unlikely, and checking would cost one read per table per second.
+    /// Once the unflushed bytes reach <see cref="GroupOptions.FlushBytes"/> / <c>LeastPart</c>, we start checking whether RocksDB has
+    /// flushed on its own. It is unlikely to flush sooner, and checking all the time would cost one read per table per second.
     /// </summary>
     private const int LeastPart = 256;
 

@@ -81,13 +81,17 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
             : new ReplacedHistory(table, isProven ? same + 1 : FirstInDoubt(former, next), last, 0, now) { Epoch = next.Epoch.Number };
     }
 
-    /// <summary>Estimates the first lost revision if the changelogs no longer reach back to where the two copies diverged.</summary>
+    /// <summary>
+    /// Estimates the first revision that is lost by replacing the old copy of a table with the new one. Used when their changelogs no
+    /// longer reach back to the point where they diverged.
+    /// </summary>
     private static long FirstInDoubt(ITableReader former, ITableReader next)
     {
         long oldest = former.ReadChain(former.Revision).Oldest;
         if (next.Break == former.Break)
             return oldest;
-        // A table remembers where only its latest history break began. After several breaks, any revision might have been lost.
+        // A table records the revision that it jumped from only for its latest history break. If the new copy is more than one break ahead
+        // of the old copy, they could have diverged anywhere, so return revision 1.
         return next.Break.Earlier == former.Break.Revision ? Math.Min(oldest, next.Break.Previous + 1) : 1;
     }
 
@@ -97,7 +101,8 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
     internal static bool IsIn(string state) => File.Exists(Path.Combine(state, FileName));
 
     /// <summary>
-    /// Deletes the record from a database directory. Used when the node crashed after writing the record but before replacing the database.
+    /// Deletes <c>replaced.json</c> from a database directory. Used when the node crashed after writing that file but before replacing the
+    /// database.
     /// </summary>
     internal static void Forget(string state) => File.Delete(Path.Combine(state, FileName));
 
@@ -106,7 +111,7 @@ public sealed record ReplacedHistory(string Table, long FirstRevision, long Last
     internal void Write(string state) =>
         DurableFile.Replace(Path.Combine(state, FileName), JsonSerializer.SerializeToUtf8Bytes(this, ReplacedJson.Default.ReplacedHistory));
 
-    /// <summary>Reads the record from a database directory. Returns null if the file is unreadable or malformed.</summary>
+    /// <summary>Reads <c>replaced.json</c> from a database directory. Returns null if the file is unreadable or malformed.</summary>
     internal static ReplacedHistory? Read(string state)
     {
         try

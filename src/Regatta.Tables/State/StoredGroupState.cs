@@ -254,8 +254,8 @@ internal sealed class StoredGroupState : IGroupState
                     endsReaders = true;
                 }
 
-                // A diverged database is about to be quarantined. Flush it first, because its unflushed writes will be deleted from the
-                // Raft log.
+                // The old database has diverged, so it will be kept in a quarantine directory. Flush it to make that copy complete: the
+                // Raft log entries that hold its unflushed writes will be deleted.
                 if (endsReaders)
                     Flush();
                 record().GetAwaiter().GetResult();
@@ -338,10 +338,12 @@ internal sealed class StoredGroupState : IGroupState
         }
     }
 
-    /// <summary>Returns a record of the revisions lost by switching to the given database, or null if none are lost.</summary>
+    /// <summary>
+    /// Describes the revisions that are lost if the given database replaces the current one. Returns null if none are lost.
+    /// </summary>
     /// <remarks>
-    /// If the switch erases the table from this site, a record is always returned, because it also marks the old database as replaced.
-    /// Without that mark, the old database would look like a newer snapshot that awaits installation.
+    /// Never returns null when the table is being erased from this site. The result is saved with the old database and marks it as
+    /// replaced. Without that mark, the old database would look like a newer snapshot that awaits installation.
     /// </remarks>
     private ReplacedHistory? GivenUpFor(ITableReader next) => next.IsErased
         ? new ReplacedHistory(_spec.Name, 1, 0, 0, _environment.Clock.GetUtcNow()) { IsErased = true }
@@ -356,7 +358,8 @@ internal sealed class StoredGroupState : IGroupState
     }
 
     /// <summary>
-    /// Lists the snapshots that await installation. Excludes any that were installed before, because later writes have changed their files.
+    /// Lists the snapshots that await installation. An installed snapshot becomes the table's database, and writes then change its files.
+    /// The current database and former ones therefore do not count as snapshots.
     /// </summary>
     private IEnumerable<UInt128> Staged() => _states.Names.Where(
         name => TableStates.IsContentHash(name) && name != _name && !IsRead(_states.PathOf(name))

@@ -62,9 +62,9 @@ internal sealed class KvHandlers(
         // when keys outside this listing are written.
         return reply with { ETag = "W/" + Preconditions.Quote(tag), Revision = read.Header.Revision };
 
-        // Returns the listing's ETag. Returning an ETag that the client sent results in a 304, after which the client starts its watch from
-        // the position of its cached listing. So reuse the client's ETag only if the content is unchanged and a watch can still start from
-        // that position.
+        // Returns the listing's ETag. If it matches one that the client sent, the reply is a 304, and the client will watch from the
+        // revision of its cached listing. So return the client's ETag only if the content is unchanged and a watch can still start from
+        // that revision.
         string TagOf(ReadResult result)
         {
             string content = RecordTag.Of(result.Page!);

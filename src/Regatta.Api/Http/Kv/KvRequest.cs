@@ -79,6 +79,7 @@ internal sealed class KvRequest
         : long.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out long number) && number >= min && number <= max ? number
         : throw Invalid($"{parameter.Name} must be a number from {min} to {max}");
 
+    /// <summary>Parses a parameter as a duration, which must be positive and at most <c>max</c>.</summary>
     /// <returns>Zero if the parameter is absent.</returns>
     public TimeSpan Duration(Parameter parameter, TimeSpan max) => Text(parameter) is not { } text ? TimeSpan.Zero
         : !DurationText.TryParse(text, out TimeSpan duration, out string? problem) ? throw Invalid($"{parameter.Name} {problem}")

@@ -21,8 +21,11 @@ internal static class ResumeTokens
 
     public static string ListingTag(ResumePoint origin, string content) => $"{Format(origin)}.{content}";
 
-    /// <summary>Extracts the resume position from a listing's ETag, which has the form <c>EVENT_ID.CONTENT_TAG</c>.</summary>
-    /// <returns>Null if the ETag is malformed, or if its content tag differs from <c>content</c>.</returns>
+    /// <summary>
+    /// Returns the position from which a client can watch for changes to a key listing that it has cached. The position comes from the
+    /// listing's ETag, which has the form <c>EVENT_ID.CONTENT_TAG</c>.
+    /// </summary>
+    /// <returns>Null if the ETag is malformed, or if the listing has changed (CONTENT_TAG differs from <c>content</c>).</returns>
     public static ResumePoint? OriginIn(string tag, string content) =>
         tag.Split('.') is [var id, var of] && of == content ? Point(id) : null;
 

@@ -36,6 +36,7 @@ internal sealed record Target(string Template, string Table, string Key, string 
     /// <summary>Percent-decodes part of a path. Unlike in a query, "+" is a literal plus sign rather than a space.</summary>
     public static byte[] DecodePath(string text) => DecodeQuery(text.Replace("+", "%2B", StringComparison.Ordinal));
 
+    /// <summary>Percent-decodes part of a query string. A "+" becomes a space.</summary>
     /// <exception cref="ServerException">A percent sign is not followed by two hex digits.</exception>
     public static byte[] DecodeQuery(string text)
     {

@@ -12,7 +12,7 @@ using StatusCode = Grpc.Core.StatusCode;
 
 namespace Regatta.Cli.Commands.Files;
 
-/// <summary><c>regatta apply</c>: makes keys match files, in one revision.</summary>
+/// <summary><c>regatta apply</c>: updates a table's keys to match a local directory or file, in a single revision.</summary>
 internal static class ApplyCommand
 {
     private const string PlanAgain = "run the command again to see a new plan";
@@ -68,8 +68,9 @@ internal static class ApplyCommand
             {
                 ChangeReport report = new(run, folder, plan.Changes);
                 bool hasChanges = plan.Changes.Length > 0;
-                // Applying files directly to a staged table is an error. Normally the server rejects the write, but an empty plan sends
-                // none, so check here. Reporting "no changes" would be misleading, because other sites may be on a different release.
+                // Applying files directly to a staged table is an error. Normally the server rejects the write, but we send no write if
+                // nothing has changed, so check here. Reporting "no changes" would be misleading, because other sites may be on a different
+                // release.
                 if (!hasChanges && run.Table == staged.Name && await run.IsStagedAsync(run.Table, token))
                     throw new CommandException(
                         ExitCode.Failed,

@@ -19,11 +19,12 @@ internal sealed class FileRelease(Invocation run, StagedTable table, FilePlan pl
     public FilePlan Plan => plan;
 
     /// <summary>
-    /// Plans the release. If a failed release left changes in the draft to keys that the files do not define, the plan also undoes those
-    /// changes. Otherwise, a key added by a bad Git commit would stay in the draft after the commit was reverted.
+    /// Plans a release of the files. The plan also undoes changes that a failed release left in the draft, unless the files define those
+    /// keys. Without this, a key added by a bad Git commit would stay in the draft after the commit was reverted.
     /// </summary>
     /// <exception cref="CommandException">
-    /// The draft has unrelated unreleased changes. This is an error, not a warning, because with --yes nobody reads the plan.
+    /// The draft has unrelated changes, which would be released along with the files. A warning would not be enough, because with --yes
+    /// nobody reads the plan.
     /// </exception>
     public static async Task<FileRelease> PlanAsync(Invocation run, StagedTable table, FilePlan plan, bool prune, CancellationToken token)
     {

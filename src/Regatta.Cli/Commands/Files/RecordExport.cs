@@ -11,7 +11,8 @@ namespace Regatta.Cli.Commands.Files;
 /// <summary>Writes keys and values at one revision as JSON lines, which <c>regatta import</c> reads.</summary>
 internal static class RecordExport
 {
-    /// <param name="path">A file, or - for standard output.</param>
+    /// <summary>Exports the requested keys, except those with a lease.</summary>
+    /// <param name="path">The file to write, or <c>-</c> for standard output.</param>
     public static async Task RunAsync(Invocation run, RangeRequest request, string path, CancellationToken token)
     {
         Dump dump = new(run.Client, request);

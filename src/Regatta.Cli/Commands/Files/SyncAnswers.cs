@@ -9,7 +9,10 @@ namespace Regatta.Cli.Commands.Files;
 /// </summary>
 internal sealed class SyncAnswers(RegattaClient client, string table, string application)
 {
-    /// <summary>The latest report that a revision was accepted. It is kept for resending until no release needs it.</summary>
+    /// <summary>
+    /// The latest report that the application accepted a revision, kept for resending. It is cleared when the node's reply names no
+    /// release, or when the application rejects a revision.
+    /// </summary>
     private AcknowledgeRequest? _open;
 
     /// <summary>Reports to the node that the application has accepted the revision.</summary>
@@ -51,7 +54,8 @@ internal sealed class SyncAnswers(RegattaClient client, string table, string app
     }
 
     /// <summary>
-    /// Creates the report for a revision. Returns null for revision 0, because a table that was never written has no releases.
+    /// Creates the request with which the application accepts or rejects a revision. Returns null for revision 0, which means that the
+    /// table was never written and so has no releases.
     /// </summary>
     private AcknowledgeRequest? About(ulong revision) =>
         revision == 0 ? null : new() { Table = table, Revision = (long)revision, Application = application };

@@ -175,8 +175,8 @@ internal sealed class SyncLoop : IDisposable
     /// Before a rollback is applied, reruns the --exec hook on the current files, and rejects the current revision if the hook fails.
     /// </summary>
     /// <remarks>
-    /// This detects a service that is already down. Otherwise, its failure would be blamed on the rollback's files, which would hold up the
-    /// rollback.
+    /// The service that uses the files might have gone down since the hook last ran. Without this check, the hook would first fail on the
+    /// rollback's files. That would count as a rejection of the rollback, and hold it up.
     /// </remarks>
     private async Task RecheckAsync(ulong next, CancellationToken token)
     {

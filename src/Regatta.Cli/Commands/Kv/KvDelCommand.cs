@@ -37,8 +37,8 @@ internal static class KvDelCommand
                 Key = keys.Key,
                 RangeEnd = keys.RangeEnd,
                 PrevKv = run.Get(previous),
-                // Counting deleted keys requires read permission. Do it only if the user asked for it, or if the earlier count for the
-                // confirmation prompt was not denied.
+                // Counting the deleted keys requires read permission, which the user may lack. Request the count only if the user asked for
+                // it, or if we were allowed to count the keys for the confirmation prompt.
                 Count = run.Get(count) || planned is { IsDenied: false },
             };
             DeleteRangeResponse reply = await run.Client.Kv.DeleteRangeAsync(request, token);

@@ -57,7 +57,8 @@ internal static class KvListCommand
                 ByteString name = slash < 0 ? pair.Key : ByteString.CopyFrom(pair.Key.Span[..(prefix.Length + slash + 1)]);
                 if (name != last)
                     yield return last = name;
-                // Start the next page past this subfolder, or at this key again. Starting at key + "\0" could exceed the key length limit.
+                // After a subfolder, the next page skips all keys inside it. After a plain key, the next page starts with that same key,
+                // because key + "\0" could exceed the key length limit. The check above drops the duplicate.
                 request.Key = slash < 0 ? name : KeySelection.Prefix(name).RangeEnd;
             }
 

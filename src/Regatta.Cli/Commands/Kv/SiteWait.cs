@@ -40,8 +40,9 @@ internal sealed class SiteWait
         await run.Client.Site.WaitForSitesAsync(run.Table, 0, Sites(run), TimeSpan.Zero, token);
     }
 
+    /// <summary>Waits until the sites named by <c>--wait-for</c> have the write. Does nothing without that option.</summary>
     /// <exception cref="CommandException">
-    /// The sites did not all confirm the write. The exit code is <see cref="ExitCode.Applied"/>.
+    /// The write succeeded, but not all sites confirmed it. The exit code is <see cref="ExitCode.Applied"/>.
     /// </exception>
     public async Task WaitAsync(Invocation run, ResponseHeader? written, CancellationToken token)
     {

@@ -88,8 +88,8 @@ internal sealed class KeyReverts(
     }
 
     /// <summary>
-    /// Searches the key's history for the version to revert to: the one that was current at <c>state</c>, or the previous version if
-    /// <c>state</c> is null. Ignores changes after <paramref name="revision"/>.
+    /// Finds the version of the key to revert to. That is the version it had at the revision or time given by <c>state</c>, or its second
+    /// newest version if <c>state</c> is null. Ignores changes after <paramref name="revision"/>.
     /// </summary>
     private static async Task<KeyChange> FindAsync(
         IAsyncEnumerable<(KeyChange Change, DateTimeOffset? Time)[]> pages, EarlierState? state, long revision, long? plannedAt)

@@ -81,8 +81,8 @@ internal sealed class LogPages(TableCatalogue catalogue, ReadScheduler scheduler
     private TableLogEntry Entry(RevisionSummary found, IReadOnlyList<RevisionTime> times) => new()
     {
         Revision = (ulong)found.Revision,
-        // If the revision has no timestamp, estimate one, except for a restore or promotion. Nodes often restart around those events, which
-        // would make the estimate far too late.
+        // If the revision has no timestamp, estimate it from the next time that the node recorded for the table. Do not do so for a restore
+        // or promotion: nodes often restart then, so the next recorded time can be much later.
         TimeMs = found.Origin?.Time ?? (Explain(found).Any()
             ? 0
             : RevisionTimes.TimeOf(found.Revision, times, oldest: 0)?.ToUnixTimeMilliseconds() ?? 0),

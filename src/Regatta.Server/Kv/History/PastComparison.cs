@@ -31,7 +31,7 @@ internal sealed record PastDifference(long Now, long Then, IReadOnlyList<KeyDiff
 /// <summary>Selects which keys and values are included in the result of comparing a table with an earlier state.</summary>
 internal enum Compared
 {
-    /// <summary>The differing keys that have no lease, with their earlier values.</summary>
+    /// <summary>The keys that differ, with their earlier values. Keys that have or had a lease are left out.</summary>
     Keys,
 
     /// <summary>The differing keys that have no lease, with both their earlier and their current values.</summary>
@@ -115,8 +115,8 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
             token);
 
     /// <summary>
-    /// The maximum size of the differences, in bytes. A preview of a revert gets a higher limit, because it includes the current values and
-    /// does not have to fit into a write.
+    /// The maximum total size, in bytes, of the keys and values that a comparison can return. A revert must fit into one write. Its preview
+    /// gets a higher limit, because it writes nothing and also includes the current values.
     /// </summary>
     private long MostHeld(Compared compared) => compared == Compared.PresentValues ? 8 * options.MaxRequestBytes : options.MaxRequestBytes;
 

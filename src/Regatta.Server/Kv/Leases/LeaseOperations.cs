@@ -209,8 +209,9 @@ internal sealed class LeaseOperations(
     }
 
     /// <summary>
-    /// Gets the leases' remaining times from the table's Raft leader, retrying until the deadline. See <see cref="Lessor.LeftAsync"/>.
+    /// Gets the remaining time of each lease from the table's Raft leader, retrying until the deadline. See <see cref="Lessor.LeftAsync"/>.
     /// </summary>
+    /// <param name="renews">Whether to reset the leases to their full TTL first.</param>
     private async Task<TimeSpan[]> LeftAsync(ServedTable table, IReadOnlyList<long> ids, bool renews, CancellationToken deadline)
     {
         NodeRequest request = new()

@@ -3,8 +3,8 @@ using Google.Protobuf;
 namespace Regatta.Server.Kv.Leases;
 
 /// <summary>
-/// Orders the callers on this node that wait for the same lock or election in a <see cref="WaitQueue"/>. Only the earliest one needs to
-/// read the queue, because the others cannot be first yet. This only saves reads, and never grants a lock. Thread-safe.
+/// Saves reads when several callers on this node wait for the same lock or election. Only the earliest caller reads the
+/// <see cref="WaitQueue"/>, because the others cannot win before it does. This class never grants a lock. Thread-safe.
 /// </summary>
 internal sealed class LocalWaiters
 {
@@ -15,8 +15,10 @@ internal sealed class LocalWaiters
     private readonly Dictionary<(ByteString Table, ByteString Name), SortedSet<Waiter>> _queues = [];
     private long _count;
 
-    /// <summary>Runs <paramref name="wait"/> once no other caller on this node is ahead of this one in the queue.</summary>
-    /// <param name="revision">The create revision of the caller's key.</param>
+    /// <summary>
+    /// Runs <paramref name="wait"/> once all earlier callers on this node have stopped waiting for the same lock or election.
+    /// </summary>
+    /// <param name="revision">The create revision of the caller's key, which determines its place in the queue.</param>
     public async Task InTurnAsync(ByteString table, ByteString name, long revision, Func<Task> wait, CancellationToken cancellationToken)
     {
         Waiter own;

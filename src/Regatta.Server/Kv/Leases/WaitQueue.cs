@@ -38,7 +38,7 @@ internal sealed class WaitQueue(
     /// Whether a failed or cancelled call deletes its key, as in etcd. This is unsafe if the client retries at another node, because the
     /// retry might hold the lock by then. A key that already held the lock before this call is never deleted.
     /// </param>
-    /// <exception cref="ServerException">The lease has ended, or a step has failed.</exception>
+    /// <exception cref="ServerException">The lease has ended, or an operation on the table has failed.</exception>
     public async Task<(ReplyHeader Header, QueuePlace Place)> WaitAsync(
         Call call, ByteString table, ByteString name, long lease, ReadOnlyMemory<byte> value, bool leavesOnFailure)
     {
@@ -59,8 +59,8 @@ internal sealed class WaitQueue(
         {
             if (present is not null && !present.Value.Span.SequenceEqual(value.Span))
                 await ProclaimAsync(call, table, place, value);
-            // A new key first waits for the earlier callers on this node. An existing key checks its position at once, because it might
-            // already hold the lock, and must then not be deleted if this call fails.
+            // If this call created the key, first wait for the earlier callers on this node. If the key already existed, it might hold the
+            // lock, so check its position at once. Until we know that it does not hold the lock, we cannot delete it on failure.
             await (present is null
                 ? _here.InTurnAsync(table, name, place.CreateRevision, UntilFirstAsync, call.Cancellation)
                 : UntilFirstAsync());
@@ -173,8 +173,8 @@ internal sealed class WaitQueue(
         }
         catch (ServerException e) when (e.Error.General is ErrorKind.Unknown or ErrorKind.DeadlineExceeded)
         {
-            // The delete might still be applied later, which would release the lock after the client has retried and acquired it. Report an
-            // unknown outcome, so that the client does not retry.
+            // Report an unknown outcome, so that the client does not retry. Our delete might still be applied, and would then release the
+            // lock that the retry had acquired.
             throw new ServerException(ErrorKind.ProposalLost, Failures.FateUnknown);
         }
         catch (ServerException)

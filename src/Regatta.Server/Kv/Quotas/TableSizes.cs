@@ -38,7 +38,10 @@ internal sealed partial class TableSizes(
     /// <returns>A task that completes when the initial scans of those tables have finished.</returns>
     public Task MeasureAsync() => Task.WhenAll([.. AllMeasured().Select(table => Of(table).Scan)]);
 
-    /// <summary>Starts and stops measuring tables as quotas, tables and the site's role change. Runs until cancelled.</summary>
+    /// <summary>
+    /// Keeps the set of measured tables up to date, until cancelled. A table is measured while it has a size quota and this site is the
+    /// leader site.
+    /// </summary>
     public async Task RunAsync(CancellationToken stopping)
     {
         await WorkLoop.RunAsync(UpdateAsync, [served.Published], time, logger, stopping);

@@ -23,7 +23,9 @@ internal readonly record struct WriteGrowth(long Added, long Net)
         _ => 0,
     };
 
-    /// <summary>Computes the growth of a put or transaction by comparing it with the records that it would replace.</summary>
+    /// <summary>
+    /// Computes how many bytes a put or transaction can add to the table, allowing for the records that it would replace.
+    /// </summary>
     public static WriteGrowth Of(TableCommand command, ITableReader table)
     {
         if (command is PutCommand put)

@@ -2,8 +2,8 @@ namespace Regatta.Server.Kv.Quotas;
 
 /// <summary>Limits write rates on this node, with one leaky bucket per identity. Thread-safe.</summary>
 /// <remarks>
-/// In any <c>t</c> seconds, an identity can write at most <c>rate * (t + 1)</c>, plus one more write. A single write that exceeds the
-/// per-second limit is therefore accepted, but it delays the next one.
+/// A rate is in writes or bytes per second. In any <c>t</c> seconds, an identity can use at most <c>rate * (t + 1)</c>, plus one more write
+/// of any size. A write that is larger than the per-second limit is therefore accepted, but it delays the next one.
 /// </remarks>
 internal sealed class WriteRates(TimeProvider time)
 {
@@ -41,7 +41,10 @@ internal sealed class WriteRates(TimeProvider time)
 
     private static double Seconds(long amount, long perSecond) => perSecond == 0 ? 0 : (double)amount / perSecond;
 
-    /// <summary>Removes empty buckets. Otherwise memory could grow without bound, because there can be any number of identities.</summary>
+    /// <summary>
+    /// Forgets the identities whose past writes no longer count against their rate limits. Otherwise memory would grow with every new
+    /// identity.
+    /// </summary>
     private void Sweep(double now)
     {
         _swept = now;
@@ -52,7 +55,10 @@ internal sealed class WriteRates(TimeProvider time)
         }
     }
 
-    /// <summary>The times at which an identity's write and byte buckets will be empty, in seconds since the limiter was created.</summary>
+    /// <summary>
+    /// An identity's two leaky buckets, one for writes and one for bytes. Each is stored as the time at which it will have drained, in
+    /// seconds since the limiter was created.
+    /// </summary>
     private readonly record struct Bucket(RateRecord Rate, double WritesEmptyAt, double BytesEmptyAt)
     {
         public double EmptyAt => Math.Max(WritesEmptyAt, BytesEmptyAt);

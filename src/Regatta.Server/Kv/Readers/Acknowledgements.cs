@@ -42,8 +42,8 @@ internal sealed class Acknowledgements(
         if (ring.Group.Reader.HasGivenUp(request.Revision) ?? !request.Rejected)
             return new AcknowledgeResponse();
 
-        // A caller without the Reject right gets an error below, but its rejection is recorded first. Even an unauthorized rejection must
-        // keep the release from advancing.
+        // Record a rejection before failing the call for lack of the Reject right. Without that right, a rejection cannot abort the
+        // release, but it must still keep the release from advancing.
         RequiredAccess right = RequiredAccess.Any(AccessRights.Reject, request.Table);
         Answer answer = Answer.Of(request, call.Peer, access.Allows(call, right));
         AcknowledgeResponse response = feedback.Add(table.Name, request.Revision, answer);
@@ -68,9 +68,9 @@ internal sealed class Acknowledgements(
     }
 
     /// <summary>
-    /// Waits until the leader site has stored the rejection in the table's release state, or until the release has ended.
+    /// Waits until the leader site has recorded that the application rejected the release, or until the release has ended.
     /// </summary>
-    /// <returns>False if the release completed before the rejection was stored.</returns>
+    /// <returns>True if the rejection was recorded or the release was aborted. False if the release completed first.</returns>
     private async Task<bool> IsStoredAsync(ServedTable table, long release, string application, CallDeadline deadline)
     {
         for (long revision = release; ; revision++)

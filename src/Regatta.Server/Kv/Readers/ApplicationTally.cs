@@ -24,7 +24,7 @@ internal enum AnswerState
     Awaited,
     Rejected,
 
-    /// <summary>The reader has answered, but lacks the right to reject releases.</summary>
+    /// <summary>The client has sent its verdict on the release, but lacks the right to reject releases.</summary>
     Unauthorized,
 
     /// <summary>
@@ -41,14 +41,15 @@ internal enum AnswerState
 internal sealed class ApplicationTally
 {
     /// <summary>
-    /// The maximum number of rejections kept for a release. It applies separately to each node, health report and ring. The
-    /// <c>max-rejections</c> setting of a release plan must be below this value.
+    /// The maximum number of applications whose rejection of a release is recorded. The same limit applies per node, per health report and
+    /// per ring. A release plan's <c>max-rejections</c> must be lower, or it could never be exceeded.
     /// </summary>
     public const int MostRejections = 50;
 
     private const int MostApplications = 10_000;
 
-    // Rejections are stored separately, so that a flood of other answers cannot crowd them out.
+    // Each application's answer to the current release. Rejections have their own map and size limit, so that a flood of acceptances cannot
+    // crowd them out.
     private readonly Dictionary<string, Answer> _rejections = [];
     private readonly Dictionary<string, Answer> _others = [];
 
@@ -70,7 +71,8 @@ internal sealed class ApplicationTally
     /// </summary>
     public void AddEarlier(Answer answer)
     {
-        // Applications never deregister, so clear the maps when they are full. Running applications reappear with their next answers.
+        // Applications never deregister, so clear the maps when they are full. A running application is added again after it next accepts
+        // or rejects the table's content.
         if (Math.Max(_well.Count, _names.Count) >= MostApplications)
         {
             _well.Clear();
@@ -85,10 +87,10 @@ internal sealed class ApplicationTally
     /// <summary>Whether the application was already rejecting the table's content before the current release.</summary>
     public bool WasFailing(string application) => !_well.GetValueOrDefault(application, true);
 
-    /// <summary>Records an application's answer about the release in progress.</summary>
+    /// <summary>Records that an application accepts or rejects the release in progress.</summary>
     /// <returns>
-    /// False if the answer was ignored. An application's rejection of a rollback is ignored unless it had accepted the content before the
-    /// rollback.
+    /// False if the answer was ignored. This happens when an application rejects a rollback, but is not known to have accepted the table's
+    /// previous content either.
     /// </returns>
     public bool Add(Answer answer, bool isRollback)
     {

@@ -12,8 +12,8 @@ internal static class FeedbackSums
         .OrderBy(static one => one.Served.Source, StringComparer.Ordinal);
 
     /// <summary>
-    /// Merges several feedback entries into one by adding up their counts. The result does not say which release it describes:
-    /// <see cref="TableFeedback.Served"/> is left null. <see cref="TableFeedback.Proof"/> is never null.
+    /// Merges several reports of how applications reacted to a release by adding up their counts. In the result,
+    /// <see cref="TableFeedback.Served"/>, which would identify the release, is null. <see cref="TableFeedback.Proof"/> is never null.
     /// </summary>
     public static TableFeedback Sum(IReadOnlyList<TableFeedback> all) => new()
     {

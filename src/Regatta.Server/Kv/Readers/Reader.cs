@@ -54,7 +54,7 @@ internal sealed class Reader(TimeSpan came, CancellationToken disconnected)
     /// <summary>Whether the server ended the reader's last watch. If so, the disconnect is no sign that the client has failed.</summary>
     public bool WasDismissed { get; private set; }
 
-    /// <summary>Whether the reader was already active when the current release reached this node.</summary>
+    /// <summary>Whether the client was already watching or polling the keys when the current release reached this node.</summary>
     public bool IsEarlier { get; private set; }
 
     /// <summary>

@@ -9,10 +9,13 @@ using Regatta.Storage;
 
 namespace Regatta.Server.Kv.Readers;
 
-/// <summary>Records, in memory, how this node's readers react to the releases that it serves. Thread-safe, with a lock per table.</summary>
+/// <summary>
+/// Records, in memory, how the clients that read or watch a table on this node react to a release. Thread-safe, with a lock per table.
+/// </summary>
 /// <remarks>
-/// Every method checks for a new release before it records anything else. Otherwise a watcher that crashes as soon as the release arrives
-/// would seem to have left before it. Watchers of ordinary tables are tracked too, because a table can become staged while they watch it.
+/// Every method checks for a new release before it records anything else. Otherwise, a watcher that crashes as soon as a release arrives
+/// would seem to have disconnected before the release. Watchers of ordinary tables are tracked too, because a table can become staged while
+/// they watch it.
 /// </remarks>
 internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, RingAlias alias, ServerOptions options, TimeProvider time)
 {
@@ -55,8 +58,8 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
     /// <summary>Records which key ranges a client has read from a staged table, and whether it saw the current release.</summary>
     public void Read(Call call, string table, Query query, in ReadResult result)
     {
-        // Skip reads above the per-second limit, unless a release is in progress (IsCounting). That flag is read without the lock, so we
-        // might skip a read just as a release begins. This is harmless, because the limit resets every second.
+        // Record at most MostIdleReads per second, unless a release is in progress (IsCounting). We check that flag without the lock, so we
+        // might miss a read just as a release begins. This is harmless, because recording resumes within a second.
         bool isSurplus = call.StagedReads.Add(Now) > MostIdleReads && _tables.GetValueOrDefault(table)?.Readers.Tally.IsCounting != true;
         if (isSurplus || call.IsObserver || call.IsLongPoll || call.IsFromSite)
             return;
@@ -174,8 +177,8 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
     }
 
     /// <summary>
-    /// Loads the keys and values that the current release changes, if the table's reader tracking still needs them. They can be large, so
-    /// they are read outside the lock to avoid blocking client calls.
+    /// Loads the current release's changes into the table's <c>TableReaders</c>, if it still needs them. The changes can be large, so they
+    /// are read outside the lock to avoid blocking client calls.
     /// </summary>
     private void LoadChanges(string name)
     {
@@ -196,7 +199,7 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
         }
         catch (Exception e) when (IsUnreadable(e))
         {
-            // The next report tries to load the changes again. Until then the feedback is marked as partial.
+            // The table is being replaced or cannot be read. The feedback is marked as partial until a later call loads the changes.
         }
     }
 
@@ -207,8 +210,8 @@ internal sealed class ReaderFeedback(ServedTables served, StagedTables staged, R
         public TableReaders Readers => readers;
 
         /// <summary>
-        /// The versions of the release state and of this site's ring at the last update of <see cref="Readers"/>. Used to skip updates when
-        /// nothing has changed.
+        /// Identifies the state from which <see cref="Readers"/> was last updated, so that redundant updates can be skipped. <c>Mark</c> is
+        /// the version of the release state. <c>Group</c> and <c>Revision</c> identify the ring's copy of the table that this site serves.
         /// </summary>
         public (long? Mark, long? Group, long? Revision) Version { get; set; }
     }

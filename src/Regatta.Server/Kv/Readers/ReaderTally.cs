@@ -24,8 +24,8 @@ internal enum WatchEnding
 /// </remarks>
 internal sealed class ReaderTally
 {
-    // The memory limit for tracking readers. Above it, reads of new ranges are ignored. Watches are always tracked, because they have their
-    // own limit.
+    // The memory limit for tracking readers. Once it is reached, new readers are still served but are not tracked. Watches are always
+    // tracked, because they have their own limit.
     private const int MostBytes = 4 << 20;
     private const int BytesPerReader = 400;
 
@@ -102,7 +102,10 @@ internal sealed class ReaderTally
             DiscountHost(id, now);
     }
 
-    /// <summary>Stops tracking inactive readers, unless they might return or are still needed to judge the current release.</summary>
+    /// <summary>
+    /// Forgets clients that have stopped reading the table, unless they might resume or are needed to judge whether the current release is
+    /// healthy.
+    /// </summary>
     public void Prune(TimeSpan now)
     {
         bool wasFull = IsFull;
@@ -110,8 +113,8 @@ internal sealed class ReaderTally
         {
             bool isNeeded = reader.IsPresent(now) || (IsCounting && reader.IsEarlier);
             bool isUseful = reader.MayContinue(now) || (IsCounting && (reader.IsWatcher || reader.IsPoller));
-            // When the memory limit is reached, also drop inactive pollers and clients that have read only once. Keep other clients that
-            // have read repeatedly, because they might soon qualify as pollers.
+            // At the memory limit, also drop clients that have stopped polling or have read at most once. Keep those that have read a few
+            // times but are not yet known to poll, because their next reads might show that they do.
             if (!isNeeded && (!isUseful || (wasFull && (reader.IsPoller || reader.Polls < 2))))
                 Remove(id);
         }
@@ -180,9 +183,12 @@ internal sealed class ReaderTally
     private static int SizeOf(ReaderId id) => BytesPerReader + id.Keys.Start.Length + id.Keys.End.Length + id.Application.Length;
 
     /// <summary>
-    /// Counts a connection's first read as a poll by the client's host. This detects clients that open a new connection for every poll.
-    /// During a release, only hosts that were already polling are counted, because a client in a crash loop also keeps reconnecting.
+    /// Attributes a connection's first read to the client's host, so that a client that reconnects for every poll is tracked as one reader.
     /// </summary>
+    /// <remarks>
+    /// During a release, this applies only to hosts that were already polling. Otherwise a client that keeps crashing and reconnecting
+    /// would look like a healthy poller.
+    /// </remarks>
     private void ReadOnNewConnection(ReaderId host, bool showsRelease, TimeSpan now)
     {
         Reader? reader = _readers.GetValueOrDefault(host) ?? (IsCounting || IsFull ? null : Add(host, now, CancellationToken.None));
@@ -191,10 +197,13 @@ internal sealed class ReaderTally
     }
 
     /// <summary>
-    /// Called when a client turns out to reuse its connection. Its first request was counted as a poll by its host, on the assumption that
-    /// it reconnects for every poll. The new connection could instead mean that the client restarted, so this restarts the host's bake time
-    /// or stops tracking the host.
+    /// Corrects the tracking of a client's host when the client turns out to reuse its connection. Stops tracking the host, or restarts its
+    /// bake time if a release is in progress or the host has open watches.
     /// </summary>
+    /// <remarks>
+    /// The first request on a connection counts as a poll by the host, in case the client reconnects for every poll. This client does not,
+    /// so its new connection may mean that it has restarted.
+    /// </remarks>
     private void DiscountHost(ReaderId client, TimeSpan now)
     {
         ReaderId id = client.OfHost();

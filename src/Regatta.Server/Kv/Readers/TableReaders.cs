@@ -6,7 +6,8 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Kv.Readers;
 
 /// <summary>
-/// Tracks which release of a table this node serves, and how the readers react. The caller supplies the time. Not thread-safe.
+/// Tracks which release of a table this node serves, and whether the applications that read it accept it, reject it or crash. The caller
+/// supplies the current time. Not thread-safe.
 /// </summary>
 /// <param name="site">The name of the node's site.</param>
 internal sealed class TableReaders(string site)
@@ -31,8 +32,8 @@ internal sealed class TableReaders(string site)
     /// Updates which release the node serves. Call this before other methods whenever the release state might have changed.
     /// </summary>
     /// <param name="decision">The table's release state, or null if the table is not staged.</param>
-    /// <param name="source">The name of the table that serves the reads: the staged table or one of its ring tables.</param>
-    /// <param name="ring">The state of the ring table that serves the reads, or null if no ring table does.</param>
+    /// <param name="source">The name of the table that serves the reads: the staged table itself, or a ring's copy of it.</param>
+    /// <param name="ring">The state of that copy, or null if no ring's copy serves the reads.</param>
     public void Serve(Decision? decision, string source, RingState? ring, TimeSpan now)
     {
         ServedRelease? served = decision is null ? null : new()
@@ -66,7 +67,10 @@ internal sealed class TableReaders(string site)
     }
 
     /// <summary>Records that an application has accepted or rejected the data that it read.</summary>
-    /// <param name="revision">The revision that the application has read. It must be in the history of this node's ring table.</param>
+    /// <param name="revision">
+    /// The revision that the application has read. Each ring has its own copy of the table, and the revision must be in the history of the
+    /// copy that this node serves.
+    /// </param>
     public AcknowledgeResponse Add(long revision, Answer answer)
     {
         bool isRollback = Tally.IsCounting && _ring!.Release.RollbackTo > 0;
@@ -76,8 +80,8 @@ internal sealed class TableReaders(string site)
             return new AcknowledgeResponse { PrecedesRollback = isRollback && !_decision!.IsInLastRing() };
         }
 
-        // Ignore a rejection if the application was already failing before the release and reads none of the changed keys on this node.
-        // Checking the keys alone is not enough, because the application might have read a changed key from another node.
+        // Ignore a rejection that is unrelated to the release: the application reads none of the changed keys on this node, and it was
+        // already failing before the release. We need the second condition because it might read a changed key on another node.
         bool isUnrelated = answer.Rejection is not null && _applications.WasFailing(answer.Application)
             && _trial is not null && Tally.IsUnaffected(answer.Application, _trial);
         return new AcknowledgeResponse { Release = !isUnrelated && _applications.Add(answer, isRollback) ? _served!.Release : 0 };

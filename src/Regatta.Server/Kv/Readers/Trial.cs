@@ -3,7 +3,9 @@ using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Server.Kv.Readers;
 
-/// <summary>Defines which readers a release affects and how long a node observes them. Immutable.</summary>
+/// <summary>
+/// Determines which of the clients that read a table are affected by a release, and how long a node monitors them for crashes. Immutable.
+/// </summary>
 /// <param name="changed">The keys that the release changes, sorted.</param>
 /// <param name="effective">The changed keys that no later hotfix overrides.</param>
 /// <param name="ring">The ring that this node's site belongs to.</param>
@@ -14,7 +16,8 @@ internal sealed class Trial(ByteString[] changed, ByteString[] effective, Releas
     private const ulong ShortestGraceMs = 4_000;
     private const ulong LongestGraceMs = 60_000;
 
-    // Readers are hashed by key range into at most this many groups, to bound the size of reports. A prime reduces collisions.
+    // To keep its reports small, a node reports on clients in groups, chosen by a hash of the key range that each client reads. This is the
+    // maximum number of groups. A prime reduces collisions.
     private const int MostGroups = 1021;
 
     /// <summary>How long a reader must keep running after it has received the release.</summary>
@@ -22,17 +25,18 @@ internal sealed class Trial(ByteString[] changed, ByteString[] effective, Releas
 
     /// <summary>
     /// How long a watcher can stay disconnected before it is presumed to have crashed. This is a quarter of the plan's longest bake time,
-    /// clamped to between 4 and 60 seconds. A new watcher counts as having joined once it has stayed for half of this time.
+    /// clamped to between 4 and 60 seconds. A new watcher's arrival or departure is counted only if it has stayed for at least half of this
+    /// time.
     /// </summary>
     public TimeSpan Grace { get; } =
         TimeSpan.FromMilliseconds((long)Math.Clamp(plan.Rings.Max(static one => one.BakeMs) / 4, ShortestGraceMs, LongestGraceMs));
 
-    /// <summary>Whether a reader of the range gets any of the release's changes.</summary>
+    /// <summary>Whether the release changes any key in the given range. Keys that a later hotfix overrides do not count.</summary>
     public bool Reaches(KeySpan keys) => keys.Find(effective) is var (first, end) && first < end;
 
     /// <summary>
-    /// Returns the id of the group in which readers of the key range are reported, or null if the release changes no key in the range.
-    /// Ranges that contain the same changed keys get the same id.
+    /// Returns a group id for the clients that read the given range, or null if the release changes no key in it. Clients that read the
+    /// same changed keys get the same id, and are counted together in reports.
     /// </summary>
     public uint? GroupOf(KeySpan keys) =>
         keys.Find(changed) is var (first, end) && first < end ? (uint)((first * 31) + end) % MostGroups : null;

@@ -12,7 +12,7 @@ namespace Regatta.Server.Kv.Reads;
 internal sealed record ResumePoint(Incarnation Incarnation, WatchStart Start);
 
 /// <summary>The position from which a paged listing continues.</summary>
-/// <param name="Origin">The point in the table's history just after the revision at which the first page was read.</param>
+/// <param name="Origin">Where a watch must start in order to see every change made since the first page was read.</param>
 internal sealed record ListCursor(ResumePoint Origin, ReadOnlyMemory<byte> LastKey);
 
 /// <summary>
@@ -59,7 +59,8 @@ internal sealed class Listings(ServedTables tables, Sessions sessions, RingAlias
     }
 
     /// <summary>
-    /// Whether this node still has the history needed to start a watch just after an earlier listing's first page. False if in doubt.
+    /// Whether a watch on this node can still deliver every change made since the client read the first page of a listing. Returns false if
+    /// in doubt.
     /// </summary>
     public bool CanResume(ByteString table, ResumePoint origin)
     {
@@ -72,8 +73,8 @@ internal sealed class Listings(ServedTables tables, Sessions sessions, RingAlias
     }
 
     /// <summary>
-    /// Whether the resume point belongs to a different history or precedes a history break. In either case, waiting for its revision would
-    /// not help.
+    /// Whether a listing that began at this point must start over, because the point comes from another deployment or precedes the table's
+    /// latest history break. Waiting for this node to catch up would not help.
     /// </summary>
     private static bool HasLeft(ServedTable table, ResumePoint point) =>
         table.Incarnation.History != point.Incarnation.History || point.Start.Revision < table.Group.Reader.Break.Revision;

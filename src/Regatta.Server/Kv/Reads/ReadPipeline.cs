@@ -201,9 +201,9 @@ internal sealed class ReadPipeline(
             : throw deadline.NotArrived($"the table has not been replicated to this node yet, and {why}");
     }
 
+    /// <summary>Decides whether this site can answer a read itself. May wait for the local copy of the table to catch up.</summary>
     /// <returns>
-    /// The read's freshness requirement, adjusted for this site's role. The read is forwarded to the leader site only if the returned
-    /// consistency is Global.
+    /// The freshness requirement to use. The read is forwarded to the leader site only if the returned consistency is Global.
     /// </returns>
     private async ValueTask<Recency> PrepareAsync(Call call, ByteString table, RingChoice? choice, Query query, Recency recency)
     {

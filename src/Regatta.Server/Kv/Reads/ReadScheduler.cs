@@ -58,10 +58,13 @@ internal sealed class ReadScheduler(int atOnce)
         }
     }
 
+    /// <summary>Runs a read to completion in time slices, taking turns with other long reads.</summary>
     /// <param name="advance">
     /// Continues the read for about the given number of nanoseconds, and returns true when the read is complete.
     /// </param>
-    /// <param name="isLarge">Whether the request is so expensive to process that even its first time slice must wait for a turn.</param>
+    /// <param name="isLarge">
+    /// True if the request is expensive, so that even its first slice must wait its turn. If false, the first slice runs immediately.
+    /// </param>
     /// <exception cref="OperationCanceledException">Cancelled between two time slices.</exception>
     public async ValueTask RunAsync(Func<long, bool> advance, bool isLarge, CancellationToken cancellationToken)
     {

@@ -9,8 +9,9 @@ using Regatta.Server.Sites.Staleness;
 namespace Regatta.Server.Kv.Reads;
 
 /// <summary>
-/// Directs reads of a staged table to the table of this site's ring. The ring is chosen from local state, which can be out of date, so the
-/// choice is verified and the read is retried if it was wrong. Thread-safe.
+/// Directs reads of a staged table to the copy for this site's ring. Each ring has such a copy, called a ring table. This node's knowledge
+/// of the rings can be out of date, so the choice is verified after the read, and the read is retried if it used the wrong table.
+/// Thread-safe.
 /// </summary>
 /// <remarks>See docs/design/decisions/0051-appendix.md.</remarks>
 internal sealed class RingReads(
@@ -25,16 +26,16 @@ internal sealed class RingReads(
         new(ErrorKind.Aborted, "the table uses staged releases, and this node has not yet caught up with its site's ring; try again");
 
     /// <summary>
-    /// Chooses the ring table that serves a read. Reads forwarded by another site are not redirected, because that site has already put the
-    /// name of its own ring table, if any, in the request.
+    /// Chooses which ring's copy of a staged table serves a read. A read forwarded by another site uses the table named in the request,
+    /// because that site has already made this choice.
     /// </summary>
     /// <returns>Null unless the table is staged.</returns>
     public RingChoice? Choose(Call call, ServedTable? table) =>
         alias.Resolve(table) is not { } choice ? null : call.IsFromSite ? choice with { Ring = null } : choice;
 
     /// <summary>
-    /// Waits for this node to catch up with the leader site if the client's revision is far ahead of the local table and seems to belong to
-    /// another ring.
+    /// Confirms that the table is still staged, by waiting for this node to catch up with the leader site. Does so only if the client's
+    /// revision is far ahead of the local table and seems to belong to another ring.
     /// </summary>
     /// <remarks>
     /// While a table is staged, each ring uses its own subset of revision numbers. After <c>release remove</c>, the table is no longer
@@ -48,8 +49,10 @@ internal sealed class RingReads(
             revision - Staging.Stride > table.Group.Reader.Revision && alias.Resolve(table)?.IsForeign(revision) == true;
     }
 
-    /// <summary>Checks, before a read, that the chosen table (the staged table or its ring table) can serve it.</summary>
-    /// <exception cref="ServerException">The chosen table cannot serve the read.</exception>
+    /// <summary>Checks that the table chosen for a read can serve it. Call this before the read.</summary>
+    /// <exception cref="ServerException">
+    /// The client asked for another ring's revision, or the staged table itself was chosen although the read needs a ring's copy of it.
+    /// </exception>
     public static void Admit(Call call, RingChoice choice, Query query, in Recency recency)
     {
         if (choice.IsForeign(query.Revision) && !call.IsFromSite)
@@ -63,8 +66,8 @@ internal sealed class RingReads(
     }
 
     /// <summary>
-    /// Waits until the local state that was used to choose the ring table, such as the release plan, is as fresh as the read requires. Can
-    /// run concurrently with the read.
+    /// Waits until this node's release plan, or other state that <c>Choose</c> relied on, is as fresh as the read requires. <c>Verify</c>
+    /// can then tell whether the right table was chosen. This method can run concurrently with the read.
     /// </summary>
     public Task ConfirmAsync(Call call, RingChoice? choice, Query query, in Recency recency) =>
         choice is null || !NeedsLatest(query, recency) ? Task.CompletedTask
@@ -73,13 +76,14 @@ internal sealed class RingReads(
         : Task.CompletedTask;
 
     /// <summary>
-    /// Checks that the right table served the read. Call this after both the read and <c>ConfirmAsync</c> have completed.
+    /// Checks that the table that served a read (the one that the client named, or a ring's copy of it) is still the right choice. For
+    /// example, staging may have been turned on during the read. Call this after both the read and <c>ConfirmAsync</c> have completed.
     /// </summary>
-    /// <exception cref="ServerException">The answer comes from the wrong table.</exception>
+    /// <exception cref="ServerException">The choice was out of date, so the read must be retried.</exception>
     public void Verify(Call call, ByteString name, RingChoice? choice, Query query, in Recency recency, in ReplyHeader answer)
     {
-        // Fast path for ordinary tables. A staged table's revisions are multiples of Stride, so any other revision proves that the table
-        // did not become staged during the read.
+        // Fast path for a table that was not staged when the read began. A staged table uses only revisions that are multiples of
+        // Staging.Stride, so an answer with any other revision was read while the table was still not staged.
         if (choice is null && (answer.Revision % Staging.Stride != 0 || recency.ReplacedGroup != 0))
             return;
         if (HasChanged(call, name, choice) || (choice is not null && answer.GroupId != choice.Source.Group.GroupId)
@@ -100,21 +104,22 @@ internal sealed class RingReads(
     }
 
     /// <summary>
-    /// Marks a read's staleness as unknown if the staged table served it instead of the ring table, and has changed since staging began. In
-    /// that case, the result might differ from the ring table's content.
+    /// Marks a read's staleness as unknown if the result might not be what this site's ring should see. That is the case if the read was
+    /// not redirected to the ring's own table, and the staged table has changed since staging began.
     /// </summary>
     public static ReadOrigin Present(RingChoice? choice, ReadOrigin origin) =>
         choice is { Ring: null } && choice.Table.Group.Reader.Revision != choice.Since ? origin with { Staleness = null } : origin;
 
     /// <summary>
-    /// Whether a failed read should be retried because the choice between the staged table and its ring tables was out of date.
+    /// Whether to retry a failed read because it might have gone to the wrong table. Each ring's content is stored in a separate table, and
+    /// this node picks one using local state that can be out of date.
     /// </summary>
     public bool ShouldRepeat(Call call, ByteString name, RingChoice? choice, Exception failure) =>
         failure is ServerException or TableClosedException && !call.IsFromSite && (failure as ServerException)?.Error.Kind switch
         {
             ErrorKind.Aborted => true,
             ErrorKind.TableNotFound => choice?.Ring is not null,
-            // Do not retry. This error is how the client learns that its session token has been reset.
+            // This error can mean that the client's session was reset, as after a recovery. A retry would hide that from the client.
             ErrorKind.FailedPrecondition => false,
             _ => HasChanged(call, name, choice),
         };
@@ -160,8 +165,8 @@ internal sealed class RingReads(
     }
 
     /// <summary>
-    /// Confirms that the ring table is missing from the whole site, and not just from this node. Otherwise, throws so that the read is
-    /// retried. Tables are replicated independently, so another node could already be serving newer data from the ring table.
+    /// Called when this node reads a staged table directly because it lacks its ring's copy. Confirms that no other node of the site has
+    /// that copy either, since such a node could already be serving newer data. Otherwise, throws so that the read is retried.
     /// </summary>
     private async Task ConfirmMissingAsync(Call call, RingChoice choice)
     {

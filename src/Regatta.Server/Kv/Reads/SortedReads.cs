@@ -22,6 +22,7 @@ internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options
         new(ErrorKind.ResourceExhausted,
             $"the response would be larger than {MostAnswerBytes >> 20} MiB: set a limit, and read the range in pages");
 
+    /// <summary>Reads a range from this node's copy of the table, and returns it filtered and sorted in a single reply.</summary>
     /// <exception cref="ServerException">The revision cannot be read, the reply is too large, or the deadline passed.</exception>
     public async ValueTask<ReadResult> ReadAsync(ServedTable table, Selection selection, CallDeadline deadline)
     {

@@ -33,7 +33,8 @@ internal abstract record WatchCommand(long Id)
         : WatchCommand(Id)
     {
         /// <summary>
-        /// False if the client filters out put events. Such a watcher sees no values, so it does not count as a reader of a release.
+        /// False if the client filters out put events. Such a watcher sees no values, so it is not counted among the clients that have
+        /// received a staged release.
         /// </summary>
         public bool WantsValues { get; init; } = true;
     }

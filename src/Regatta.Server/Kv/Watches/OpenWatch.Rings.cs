@@ -4,8 +4,8 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Kv.Watches;
 
-// Handles watches of staged tables, whose events must come from the table of this site's ring. A watch that began on the staged table
-// itself is moved to the ring table transparently.
+// Handles watches of staged tables. Each ring has its own copy of a staged table, called a ring table, and events must come from the copy
+// for this site's ring. A watch that began on the staged table itself is moved to that copy without the client noticing.
 internal sealed partial class OpenWatch
 {
     private static readonly WatchItem.Ended OtherRing = new(new WatchEnd.OtherRing());
@@ -14,7 +14,8 @@ internal sealed partial class OpenWatch
     private long _told;
 
     /// <summary>
-    /// The value that <see cref="_told"/> had before the last read from the watch. Used to rewind if the events could not be sent.
+    /// The highest revision that had been reported to the client before the latest events were read. If those events cannot be sent,
+    /// <see cref="_told"/> is reset to this value.
     /// </summary>
     private long _toldBefore;
 
@@ -30,7 +31,8 @@ internal sealed partial class OpenWatch
     public bool IsLeaving => _alias.Serving(Table) != Source;
 
     /// <summary>
-    /// Whether the watch must wait for this site's ring table to reach this node, because its start revision belongs to that table.
+    /// Whether the watch must wait for the copy of the staged table that this site's ring reads. This happens when the watch starts at a
+    /// revision of that copy, and this node does not serve the copy yet.
     /// </summary>
     public bool AwaitsRing => Source == Table && !Source.Group.Reader.Staging.CanWatchFrom(Start.Revision)
         && _alias.MayGetRing(Table) && _alias.Resolve(Table) is { } choice
@@ -80,8 +82,8 @@ internal sealed partial class OpenWatch
     }
 
     /// <summary>
-    /// Returns the staged table's next events, up to the revision at which the ring table was copied from it. Once none remain, moves the
-    /// watch to the ring table.
+    /// Moves the watch from a staged table to a ring's copy of it without losing events. Each call returns more of the staged table's
+    /// events, up to the revision at which the copy was made. Once none remain, the watch moves.
     /// </summary>
     private WatchItem? Drain(ServedTable ring)
     {
@@ -121,7 +123,8 @@ internal sealed partial class OpenWatch
 
     private Watch Open()
     {
-        // Skip a ring table's first revision: it has no events, and might already have been compacted from the changelog.
+        // A ring's copy of a staged table begins with an extra revision that changes no key. Skip that revision, because it might already
+        // have been compacted from the changelog.
         long next = Source.Group.Reader.Staging.Stored(Start.Revision - 1) + 1;
         return _watchesOf(Source).Watch(Request.Keys, next == Start.Revision ? Start : new(next, Skip: 0, Chain: null), _ => Wake());
     }

@@ -49,7 +49,7 @@ internal sealed partial class OpenWatch
     /// <summary>The table that the events come from: <see cref="Table"/>, or this site's ring table if the table is staged.</summary>
     public ServedTable Source { get; private set; }
 
-    /// <summary>A reply header with the newest revision of the table that the events come from.</summary>
+    /// <summary>A reply header for the watched table. Its revision is the newest revision of <c>Source</c>, as shown to clients.</summary>
     public ReplyHeader Newest =>
         Source == Table ? Table.Header() : Table.Header(Source.Group.Reader.Staging.Shown(Source.Group.Reader.Revision));
 
@@ -62,10 +62,13 @@ internal sealed partial class OpenWatch
     /// </summary>
     public required bool IsAhead { get; init; }
 
-    /// <summary>Identifies this watch among the readers whose reaction to staged releases is tracked. Null if it is not tracked.</summary>
+    /// <summary>
+    /// Identifies the watch's client and key range, for tracking whether the client keeps running after it receives a staged release. Null
+    /// if the watch is not tracked.
+    /// </summary>
     public ReaderId? Reader { get; set; }
 
-    /// <summary>The position at which the watch started in the <c>Source</c> table.</summary>
+    /// <summary>Where the watch started in the history of <c>Source</c>, the table that its events come from.</summary>
     public WatchStart Start { get; private set; }
 
     public Watch Watch { get; private set; }

@@ -24,7 +24,10 @@ internal sealed class ProgressBarrier
 
     public bool IsReached => _lagging.Count == 0;
 
-    /// <returns>The barrier, or null if no single revision can be reported for all the watches.</returns>
+    /// <summary>Asks each watch to catch up to the table's newest revision.</summary>
+    /// <returns>
+    /// The barrier, or null if no single revision can be reported for all the watches, for example because they watch different tables.
+    /// </returns>
     public static ProgressBarrier? Begin(OpenWatch[] watches)
     {
         if (watches is not [var first, ..])

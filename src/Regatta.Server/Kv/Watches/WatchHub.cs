@@ -49,8 +49,8 @@ internal sealed class WatchHub(
         ServedTable table = tables.FindReplaced(name) ?? tables.Get(name);
         ITableReader source = alias.Serving(table).Group.Reader;
         long compacted = source.Compacted;
-        // A staged table uses compaction to hide an aborted release from watches (Retracted > 0). Report 0 in that case, so that the caller
-        // does not refuse watches that are up to date. Each watch checks its own position instead.
+        // Aborting a release marks all earlier revisions as compacted, so that no watch replays the release. Do not report that compaction
+        // (Retracted > 0), or the caller would also refuse watches that have missed nothing. Each watch checks its own position instead.
         return (alias.Newest(table), source.Retracted > 0 ? 0 : compacted);
     }
 
@@ -96,6 +96,7 @@ internal sealed class WatchHub(
         return watch;
     }
 
+    /// <summary>Closes a watch, so that it no longer counts toward the watch limit.</summary>
     /// <param name="byServer">True if the server ended the watch. False if the client cancelled it or disconnected.</param>
     public void Close(Call call, OpenWatch watch, bool byServer)
     {
@@ -245,8 +246,8 @@ internal sealed class WatchHub(
         }
     }
 
-    // While a restored table is still being copied to this node, a watch can use the old table instead. This method returns the old table.
-    // It returns null if there is none, or if the request shows that the client has already seen the restored table.
+    // Returns the old table that a restore has replaced. A watch can use it while the restored table is still being copied to this node.
+    // Returns null if there is no old table, or if the request shows that the client has already seen the restored one.
     private ServedTable? ReplacedFor(WatchCommand.Create request) =>
         tables.FindReplaced(request.Table) is { } replaced && request.Start.Revision <= alias.Serving(replaced).Group.Reader.Revision + 1
             && (request.Known ?? replaced.Incarnation) == replaced.Incarnation

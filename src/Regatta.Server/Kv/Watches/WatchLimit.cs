@@ -10,13 +10,17 @@ internal sealed class WatchLimit(long most)
 {
     private const int OwnPerFree = 9;
 
-    /// <summary>Every 16 KiB of a watch's keys counts as one extra watch, because that is the size of a watch's event queue.</summary>
+    /// <summary>
+    /// A watch's start and end keys count as one extra watch per 16 KiB, because that is how much memory another watch's event queue would
+    /// take.
+    /// </summary>
     private const int KeyBytesPerWatch = 16 << 10;
 
     private readonly Lock _gate = new();
     private readonly Dictionary<string, long> _byConnection = new(StringComparer.Ordinal);
     private long _open;
 
+    /// <summary>Counts a new watch against the limit. Call <c>Release</c> when the watch ends.</summary>
     /// <param name="connection">The client's address and port.</param>
     /// <exception cref="ServerException">The node or the connection has too many watches.</exception>
     public void Take(string connection, KeyRange keys)

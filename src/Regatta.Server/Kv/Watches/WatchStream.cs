@@ -202,8 +202,8 @@ internal sealed class WatchStream(
         OpenWatch[] watches;
         lock (_gate)
             watches = [.. _open.Values];
-        // A progress notification requires all watches to read from the same table. Wake the watches that still have to move to a ring
-        // table, and requeue the progress request after them.
+        // A progress notification reports one revision for all watches, so they must all read from the same table. If some have yet to
+        // switch to a ring's copy of the table, wake them, and requeue the progress request behind them.
         if (watches.Where(static watch => watch.IsLeaving).ToList() is [_, ..] leaving)
         {
             leaving.ForEach(static watch => watch.Wake());
@@ -296,7 +296,7 @@ internal sealed class WatchStream(
                 return new WatchMessage.Changes(
                     watch.Id, watch.Table.Header(progress.Revision), [], More: false, watch.HasHashes ? progress.Chain : null);
             case WatchItem.Ended { End: var end }:
-                // The client may have cancelled the watch meanwhile and created another one with the same id.
+                // Close only this instance. The client might have cancelled it meanwhile and reused its id for a new watch.
                 Close(watch.Id, byServer: true, watch);
                 return hub.Ended(watch, end);
             default:
@@ -334,7 +334,8 @@ internal sealed class WatchStream(
 
     private bool IsOpen(OpenWatch watch) => Find(watch.Id) == watch;
 
-    /// <param name="only">If not null, the watch with this id is closed only if it is this instance.</param>
+    /// <summary>Closes the watch with the given id, and returns whether a watch was closed.</summary>
+    /// <param name="only">If not null, the watch that the caller means to close. Another watch with the same id is left open.</param>
     private bool Close(long id, bool byServer, OpenWatch? only = null)
     {
         OpenWatch? watch;
@@ -377,8 +378,11 @@ internal sealed class WatchStream(
         }
     }
 
-    /// <summary>An item in the queue of the sending loop: a watch with changes, an answer, or a request for progress.</summary>
-    /// <param name="EndsRequests">Marks that the client has finished sending requests. All answers are queued before this item.</param>
+    /// <summary>
+    /// A work item for the loop that writes to the stream: a watch that has events to send, a reply to a client's request, or a progress
+    /// request.
+    /// </summary>
+    /// <param name="EndsRequests">True if the client has finished sending requests. All replies are queued before this item.</param>
     private readonly record struct Work(
         OpenWatch? Watch, WatchMessage? Answer, TaskCompletionSource? Progress = null, bool EndsRequests = false);
 }

@@ -18,6 +18,7 @@ internal sealed class LocalWrites(
     ServedTables tables, SiteLeadership leadership, TxnCost cost, SortedReads sorted, WriteOrigins origins,
     Sessions sessions, LeaseAccess leases, ReadOnlyCheck readOnly, QuotaCheck quotas, ServerOptions options)
 {
+    /// <summary>Validates a write, proposes it to the table's Raft group, and waits for the result.</summary>
     /// <param name="seen">The latest revision that the client's session has seen, or 0 if there is none.</param>
     public async ValueTask<WriteResult> ProposeAsync(Call call, ByteString name, TableCommand command, long seen, CallDeadline deadline)
     {
@@ -63,8 +64,8 @@ internal sealed class LocalWrites(
     }
 
     /// <summary>
-    /// Runs an applied transaction's reads of past revisions, and adds their responses to its result. If a read fails, the error tells the
-    /// client that the transaction was still applied.
+    /// Completes a transaction's result by running its reads of past revisions. These reads run after the transaction has been applied, so
+    /// if one fails, the error tells the client that the transaction took effect anyway.
     /// </summary>
     private async ValueTask<TxnResult> CompleteAsync(ServedTable table, TxnCommand txn, TxnResult answer, CallDeadline deadline)
     {

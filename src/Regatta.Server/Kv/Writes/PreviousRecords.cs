@@ -13,8 +13,11 @@ internal static class PreviousRecords
     // The overhead of a record on the wire: an upper bound for its tags, lengths, revisions and version. Matches what PageSize counts.
     private const int RecordBytes = 48;
 
-    /// <returns>The size in bytes. 0 for a command with etcd semantics, whose reply size is not limited.</returns>
-    /// <exception cref="ServerException">The previous records are too large for a reply, or the deadline passed.</exception>
+    /// <summary>
+    /// Estimates the size of the records in a write's reply: the previous key-value pairs, plus the results of a transaction's reads.
+    /// </summary>
+    /// <returns>The size in bytes, or 0 for a command with etcd semantics, whose reply size is not limited.</returns>
+    /// <exception cref="ServerException">The previous key-value pairs are too large for a reply, or the deadline passed.</exception>
     public static long Measure(ITableReader reader, TableCommand command, int pageBytes, CallDeadline deadline) => command switch
     {
         PutCommand { WantPrevious: true } put => Size(put.Key.Length, reader.Get(put.Key.Span, withValue: true).Value.Length),

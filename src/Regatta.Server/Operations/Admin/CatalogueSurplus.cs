@@ -13,10 +13,10 @@ namespace Regatta.Server.Operations.Admin;
 internal static class CatalogueSurplus
 {
     /// <summary>
-    /// Rewrites changes to tables, access rules and tokens as readable text. Each key describes the changed item, and each value has
-    /// details such as a rule's rights.
+    /// Rewrites changes to tables, access rules and tokens as readable text. In each returned event, the key names what changed, such as
+    /// "the table orders", and the value has details, such as a rule's rights.
     /// </summary>
-    /// <param name="changes">The discarded changes of <paramref name="catalogue"/>.</param>
+    /// <param name="changes">The changes to <paramref name="catalogue"/> that this site discarded when another site was promoted.</param>
     /// <param name="table">If not empty, only the creation and deletion of this table are returned.</param>
     /// <param name="showsAccess">
     /// False if the caller is not allowed to list access rules. The result then says only that a rule or token changed.

@@ -93,13 +93,15 @@ internal sealed partial class BackupSchedule(
         int rank = site.Nodes.IndexOf(server.RaftNodeId);
         TimeSpan turn = _options.Interval / 4;
         StoredBackup? last = await backups.LastOfNodesAsync(catalogue.History, token);
-        // Ignore backups whose data predates the current leader site's promotion. If none remains, schedule from this node's start or its
-        // own last backup.
+        // Ignore backups whose data predates the current leader site's promotion. If there are no others, the next backup is due one
+        // interval after this node's last one. If this node has made none since it started, one is due at startup, after a delay that
+        // staggers the nodes.
         if (last is null || await backups.NewestOfNodesAsync((ulong)catalogue.Group.Reader.Epoch.Number, token) is not { } newest)
             return (_lastOwn > _start ? _lastOwn + _options.Interval : _start + rank * turn) - time.GetUtcNow();
         Newest = newest;
-        // An up-to-date node measures the interval from when the backed-up data was current. A stale node measures it from when the last
-        // backup was made. Otherwise it would back up continuously, because its backups always hold old data.
+        // An up-to-date node schedules by the age of the backed-up data, so that another node's recent backup of old data does not delay
+        // it. A stale node schedules by when the last backup was made instead. It has only old data to back up, so the first rule would
+        // make it back up continuously.
         bool isFresh = tables.IsFresherThan(_options.Interval);
         BackupManifest counted = (isFresh ? newest : last).Manifest;
         DateTimeOffset since = counted.Node == tables.Node

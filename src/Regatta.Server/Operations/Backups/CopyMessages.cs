@@ -16,9 +16,9 @@ internal static class CopyMessages
     private const int HashBytes = 16;
     private const ulong MostBytes = 1UL << 40;
 
+    /// <summary>Converts a snapshot's manifest to the Backup service's message.</summary>
     /// <param name="epoch">
-    /// The number of an epoch that the table had already reached when the snapshot was taken. It is passed separately because the manifest
-    /// does not record it.
+    /// A lower bound on the table's epoch number when the snapshot was taken. The manifest does not record the epoch.
     /// </param>
     public static TableFiles Write(SnapshotManifest manifest, long epoch)
     {

@@ -43,12 +43,13 @@ internal sealed class NodeTables(
         return CopyOf(state, epoch, view);
     }
 
+    /// <summary>Copies the catalogue's table names, access rules and quotas for a backup.</summary>
     /// <param name="view">The catalogue at the revision of <paramref name="state"/>, or a later one.</param>
     public static CatalogueCopy CopyOf(CatalogueState state, long epoch, ITableView view) => new()
     {
         Epoch = (ulong)epoch,
         Revision = (ulong)state.Revision,
-        // Skip ring tables, because they are rebuilt from their staged table after a restore.
+        // Skip each ring's copy of a staged table. After a restore, these copies are rebuilt from the staged table.
         Tables = { state.Tables.Select(static table => table.Name).Where(static name => !StagedName.IsRing(name)) },
         Access = AccessRecords.Copy(AccessRecords.Read(view)),
         Quotas = QuotaRecords.Read(view) is { IsEmpty: false } quotas ? quotas.ToMessage() : null,

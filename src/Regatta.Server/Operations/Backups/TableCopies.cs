@@ -77,7 +77,10 @@ internal sealed class TableCopies(
         await _limit.RunAsync(ClientOf(call), () => SendArchiveAsync(call, name, reauthorize, send));
     }
 
-    /// <summary>Identifies a client by its name, or else by its address without the port, because it can open many connections.</summary>
+    /// <summary>
+    /// Identifies a client by its name, or else by its address. The port is left out, so that all of a client's connections count as one
+    /// client.
+    /// </summary>
     private string ClientOf(Call call) =>
         access.CallerOf(call) is { Name: { Length: > 0 } name } ? name : call.Peer[..(call.Peer.LastIndexOf(':') + 1)];
 

@@ -58,8 +58,8 @@ internal sealed class ReplicationCheck(IReadOnlyList<FollowedTable> tables, Time
         string? reason = same.Select(static table => table.Following.Reason).FirstOrDefault(static text => text.Length > 0);
         HealthFinding finding = Findings.Of(kind, $"replication of {subject} {state}{(reason is null ? "" : ": " + reason)}");
 
-        // Leave the table name empty if the catalogue itself has diverged from the leader site. In that case, `regatta table adopt` cannot
-        // repair individual tables.
+        // Name no table if the catalogue itself has diverged from the leader site, because the usual repair for a diverged table, `regatta
+        // table adopt`, does not work then.
         finding.Table = kind == Kind.Diverged && named.Length < same.Count() ? "" : named.FirstOrDefault()?.Name ?? "";
         return finding;
     }

@@ -80,12 +80,12 @@ internal sealed class RevisionSites(
     }
 
     /// <summary>
-    /// Confirms that the leader site still holds its lease from the witnesses, by waiting for a new staleness measurement. Call this after
+    /// Confirms that the leader site still holds its lease from the witnesses, by waiting for a fresh watermark from it. Call this after
     /// the other sites have reported that they have the revision.
     /// </summary>
     /// <remarks>
-    /// A forced promotion collects data from the other sites only after the lease has ended. If they had the revision while the lease was
-    /// still valid, the promotion will find it there.
+    /// Their reports alone are not enough, because a forced promotion might have collected their data before the revision arrived. A valid
+    /// lease rules this out: a promotion collects data only after the lease has ended.
     /// </remarks>
     private async Task<RevisionSitesResponse> ConfirmLeaseAsync(Call call, RevisionSitesRequest request, ulong revision)
     {
@@ -102,7 +102,8 @@ internal sealed class RevisionSites(
                 + "because the leader site has not confirmed that it still leads; try again, or check `regatta status`");
         }
 
-        // Check the sites again, because the confirmation might have come from a newly promoted leader site.
+        // Check again which sites have the revision. The wait above also succeeds if another site has just been promoted, and that
+        // promotion might have discarded the revision.
         return await LookAsync(request, revision, call.Cancellation);
     }
 
@@ -136,8 +137,8 @@ internal sealed class RevisionSites(
     }
 
     /// <summary>
-    /// Returns an Excluded result if the site is not allowed to have the table; otherwise null. The decision is based on the catalogue, so
-    /// that callers do not wait for such a site even if it has stopped reporting.
+    /// Returns an Excluded result if the site lacks the table and is not allowed to have it; otherwise null. The permission is looked up in
+    /// the catalogue, so that nobody waits for a revision to reach such a site, even if it has stopped sending health reports.
     /// </summary>
     private RevisionAtSite? Excluded(SiteReport site, IEnumerable<SiteNodeRecord> nodes, string table)
     {
@@ -156,8 +157,8 @@ internal sealed class RevisionSites(
     }
 
     /// <summary>
-    /// Returns an Unknown result if the site is in a different ring than this site, or null otherwise. Such a site stores the tables of all
-    /// rings, but its clients never read this ring's revisions.
+    /// Returns an Unknown result if the given site is in another ring, or null otherwise. Such a site does store our ring's copy of the
+    /// table, but its clients never see our revisions, because they read their own ring's copy.
     /// </summary>
     private RevisionAtSite? InOtherRing(SiteReport site, ReleasePlan? plan) =>
         plan?.RingOf(site.Name).Name is { } ring && ring != plan.RingOf(options.ClusterName).Name

@@ -38,7 +38,7 @@ internal sealed class SiteReporter(
 
     private bool MakesReports => catalogue.Group.LeaderNodeId == options.RaftNodeId;
 
-    /// <summary>Makes and forwards reports until cancelled. Call this only once.</summary>
+    /// <summary>Sends the health reports of this site and its downstream sites upstream, until cancelled. Call this only once.</summary>
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(PassAsync, [positions.Asked], time, logger, stopping);
 
     private async Task<TimeSpan> PassAsync(CancellationToken stopping)
@@ -85,8 +85,9 @@ internal sealed class SiteReporter(
         _sender.AddOwn(_last, began);
     }
 
+    /// <summary>Tries to send health reports to the upstream site.</summary>
     /// <returns>
-    /// False if the upstream site does not answer, or if it reports a different epoch than the latest that this node knows.
+    /// False if there is no upstream site, if it does not answer, or if its epoch differs from the latest that this node knows.
     /// </returns>
     private async Task<bool> TrySendAsync(CancellationToken stopping)
     {

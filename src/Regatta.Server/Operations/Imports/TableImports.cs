@@ -65,6 +65,10 @@ internal sealed partial class TableImports(
         return (await FindAsync(name, deadline))?.Status ?? new ImportStatus();
     }
 
+    /// <summary>
+    /// Applies a batch of imported changes, which can span several requests. Changes nothing if the import has finished, or if the batch
+    /// does not directly follow the table's current revision.
+    /// </summary>
     /// <param name="next">Receives the client's next request. Called after each request that has <c>more</c> set.</param>
     public async Task<ImportStatus> ApplyAsync(
         Call call, ImportApplyRequest first, Func<CancellationToken, Task<ImportApplyRequest>> next, CancellationToken cancellationToken)
@@ -84,8 +88,8 @@ internal sealed partial class TableImports(
         // Apply the batch only if the import is still running and the table is at exactly the revision that precedes the batch.
         if (status.FinishedRevision > 0 || status.Revision != batch.Before)
             return status;
-        // Check for low disk space here, because the proposal will not. It is a replication batch, and those are allowed to use the
-        // reserved disk space because follower sites cannot refuse them.
+        // Check for low disk space here. ProposeAsync skips that check for a ReplicatedBatch, because such a batch normally holds changes
+        // from the leader site, which a follower site cannot refuse.
         if (groups.DiskShortage is { } shortage)
             throw new ServerException(ErrorKind.DiskFull, $"the import cannot continue until disk space is freed: {shortage}");
         ProposalOutcome outcome = await leadership.ConfirmAsync(table.Group.ProposeAsync(batch, deadline.Token), deadline);
@@ -177,8 +181,8 @@ internal sealed partial class TableImports(
             return null;
         ServedTable table = await OpenAsync(entry, deadline);
         ITableReader reader = table.Group.Reader;
-        // Read the revision first, and then confirm that the import is still running. Clients cannot write during an import, so this proves
-        // that the revision came from the source store.
+        // Read the revision first, and then confirm that the import has not ended in the meantime. Once it ends, clients can write, so the
+        // revision could be that of a client's write rather than an imported one.
         ImportStatus status = new() { Incarnation = entry.Number, Revision = reader.Revision, Source = entry.Import?.Source ?? "" };
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         if (catalogue.Find(name) != entry)

@@ -40,8 +40,8 @@ internal sealed partial class NodeRemnants(
         foreach (PurgeOrder order in orders)
             Add(order, purger.Unfinished(order, state), needsOperator: false);
 
-        // The backups must be listed again whenever the purge makes progress. Until a table is purged, every new backup still contains its
-        // history.
+        // List the backups again whenever the purge makes progress. A backup taken after the last listing, but before a table was purged,
+        // still contains that table's history.
         Progress now = new(latest.Id, string.Join(',', report.Remnants.Select(static one => one.Table)));
         foreach (PurgeOrder order in orders)
         {
@@ -122,8 +122,10 @@ internal sealed partial class NodeRemnants(
     /// <summary>This node's purge progress: the id of the latest purge request, and the tables that are not yet purged.</summary>
     private sealed record Progress(Guid Order, string Unfinished);
 
-    /// <summary>The content of the backup storage.</summary>
+    /// <summary>A listing of the backup storage.</summary>
+    /// <param name="After">This node's purge progress when the listing was requested.</param>
     /// <param name="Backups">Null if the backup storage could not be read.</param>
+    /// <param name="LooseFiles">The files that belong to none of the listed backups.</param>
     private sealed record Listing(Progress After, BackupList? Backups, string[] LooseFiles);
 
     [LoggerMessage(LogLevel.Warning, "Backups in {Storage} could not be checked for purged history: {Reason}")]

@@ -86,7 +86,8 @@ internal sealed partial class TablePurger(
     }
 
     /// <summary>
-    /// Returns the tables to purge, each with the last revision to remove. Revision 0 marks a table that this site is not allowed to have.
+    /// Returns the tables to purge, each with the last revision to remove. Tables that this site is not allowed to store are purged too,
+    /// and are returned with revision 0.
     /// </summary>
     private static IEnumerable<(ServedTable Table, long Through)> Due(PurgeOrder[] orders, TableSnapshot tables)
     {

@@ -150,14 +150,18 @@ internal sealed class BoundedSchema
         }
     }
 
-    /// <returns>Whether the keyword can recurse or backtrack, and so must be wrapped in a checkpoint that limits its work.</returns>
+    /// <summary>Sets a timeout on a schema keyword's regular expressions, and throws if the keyword is an unsupported reference.</summary>
+    /// <returns>
+    /// True if evaluating the keyword can recurse or backtrack. The caller must then wrap it in a <c>Checkpoint</c> to limit its work.
+    /// </returns>
     private static bool PrepareForCheckpoint(KeywordData keyword)
     {
         switch (keyword.Handler.Name)
         {
             case "$dynamicRef" or "$recursiveRef":
                 throw new FormatException($"{keyword.Handler.Name} is not supported (use $ref instead)");
-            // Also refuse references to the global meta-schemas: they are shared, so we must not modify them by adding checkpoints.
+            // Also refuse references to the global meta-schemas. We limit a schema's work by modifying its keywords, and must not do that
+            // to schemas that are shared.
             case "$ref" when keyword.Subschemas is not [var target] || SchemaRegistry.Global.Get(target.BaseUri) is not null:
                 throw new FormatException(
                     $"the target of $ref '{keyword.RawValue}' is not in this schema, and other schemas are never fetched; "

@@ -8,8 +8,8 @@ namespace Regatta.Server.Releases.Guards;
 /// <summary>Validates release plans. Each problem reads "line N: what is wrong; what to do". Pure.</summary>
 internal static class PlanRules
 {
-    // Each ring needs its own set of revision numbers, and only 31 such sets exist. A plan can use at most half of them, because the old
-    // and new rings coexist while the plan is being replaced.
+    // Rings never share a revision number. Each ring uses only the numbers with one remainder modulo 64, and 31 remainders are available
+    // (see Staging). A plan can use at most half of them, because the old and new rings coexist while a plan is being replaced.
     private const int MostRings = 15;
 
     // The plan's size is limited because it is stored again with every step of a release.

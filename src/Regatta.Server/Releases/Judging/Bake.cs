@@ -17,18 +17,19 @@ internal enum BakeStep
 }
 
 /// <summary>
-/// Tracks how long a release has had the same health verdict in its ring, and derives the controller's next step. Times are monotonic.
-/// Immutable.
+/// The bake timer of a release in its current ring. It tracks how long the health verdict (such as pass or fail) has stayed the same, and
+/// decides whether the release waits, advances or is aborted. Times come from a monotonic clock. Immutable.
 /// </summary>
 /// <param name="Since">When the release got its current verdict.</param>
-/// <param name="Recorded">When the controller last tried to commit the verdict and its evidence.</param>
+/// <param name="Recorded">When the release controller last tried to commit the verdict and the reasons for it.</param>
 internal sealed record Bake(Judgement Judgement, KeptEvidence Kept, BakeStep Step, TimeSpan Since, TimeSpan Recorded)
 {
-    // If only the details of a verdict change, commit them at most this often, because each commit is replicated to every site.
+    // While a release's health verdict stays the same, commit updates to its details at most this often, because each commit is replicated
+    // to every site.
     private static readonly TimeSpan DetailInterval = TimeSpan.FromSeconds(5);
 
     /// <summary>
-    /// Returns the reason to write to the release log: the most serious evidence against the release, or empty if there is none.
+    /// Describes the most serious evidence against a release, for the release log. Returns an empty string if there is none.
     /// </summary>
     public static string ReasonOf(Judgement? judgement) => judgement?.Evidence
         .Where(static one => one.Verdict != ReleaseVerdict.Pass || one.IsPending)
@@ -68,7 +69,8 @@ internal sealed record Bake(Judgement Judgement, KeptEvidence Kept, BakeStep Ste
         return new Bake(judgement, found.Kept, step, last.Since, step == BakeStep.None ? last.Recorded : now);
     }
 
-    /// <param name="next">The release state to update. It must be based on the same state that this verdict was computed from.</param>
+    /// <summary>Records the health verdict, and then advances or aborts the release if <c>Step</c> says so.</summary>
+    /// <param name="next">The release state to update. It must be based on the state from which the verdict was computed.</param>
     public void ApplyTo(NextDecision next)
     {
         next.Judge(Judgement, Kept);

@@ -51,7 +51,7 @@ internal sealed record CheckAnswer(ReleaseVerdict Verdict, string Detail, string
     /// </summary>
     private static string? Warning(JsonElement root)
     {
-        // VictoriaMetrics sets this flag. Prometheus and Thanos add a warning.
+        // VictoriaMetrics marks a partial result with "isPartial". Prometheus and Thanos use "warnings" instead.
         if (root.TryGetProperty("isPartial", out JsonElement partial) && partial.ValueKind == JsonValueKind.True)
             return "returned a partial result";
         if (!root.TryGetProperty("warnings", out JsonElement warnings) || warnings.ValueKind == JsonValueKind.Null)
@@ -68,7 +68,8 @@ internal sealed record CheckAnswer(ReleaseVerdict Verdict, string Detail, string
             return new(ReleaseVerdict.Fail, Invariant($"returned {low[0].Value}, below min {check.Min}, for {Names(low)}"));
         if (Array.FindAll(all, static one => double.IsNaN(one.Value)) is [_, ..] undefined)
             return new(ReleaseVerdict.Unknown, $"returned NaN for {Names(undefined)}");
-        // Leave the values out of a passing result: every change to this text is committed and replicated to all sites.
+        // Leave the measured values out of a passing result. They vary from one check to the next, and every change to this text is
+        // committed and replicated to all sites.
         return all.Length == 0
             ? new(ReleaseVerdict.Unknown, "returned no data")
             : new(ReleaseVerdict.Pass, $"is within bounds for {all.Length} series");

@@ -4,7 +4,7 @@ using System.Text.RegularExpressions;
 
 namespace Regatta.Server.Releases.Judging;
 
-/// <summary>Handles the credentials in the URLs of checks and webhooks. Pure.</summary>
+/// <summary>Redacts the credentials in health check and webhook URLs, or converts them to an authentication header. Pure.</summary>
 internal static partial class CheckUrls
 {
     /// <summary>Replaces the URL's user name, password and query string with asterisks.</summary>
@@ -19,7 +19,8 @@ internal static partial class CheckUrls
         ? null
         : new("Basic", Convert.ToBase64String(Encoding.UTF8.GetBytes(Uri.UnescapeDataString(url.UserInfo))));
 
-    // Uses a regex because System.Uri cannot parse a host that contains a variable such as $ring.
+    // Matches a URL's "user:password" part and its query string. System.Uri is not used, because it cannot parse a host that contains a
+    // variable such as $ring.
     [GeneratedRegex(@"(?<=^[^/]*//)[^/?#]*(?=@)|(?<=\?).+", RegexOptions.Singleline)]
     private static partial Regex Credentials();
 }

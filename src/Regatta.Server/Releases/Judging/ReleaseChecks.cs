@@ -16,7 +16,8 @@ internal sealed class ReleaseChecks(HttpClient http, TimeProvider time)
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
 
     /// <summary>
-    /// Verifies that each check is usable by running it for every ring. An unhealthy or empty result still counts as usable.
+    /// Runs each of the release plan's health checks for every ring, to verify that the check itself works. An unhealthy or empty result is
+    /// not an error.
     /// </summary>
     /// <exception cref="ServerException">A check cannot be reached, or its answer cannot be used.</exception>
     public async Task ThrowIfUnusableAsync(string table, ReleasePlan plan, long release, CancellationToken cancellationToken)

@@ -10,8 +10,8 @@ namespace Regatta.Server.Releases.Judging;
 
 /// <summary>Evaluates the reports from one ring's sites, and produces evidence of whether the release in progress is healthy.</summary>
 /// <param name="kept">
-/// The evidence that is stored with the release. This class adds new rejections by applications, and the numbers of clients that read the
-/// changed keys.
+/// The evidence stored with the release so far. This class updates it in place, recording which applications rejected the release and how
+/// many clients read the changed keys.
 /// </param>
 internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteReport[] sites, KeptEvidence kept, TimeSpan now)
 {
@@ -44,8 +44,8 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
 
         KeepReaders();
         TableFeedback current = FeedbackOf(_heard);
-        // Do not judge whether the release has lost readers until every node has reported. Clients that seem to be gone might be connected
-        // to the node that did not answer.
+        // Wait until every node has reported before judging whether the release made clients disconnect. Clients that seem to be gone might
+        // be connected to a node that did not answer.
         yield return current.IsPartial ? Open(Kind.Readers, "waiting for a node that did not answer") : OfReaders(current);
         if (decision.Plan.Checks.Count == 0 && !HasPassed && !IsLast && !current.IsPartial)
             yield return OfProof(current.Proof);
@@ -61,14 +61,14 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
     }
 
     /// <summary>
-    /// Returns the health evidence for a release that was interrupted by a restore or promotion. Only rejections by applications count,
-    /// because the interruption itself can disconnect sites and clients and make health checks fail.
+    /// Checks the health of a release that was interrupted by a restore or promotion. Considers only whether applications rejected the
+    /// release. Disconnected sites, lost clients and failed health checks are ignored, because the interruption itself can cause them.
     /// </summary>
     public IEnumerable<DatedEvidence> OfInterrupted() => [OfApplications(ifRejected: Fail, ifDenied: Unknown)];
 
     /// <summary>
-    /// Returns the health evidence for a rollback. It considers only whether applications that were healthy before the rollback have
-    /// rejected it.
+    /// Returns the health evidence for a rollback. Only rejections count, and only from applications that had accepted the table's content
+    /// before the rollback.
     /// </summary>
     public IEnumerable<DatedEvidence> OfRollback() => [OfApplications(ifRejected: HasPassed ? Pass : Unknown, ifDenied: Pass)];
 
@@ -153,8 +153,8 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
 
     private DatedEvidence OfReaders(TableFeedback current)
     {
-        // If a site has stopped reporting, assume that its readers are still connected. OfSites holds the release back if too many sites
-        // have stopped reporting.
+        // If a site has stopped reporting, assume that the readers in its last report are still connected. A separate check, OfSites, holds
+        // the release back if too many sites have stopped reporting.
         Dictionary<uint, ReaderGroup> heard = current.Groups.ToDictionary(static one => one.Id);
         Dictionary<uint, ReaderGroup> silent = FeedbackOf(sites.Where(Diagnosis.IsSilent)).Groups.ToDictionary(static one => one.Id);
         (string? lost, string? missing, string? unproven) = (null, null, null);
@@ -184,8 +184,8 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
     }
 
     /// <summary>
-    /// Checks whether losing <c>count</c> readers exceeds the percentage that the release plan tolerates. Returns a description of the loss
-    /// if so, or null otherwise.
+    /// Checks the share of lost readers (clients that read a key changed by the release) against the release plan's limit. Returns null if
+    /// it is within the limit, or else a text such as "3 of 10 readers of a changed key".
     /// </summary>
     private string? Excess(long count, long of) =>
         count * 100 > of * (_limits.HasMaxLostWatchersPercent ? _limits.MaxLostWatchersPercent : DefaultMaxLostWatchers)
@@ -210,7 +210,9 @@ internal sealed class RingEvidence(Decision decision, RingTarget ring, SiteRepor
 
     private TableFeedback FeedbackOf(IEnumerable<SiteReport> some) => FeedbackSums.Sum([.. some.SelectMany(OfThisRelease)]);
 
-    /// <summary>Creates pending evidence, which keeps the bake timer running but does not let the release leave the ring.</summary>
+    /// <summary>
+    /// Creates the result of a check that is still undecided. The bake timer keeps running, but the release cannot leave the ring yet.
+    /// </summary>
     private DatedEvidence Open(Kind kind, string detail) => Dated(kind, Pass, detail) with { Made = Verdicts.Never };
 
     private DatedEvidence Dated(Kind kind, ReleaseVerdict verdict, string detail) => new(

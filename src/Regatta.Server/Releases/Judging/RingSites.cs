@@ -42,7 +42,8 @@ internal static class RingSites
         return new RingSite
         {
             Name = site.Name,
-            // Take the highest id, so that an aborted release is shown for as long as any node still serves it.
+            // The site's nodes can be serving different releases. Show the newest, so that an aborted release stays visible until every
+            // node has stopped serving it.
             Release = served.Select(static one => one.Release).DefaultIfEmpty().Max(),
             IsCurrent = HasRelease(site, decision.Table, ring) && served.All(one => one.Hotfix >= decision.Hotfixes.LatestId()),
             IsSilent = Diagnosis.IsSilent(site),

@@ -33,9 +33,11 @@ internal static class Verdicts
     /// Computes a release's verdict: Fail if any ring that has the release fails, Pass if all pass, otherwise Unknown. A rollback never
     /// fails.
     /// </summary>
-    /// <param name="reports">The sites' reports. Their ages must have been measured at <paramref name="now"/> or later.</param>
+    /// <param name="reports">
+    /// The sites' reports. Measure their ages at <paramref name="now"/> or later, or the reports will seem newer than they are.
+    /// </param>
     /// <param name="checks">The latest results of the plan's checks for this release.</param>
-    /// <param name="clock">The time of day at <paramref name="now"/>.</param>
+    /// <param name="clock">The wall-clock time that corresponds to the monotonic time <paramref name="now"/>.</param>
     public static Assessment Of(
         Decision decision, IReadOnlyList<SiteReport> reports, IReadOnlyList<DatedEvidence> checks, TimeSpan now, DateTimeOffset clock,
         Func<string, bool> hasTable)

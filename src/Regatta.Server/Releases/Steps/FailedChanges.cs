@@ -26,13 +26,14 @@ internal sealed record FailedChanges(IReadOnlySet<ByteString> Keys, IReadOnlyLis
         return hashes;
     }
 
+    /// <summary>Finds the changes of a new release that were also part of an earlier, failed release.</summary>
     /// <param name="decision">The release state that was read from <paramref name="table"/>.</param>
     public static FailedChanges Compare(StagedView table, Decision decision, IReadOnlyList<ValueChange> changes)
     {
         ILookup<(ulong, ulong), ByteString> proposed =
             changes.ToLookup(static change => (Hash(change.Key), Hash(change.NewValue())), static change => change.Key);
-        // Leave hotfixed keys out of the comparison. A new release cannot change them, so otherwise a retry of a failed release would not
-        // be recognized as a full repeat.
+        // Ignore hotfixed keys, because a new release cannot change them. If a failed release changed A and B, and B now has a hotfix, then
+        // repeating the change to A counts as repeating the whole release.
         HashSet<ulong> hotfixed = [.. decision.HotfixedKeys().Select(Hash)];
         HashSet<ByteString> keys = [];
         List<ReadRange> readThen = [];

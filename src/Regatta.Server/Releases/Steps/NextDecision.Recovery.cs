@@ -5,8 +5,8 @@ using State = Regatta.Protocol.V1Ext.Release.Types.State;
 
 namespace Regatta.Server.Releases.Steps;
 
-// Recovers the release state after a forced promotion. Each table can lose a different amount of history, so the ring tables can have newer
-// release state than the staged table.
+// Recovers the release state after a forced promotion. Each ring has its own copy of the staged table, called a ring table. Tables
+// replicate independently, so a ring table might contain a release that the staged table lost in the promotion.
 internal sealed partial class NextDecision
 {
     /// <summary>
@@ -16,27 +16,28 @@ internal sealed partial class NextDecision
     public bool NeedsRecovery => Decision.NeedsRecovery(Table.Break, Table.Epoch);
 
     /// <summary>
-    /// Merges the ring tables' release state into the staged table's, and interrupts any unfinished release. This can take several commits:
-    /// commit the result and repeat until <see cref="NeedsRecovery"/> is false.
+    /// Recovers the staged table's release state after a restore or a promotion. Merges in the ring tables' state, which can be newer, and
+    /// interrupts any unfinished release. This can take several calls: commit the result and repeat until <see cref="NeedsRecovery"/> is
+    /// false.
     /// </summary>
     /// <param name="rings">
     /// Views of the existing ring tables, by ring name. Each must have been opened after that ring table applied its history break.
     /// </param>
     /// <param name="aborted">The ids of additional aborted releases, as recorded in ring tables from before a restore.</param>
-    /// <param name="above">A revision that the new decision's revision must exceed, as for <see cref="SetPlan"/>.</param>
+    /// <param name="above">The recovered state is committed at a revision above this one. See <see cref="SetPlan"/>.</param>
     public void Recover(IReadOnlyDictionary<string, StagedView> rings, IEnumerable<long> aborted, long above)
     {
         Dictionary<string, RingState> states = rings.ToDictionary(static ring => ring.Key, static ring => ring.Value.ReadRingState());
-        // Commit the recovered state at a revision (Mark) above any that the ring tables have seen, or they would ignore it as outdated.
-        // The history break does not guarantee this: it jumps to a revision based on the clock, and the old leader site's clock might have
-        // been ahead of ours.
+        // Mark is the revision at which the recovered state will be committed. It must exceed every ring's Mark, or that ring would ignore
+        // the state as outdated. The history break alone does not ensure this: it derives its revision from our clock, which might be
+        // behind the old leader site's.
         Decision.Mark = Math.Max(Decision.Mark, Table.Staging.After(states.Values.Select(static state => state.Mark).Append(above).Max()));
         MarkAborted(
             [.. states.Values.SelectMany(static state => state.Aborted).Union(aborted).Where(id => id > Decision.Stable)],
             "the reason was lost in a restore or a promotion");
 
-        // Recover only hotfixes made after the last completed release. If the staged table lacks an older hotfix, that is because a release
-        // has superseded it.
+        // Recover the hotfixes that a ring has but the staged table has lost. Skip those from before the last completed release: if one of
+        // them is missing, it was superseded by a release, not lost.
         foreach (Hotfix fix in states.Values.SelectMany(static state => state.Hotfixes).Where(fix => fix.Id > Decision.Stable))
         {
             if (!Decision.Hotfixes.Any(known => known.Key == fix.Key && known.Id >= fix.Id))
@@ -47,8 +48,8 @@ internal sealed partial class NextDecision
         // differences between a ring table and the staged table, and those differences must not include hotfixes.
         if (_writes.Count > 0)
             return;
-        // After a history break, decide which release each ring should serve based on the one that its table actually contains. Skip this
-        // after a planned promotion, which loses nothing.
+        // After a history break, the staged table might be wrong about which release each ring has, so consult the ring's own table. A
+        // planned promotion loses nothing and does not need this.
         foreach (RingTarget ring in Decision.Rings.Where(ring => rings.ContainsKey(ring.Name) && Decision.HistoryBreak != Table.Break))
             ring.Release = Adopt(states[ring.Name].Release, rings[ring.Name]);
 
@@ -62,9 +63,13 @@ internal sealed partial class NextDecision
     }
 
     /// <summary>
-    /// Returns the release that a ring should serve after recovery. The ring keeps its current release if that is unfinished, and otherwise
-    /// gets the last completed one. If the staged table has lost the unfinished release, rebuilds it from the ring's content.
+    /// Returns the id of the release that a ring should serve after recovery. If the ring's current release is unfinished, the ring keeps
+    /// it. Otherwise the ring gets the last completed release.
     /// </summary>
+    /// <remarks>
+    /// If the staged table has no record of the unfinished release, this method recreates it from the differences between the ring table
+    /// and the staged table.
+    /// </remarks>
     private long Adopt(Release held, StagedView ring)
     {
         if (held.Id <= Decision.Stable || Decision.Aborted.Contains(held.Id))

@@ -11,9 +11,10 @@ internal sealed partial class NextDecision
     private const int MostReasonCharacters = 400;
 
     /// <summary>
-    /// Replaces any release in progress with a rollback. If the same rollback is already in progress, continues it instead.
+    /// Starts a rollback to the release with id <c>target</c>, and aborts any release in progress. If the same rollback is already in
+    /// progress, continues it instead.
     /// </summary>
-    /// <param name="changes">The rollback's changes, as returned with <c>target</c> by <see cref="ContentChanges.OfRollback"/>.</param>
+    /// <param name="changes">The changes that return the table to that release, from <see cref="ContentChanges.OfRollback"/>.</param>
     /// <param name="now">Whether to send the rollback to all rings at once.</param>
     public void RollBack(long target, IReadOnlyList<ValueChange> changes, bool now)
     {
@@ -55,8 +56,8 @@ internal sealed partial class NextDecision
         foreach (Release release in Decision.Completed().Where(one => !one.IsRolledBack && ContentOf(one) > rollback.RollbackTo))
         {
             release.IsRolledBack = true;
-            // Record only the changes that the rollback really undoes. The others stay in the table, so a retry of this release would not
-            // contain them, and a retry is detected only if it repeats every recorded change.
+            // Record only the changes that the rollback undoes, because a later release counts as a retry only if it repeats every recorded
+            // change. For example, if this release changed A and B, and the rollback undoes only A, then a retry changes only A.
             IEnumerable<ValueChange> undone = Table.ReadChanges(release.Id).Where(change => change.NewValue() != Restored(change.Key));
             Remember(release, undone, Ending("rolled back", rollback.Author, rollback.Message));
         }

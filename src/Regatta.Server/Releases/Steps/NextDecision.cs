@@ -41,7 +41,7 @@ internal sealed partial class NextDecision
     /// <summary>The table's release state, including the uncommitted steps applied through this object.</summary>
     public Decision Decision { get; }
 
-    /// <summary>The events that the steps applied through this object have added to the release log.</summary>
+    /// <summary>The release log's new events, produced by the steps applied so far.</summary>
     public List<ReleaseEvent> Events { get; } = [];
 
     public bool IsStaged => Decision.Plan is not null;
@@ -245,8 +245,8 @@ internal sealed partial class NextDecision
         long oldest = Decision.Completed().TakeLast(KeptCompleted).First().Id;
         Release[] surplus = [.. Decision.Releases.Where(static release => release.State == State.Aborted).SkipLast(KeptAborted)];
         Forget(release => release.Id < oldest || surplus.Contains(release));
-        // Forget a hotfix once it no longer pins its key (IsLifted) and is older than every retained release. No rollback can undo it then,
-        // because all those releases already include it.
+        // Forget a hotfix once it has been lifted (it no longer overrides releases) and is older than every release that we keep. Those
+        // releases were all made after the hotfix, so rolling back to one of them cannot undo it.
         RemoveAll(Decision.Hotfixes, fix => fix.IsLifted && fix.Id < oldest);
     }
 

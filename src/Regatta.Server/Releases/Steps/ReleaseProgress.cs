@@ -5,7 +5,9 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Releases.Steps;
 
 /// <summary>How far a table's release has come, and whether it needs attention.</summary>
-/// <param name="LateRing">A ring whose table is missing or has not applied the latest release step, or null if there is none.</param>
+/// <param name="LateRing">
+/// A ring whose copy of the table is missing or has not applied the latest release step. Null if all rings are up to date.
+/// </param>
 internal sealed record ReleaseProgress(Decision Decision, string? LateRing, DateTimeOffset Now)
 {
     private static readonly TimeSpan RingUpdateLimit = TimeSpan.FromMinutes(10);

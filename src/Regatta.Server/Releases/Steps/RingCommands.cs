@@ -19,9 +19,9 @@ internal static class RingCommands
     public static bool Agrees(RingState ring, Decision decision, RingTarget target) => ring.Mark >= decision.Mark
         || (ring.Release.Id == target.Release && ring.Aborted.Equals(decision.Aborted) && ring.Hotfixes.Equals(decision.Hotfixes));
 
-    /// <summary>Builds the command that brings a ring table up to date with the release state.</summary>
+    /// <summary>Builds the command that updates a ring's copy of a staged table to match the release state.</summary>
     /// <param name="decision">The release state that was read from <paramref name="table"/>.</param>
-    /// <returns>Null if the ring table is already up to date, or if a promotion or a recovery has to finish first.</returns>
+    /// <returns>Null if the copy is already up to date, or if a promotion or a recovery has to finish first.</returns>
     public static ReleaseCommand? Update(StagedView table, Decision decision, RingTarget target, StagedView ring, DateTimeOffset now)
     {
         RingState held = ring.ReadRingState();
@@ -35,8 +35,9 @@ internal static class RingCommands
         {
             Operations = [.. Writes(table, decision, target.Release, ring, held)
                 .OrderBy(static one => one.Key.Memory, KeyComparer.Instance).Select(static one => StagedView.Write(one.Key, one.Value))],
-            // Keep watches from replaying the ring's current release if it was aborted. Do the same whenever the ring returns to an older
-            // release: after a recovery, the abort can come later, when it is too late to hide the release.
+            // If the release that the ring is leaving was aborted, keep watches from replaying it. Do the same whenever the ring returns to
+            // an older release. After a recovery, a release might be marked as aborted only after the ring has left it, which is too late
+            // to hide it from watches.
             Retracts = decision.Aborted.Contains(held.Release.Id) || held.Release.Id > target.Release,
             Origin = CauseOf(decision, target, held, now).Origin,
         };
@@ -109,7 +110,9 @@ internal static class RingCommands
         return (known.State == Release.Types.State.Completed ? since : since.Append(known)).SelectMany(one => table.ReadChanges(one.Id));
     }
 
-    /// <summary>Returns the author and message that <c>regatta kv history</c> shows for an update of a ring table.</summary>
+    /// <summary>
+    /// Returns the author and message that <c>regatta kv history</c> shows when a release, a hotfix or an abort changes a ring's keys.
+    /// </summary>
     private static Actor CauseOf(Decision decision, RingTarget target, RingState held, DateTimeOffset now)
     {
         if (held.Release.Id < target.Release && decision.Find(target.Release) is { } release)

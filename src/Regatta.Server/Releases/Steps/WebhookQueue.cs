@@ -4,14 +4,15 @@ using Regatta.Protocol.V1Ext;
 namespace Regatta.Server.Releases.Steps;
 
 /// <summary>
-/// Uses a table's release log as its webhook queue, so that an event is queued in the same commit as the step that it reports. An event
-/// that is trimmed from the log before delivery counts as dropped. No side effects.
+/// Tracks which release events still have to be sent to a table's webhook. The table's log of release events serves as the queue, so a
+/// change to a release and its notification are committed together. An event that is trimmed from the log before delivery counts as
+/// dropped. Performs no I/O.
 /// </summary>
 internal static class WebhookQueue
 {
     /// <summary>
-    /// Appends an event to the release log. If a webhook was just added to the plan, this is the first event that it receives. If an
-    /// existing webhook was reconfigured, its undelivered events stay queued.
+    /// Appends an event to the release log, which also queues it for the table's webhook. A newly added webhook starts with this event and
+    /// gets no earlier ones. A reconfigured webhook keeps its undelivered events.
     /// </summary>
     public static void Append(Decision decision, ReleaseEvent entry)
     {

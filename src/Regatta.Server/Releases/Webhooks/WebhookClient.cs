@@ -15,8 +15,8 @@ internal sealed partial class WebhookClient(HttpClient http, ServerOptions optio
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(15);
 
-    /// <summary>Sends the pending events in order, until one fails.</summary>
-    /// <returns>The new cursor.</returns>
+    /// <summary>Posts the undelivered release events to the webhook in order, and stops at the first failure.</summary>
+    /// <returns>A cursor that records how far delivery got, and the failure if there was one.</returns>
     public async Task<WebhookCursor> SendAsync(Decision decision, CancellationToken cancellationToken)
     {
         WebhookCursor cursor = decision.Webhook;

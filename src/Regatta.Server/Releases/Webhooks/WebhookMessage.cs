@@ -7,9 +7,7 @@ using static System.FormattableString;
 
 namespace Regatta.Server.Releases.Webhooks;
 
-/// <summary>
-/// A release event in the Standard Webhooks format. The id and body are deterministic, so they are the same on every node. No side effects.
-/// </summary>
+/// <summary>A release event in the Standard Webhooks format. Every node produces the same id and body for the same event.</summary>
 internal sealed record WebhookMessage(string Id, string Body)
 {
     public static WebhookMessage Of(string table, ReleaseEvent entry)

@@ -21,6 +21,7 @@ internal static class FeedMessages
     private static readonly ServerError IncarnationTooLarge = ServerError.Invalid($"invalid incarnation: must be at most {long.MaxValue}");
     private static readonly ServerError ChainLength = ServerError.Invalid($"invalid chain_hash: must be empty or {ChainHash.Bytes} bytes");
 
+    /// <summary>Returns the position in the table's history from which a follower site asks to replicate.</summary>
     /// <exception cref="ServerException">The request is invalid.</exception>
     public static FeedPosition Position(ReplicateRequest request)
     {

@@ -54,7 +54,8 @@ internal sealed class FollowerStream(Call call, Authorizer access, AccessControl
             if (!_subscriptions.TryAdd(wanted.Id, added))
                 throw ServerError.Invalid(
                     $"cannot add subscription {wanted.Id}: that id is already in use on this stream").ToException();
-            // Fail only this subscription and not the stream, because a follower can legitimately know more tables than this node.
+            // Limit the subscriptions to this node's number of tables, plus a margin. Fail only the excess subscription and not the whole
+            // stream, because a follower can legitimately know more tables than this node.
             if (_subscriptions.Count > gate.TableCount + SpareSubscriptions)
                 added.Fail(ServerError.Unavailable(
                     "cannot replicate this table yet: the follower site has subscribed to more tables than the upstream node allows "

@@ -5,7 +5,10 @@ using Regatta.Server.Sites.Staleness;
 
 namespace Regatta.Server.Sites.Feed;
 
-/// <summary>Serves <c>Log.Follow</c>: one stream for each follower node. See docs/design/decisions/0053. Thread-safe.</summary>
+/// <summary>
+/// Serves the <c>Log.Follow</c> RPC, which streams changes to follower sites. Each follower node has one stream. See
+/// docs/design/decisions/0053. Thread-safe.
+/// </summary>
 internal sealed class FollowerStreams(
     Authorizer access, AccessControl rules, TableFeeds gate, SharedFeeds feeds, WatermarkRounds rounds, Freshness freshness,
     TimeProvider time) : IDisposable

@@ -20,7 +20,10 @@ internal sealed class SentWatermarks
     private HashSet<ulong> _tables = [];
     private long _round;
 
-    /// <summary>Returns the watermarks that have changed since the last answer, assuming that the set of tables is the same.</summary>
+    /// <summary>
+    /// Returns the watermarks that have changed since the last reply to the follower, and records them as sent. Covers only the tables that
+    /// <c>Reselect</c> last chose.
+    /// </summary>
     public Watermarks Changes(ReceivedProbe probe)
     {
         WatermarkRound round = probe.Round;

@@ -54,8 +54,8 @@ internal sealed partial class SharedFeed(ServedTable table, RecentChanges recent
     }
 
     /// <summary>
-    /// Checks for two events that waiting for the next revision would miss. If the changelog was compacted, wakes all subscriptions. If a
-    /// snapshot has lowered the table's revision, fails them.
+    /// Wakes all subscriptions if the changelog was compacted, and fails them if a snapshot has lowered the table's revision. Neither event
+    /// adds a revision, so a subscription that is waiting for one would not notice.
     /// </summary>
     public void Notice()
     {
@@ -70,9 +70,8 @@ internal sealed partial class SharedFeed(ServedTable table, RecentChanges recent
         }
     }
 
-    /// <param name="isFirst">
-    /// Whether this is the subscription's first read, so that its position must still be validated against the table.
-    /// </param>
+    /// <summary>Reads a batch of changes from the given position, encoded for sending to a follower.</summary>
+    /// <param name="isFirst">Whether this is the subscription's first read. If so, the position is validated against the table.</param>
     /// <param name="wantedBytes">The follower's limit on the batch size. At least one revision is returned, even if it is larger.</param>
     public EncodedChanges Read(FeedPosition position, bool isFirst, long wantedBytes)
     {

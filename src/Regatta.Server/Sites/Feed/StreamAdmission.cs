@@ -11,7 +11,8 @@ internal sealed class StreamAdmission(TimeProvider time) : IDisposable
 {
     private const int Places = 50;
 
-    // Limits how long a stream holds its admission slot, so that a slow link cannot keep other sites out.
+    // Only a limited number of streams can be starting at once. A stream stops counting after at most this many intervals, so that a slow
+    // link cannot keep other sites waiting.
     private const int MostIntervals = 5;
 
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
@@ -19,14 +20,17 @@ internal sealed class StreamAdmission(TimeProvider time) : IDisposable
     private readonly SemaphoreSlim _places = new(Places);
 
     /// <summary>
-    /// Limits each site identity to half of the admission slots, so that an attacker with one site's key can neither take all slots nor
-    /// flood the queue for them.
+    /// One semaphore per site identity, which limits that site to half of the slots for starting a stream. An attacker with one site's key
+    /// can therefore neither take all slots nor flood the queue for them.
     /// </summary>
     private readonly ConcurrentDictionary<string, SemaphoreSlim> _shares = new();
 
-    /// <summary>Waits for an admission slot, admits the stream, and completes when the slot has been released.</summary>
+    /// <summary>
+    /// Waits for a free slot and lets a new follower stream start. Holds the slot for one second, or for up to five while the stream has a
+    /// backlog, and then completes.
+    /// </summary>
     /// <param name="identity">The identity of the calling follower site. Null if sites have no identities.</param>
-    /// <param name="admit">Called when the stream has acquired a slot.</param>
+    /// <param name="admit">Called when the stream may start.</param>
     public async Task RunAsync(string? identity, Action admit, Func<bool> hasBacklog, CancellationToken ending)
     {
         await (identity is null ? QueueAsync() : WithAsync(_shares.GetOrAdd(identity, static _ => new(Places / 2)), QueueAsync, ending));

@@ -60,8 +60,8 @@ internal sealed class TableFeeds(
     /// Attaches the table's current state, such as its latest and compacted revisions, to changes that were read from its changelog.
     /// </summary>
     /// <remarks>
-    /// Read the changes first. Then, if they contain a release that this node knows was aborted, the attached state tells the follower so
-    /// in the same message.
+    /// The state must be read after the changes. A follower uses the compacted revision to skip aborted releases, so an older value could
+    /// make it serve a release that this node knows was aborted.
     /// </remarks>
     public static PulledItem WithState(FeedItem item, ServedTable table) => new(item, table.Group.Reader.Revision, table.Incarnation)
     {
@@ -77,8 +77,9 @@ internal sealed class TableFeeds(
     {
         Action reauthorize = access.AuthorizeStream(call, Needed(name));
         ServedTable table = Find(name, position.FollowedEpoch);
-        // Read the table's epoch before reading its changes. Otherwise a lagging relay could combine old data with a newer epoch, and
-        // wrongly tell the caller to discard writes.
+        // A relay must read the table's epoch before its changes. A caller with a higher revision but an older epoch than ours is told that
+        // it has diverged, and discards writes. If we paired an old revision with a newer epoch, that could happen to a caller that was
+        // merely ahead of us.
         SiteEpoch? relayed = leadership.Leads ? null : table.Group.Reader.Epoch;
         return (table, Check);
 
@@ -96,8 +97,9 @@ internal sealed class TableFeeds(
     /// Brings this node's catalogue up to date if the follower asks for a newer incarnation of the table than this node knows.
     /// </summary>
     /// <remarks>
-    /// A lagging node would otherwise wrongly tell the follower that it has diverged. After catching up, the check from <see cref="Admit"/>
-    /// fails the request instead.
+    /// A lagging node would otherwise compare the follower's position with the old table, and wrongly report that the follower has
+    /// diverged. Once the node has caught up, the check that <see cref="Admit"/> returns sees that the table was replaced, and fails the
+    /// request for that reason.
     /// </remarks>
     public async Task CatchUpAsync(Call call, ServedTable table, FeedPosition position)
     {
@@ -109,7 +111,7 @@ internal sealed class TableFeeds(
     }
 
     /// <summary>Returns why this node must not send a table's changes or watermarks, or null if sending is allowed.</summary>
-    /// <param name="followed">The latest epoch that the caller knows.</param>
+    /// <param name="followed">The latest epoch that the requesting site knows.</param>
     public ServerError? Refusal(ServedTable table, SiteEpoch followed) =>
         table != Catalogue && table.Group.Withheld is not null ? ServerError.TableClosed
         : gate.Refusal(table, followed) is { } refusal ? gate.Explain(refusal, table.Name)

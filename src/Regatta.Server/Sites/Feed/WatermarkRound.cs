@@ -35,14 +35,14 @@ internal sealed record WatermarkRound(ByteString History)
     public long Generation { get; private init; }
 
     /// <summary>
-    /// The timestamp, in microseconds, for all watermarks that are sent without their own. It is the earliest of their actual times.
+    /// The shared timestamp, in microseconds. Watermarks with similar times are all sent with the earliest of those times.
     /// </summary>
     public long TimeUs { get; private init; }
 
     /// <summary>One row per table, with the most recently changed first.</summary>
     public ImmutableArray<WatermarkRow> Rows { get; private init; } = [];
 
-    /// <summary>The latest epoch that the node knows. <see cref="Generation"/> changes with it.</summary>
+    /// <summary>The latest epoch that this node knows of. A change of epoch also increases <see cref="Generation"/>.</summary>
     public SiteEpoch Epoch { get; init; }
 
     /// <summary>The reason why this node does not serve followers, or null if it serves them.</summary>

@@ -17,8 +17,8 @@ internal sealed class WatermarkRounds(
     WatermarkCollector collector, FreshnessProbes probes, TimeProvider time)
 {
     /// <summary>
-    /// How long a round of watermarks is reused. Longer than the default <c>replication.probe-interval</c>, so that a follower's request
-    /// rarely has to build a new round.
+    /// How long the gathered watermarks are cached. This exceeds the default <c>replication.probe-interval</c>, at which they are refreshed
+    /// in the background, so a follower's request rarely has to gather them itself.
     /// </summary>
     private static readonly TimeSpan Lifetime = TimeSpan.FromMilliseconds(300);
 
@@ -46,7 +46,8 @@ internal sealed class WatermarkRounds(
     public long Microseconds(long timestamp) =>
         (long)Math.Floor((timestamp - _origin) * ((double)TimeSpan.MicrosecondsPerSecond / time.TimestampFrequency));
 
-    /// <param name="mustBeNew">Whether to gather the watermarks now instead of reusing a recent round.</param>
+    /// <summary>Returns the watermarks of all tables, from the cache if it is recent enough.</summary>
+    /// <param name="mustBeNew">Whether to bypass the cache.</param>
     /// <exception cref="ServerException">This node is not serving requests.</exception>
     public async ValueTask<WatermarkRound> CurrentAsync(bool mustBeNew)
     {

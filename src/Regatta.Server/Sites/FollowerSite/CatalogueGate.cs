@@ -30,7 +30,8 @@ internal sealed class CatalogueGate(
 
     private volatile Look _last = new(Reason: "", time.GetTimestamp());
 
-    // _closed is when the reason for pausing last changed. _asked is when Hold last requested a new check of the catalogue.
+    // The backoff between checks of the catalogue starts from the later of these timestamps. _closed is when the reason for pausing
+    // replication last changed. _asked is when a waiting table last requested a check.
     private long _closed = time.GetTimestamp();
     private long _asked = long.MinValue;
 
@@ -45,8 +46,8 @@ internal sealed class CatalogueGate(
 
     /// <summary>Returns the reason why a table must wait before applying replicated data, or null if it can proceed.</summary>
     /// <param name="answered">
-    /// The timestamp of the first response on the table's stream. The table waits until the catalogue has passed a check that began no
-    /// earlier than this.
+    /// The timestamp of the first response on the table's replication stream. The table waits until the catalogue is confirmed to be
+    /// replicating at or after this time.
     /// </param>
     public PullHold? Hold(long answered)
     {
@@ -64,16 +65,19 @@ internal sealed class CatalogueGate(
         return new PullHold(last.Reason ?? "", changed);
     }
 
-    /// <summary>Runs until it is cancelled.</summary>
+    /// <summary>
+    /// Keeps checking whether the catalogue is being replicated, and pauses or resumes the other tables accordingly. Runs until cancelled.
+    /// </summary>
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(LookAsync, [leadership.Changed, _wanted], time, logger, stopping);
 
-    /// <summary>Decides whether tables must pause, based on the catalogue's replication status on this node.</summary>
-    /// <returns>Null if this node cannot tell yet.</returns>
+    /// <summary>Decides whether all tables must pause their replication because the catalogue is not being replicated.</summary>
+    /// <returns>Null if this node cannot tell yet, or if another node pulls the catalogue.</returns>
     public CatalogueVerdict? Verdict() => status() switch
     {
         { State: PullState.Following } or { State: PullState.CatchingUp, Reason: "", LeaderSiteRevision: > 0 } => new CatalogueVerdict(),
         { State: PullState.Fenced or PullState.LeaderBehind } => new CatalogueVerdict { Hold = Stopped },
-        // Pause in these states too: the upstream might come back with a different history, and send data written under other rules.
+        // Pause while the catalogue's stream is interrupted. The upstream might come back with a different history, and send data whose
+        // access rules this site lacks. The empty reason means that the pause is not reported as an error.
         { State: PullState.Snapshot or PullState.Refused or PullState.LeaderUnreachable } => new CatalogueVerdict { Hold = "" },
         _ => null,
     };
@@ -94,7 +98,8 @@ internal sealed class CatalogueGate(
         if (verdict is not null)
             Become(new Look(verdict.HasHold ? verdict.Hold : null, began));
 
-        // While tables are paused, recheck quickly at first and then back off, because most pauses end within a round trip.
+        // While replication is paused, check the catalogue more often. Most pauses end within a round trip, so start with a short interval
+        // and then back off.
         long asked = Volatile.Read(ref _asked);
         TimeSpan waited = time.GetElapsedTime(Math.Max(_closed, asked));
         return _last.Admits(asked)

@@ -34,7 +34,10 @@ internal sealed partial class GoCatalogue(
 
     private bool Leads => catalogue.Group.LeaderNodeId == options.RaftNodeId;
 
-    /// <summary>Runs until cancelled. It is safe for two nodes to run this at once, because each catalogue change is conditional.</summary>
+    /// <summary>
+    /// Polls the leader site's list of tables whenever this node is the catalogue's Raft leader. Runs until cancelled. It is safe for two
+    /// nodes to poll at once, because each catalogue change is conditional.
+    /// </summary>
     public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(
         async token =>
         {
@@ -121,7 +124,8 @@ internal sealed partial class GoCatalogue(
         return trouble;
     }
 
-    /// <returns>Null if the local table now matches the leader site's table of that name, otherwise the reason why not.</returns>
+    /// <summary>Adds one of the leader site's tables to the local catalogue, or replaces it if the leader site has recreated it.</summary>
+    /// <returns>Null on success or if there was nothing to do; otherwise the reason for the failure.</returns>
     private async Task<string?> FollowAsync(string name, CancellationToken cancellationToken)
     {
         try

@@ -29,8 +29,9 @@ internal sealed class GoLeaderSite(
         string table, FeedPosition position, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
         (ServedTable here, IGoNode node) = (Find(table, position.Incarnation), sites.GoNode);
-        // A different shard id is an error only if the leader site really runs Go Regatta, which reports no history id. Otherwise open the
-        // stream anyway: the caller will see from the responses that this is not Go Regatta, and stop replicating the table.
+        // In Go Regatta, a changed shard id means that the table was recreated. Before reporting that, confirm that the leader site runs Go
+        // Regatta, whose table list has a null History. If it does not run Go Regatta, open the stream anyway: the caller will notice from
+        // the responses, and stop replicating the table.
         if (await FindOtherShardAsync(node, here, cancellationToken) is { } other && (await TablesAsync(cancellationToken)).History is null)
             throw other;
         await foreach (PulledItem item in node.ChangesAsync(table, position, cancellationToken))
@@ -90,9 +91,12 @@ internal sealed class GoLeaderSite(
     }
 
     /// <summary>
-    /// Gets a table's current revision from the leader site. It covers every write that was acknowledged before the call.
+    /// Gets a table's current revision from the leader site. The revision covers every write that was acknowledged before the call.
     /// </summary>
-    /// <param name="known">A revision that this site has pulled.</param>
+    /// <param name="known">
+    /// A revision that this site already has. The method requests the changes after it, because the reply also carries the current
+    /// revision.
+    /// </param>
     /// <exception cref="LeaderSiteException">
     /// The leader site does not answer, or cannot send the changes after the known revision.
     /// </exception>

@@ -26,7 +26,9 @@ internal sealed partial class PullHandover(
 
     private Dictionary<long, long> _unreachableSince = [];
 
-    /// <summary>Runs until it is cancelled.</summary>
+    /// <summary>
+    /// Periodically transfers the Raft leadership of tables that this node cannot pull from the leader site. Runs until cancelled.
+    /// </summary>
     public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(LookAsync, Interval, time, logger, cancellationToken);
 
     private async Task LookAsync(CancellationToken cancellationToken)
@@ -38,8 +40,8 @@ internal sealed partial class PullHandover(
         long[] reaching = await WhoReachesAsync(due[0].Name, cancellationToken);
         for (int i = 0; i < due.Count && reaching.Length > 0; i++)
         {
-            // Check again, because the puller might have reconnected in the meantime. Moving the leadership then could lose a pending
-            // `regatta table adopt` command.
+            // Check again, because this node might have reconnected to the leader site in the meantime. A needless transfer could lose a
+            // pending `regatta table adopt` command, which is kept only in the Raft leader's memory.
             if (IsCutOff(due[i]))
                 await MoveAsync(due[i], reaching[i % reaching.Length], cancellationToken);
         }

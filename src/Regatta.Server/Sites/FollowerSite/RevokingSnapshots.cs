@@ -19,7 +19,10 @@ namespace Regatta.Server.Sites.FollowerSite;
 /// and the leader site applies them if it trusts this site. If the node crashes midway, it still has the old catalogue and sends them
 /// again.
 /// </para>
-/// <para>This class also asks the leader site for history breaks, so that this site's revision numbers are not reused.</para>
+/// <para>
+/// This site's tables might also be at higher revisions than the new leader site's. This class therefore asks that site to jump past them
+/// with a history break, so that it does not reuse those revisions for different writes.
+/// </para>
 /// </remarks>
 internal sealed partial class RevokingSnapshots(
     LeaderSiteSnapshots snapshots, IRemoteSites sites, SiteLeadership leadership, ServedTables served, AccessControl access,
@@ -28,22 +31,22 @@ internal sealed partial class RevokingSnapshots(
     public async Task<InstallCommand> StageAsync(
         ITableGroup group, string table, Incarnation incarnation, long leastRevision, CancellationToken cancellationToken)
     {
-        // Just fetch the snapshot, unless it is the catalogue of a new leader site. The extra steps below are also unnecessary during this
-        // site's own planned promotion: it discards nothing, and the former leader site no longer changes access rules.
+        // Only the catalogue of a new leader site needs the extra steps below. Skip them if this site is itself taking over in a planned
+        // promotion: it discards no changes, and the former leader site has stopped changing access rules.
         if (group.GroupId != CatalogueKeys.CatalogueGroup || group.Reader.Epoch >= leadership.Latest
             || leadership.Latest.Site == leadership.Site)
             return await snapshots.StageAsync(group, table, incarnation, leastRevision, cancellationToken);
 
         long read = group.Reader.Revision;
         long repeated = await SendAsync(group.Reader, incarnation.History, cancellationToken);
-        // Ask for history breaks only if this site might lose changes. That can happen after a forced promotion, or if the caller accepts a
-        // snapshot that is no newer than the local catalogue.
+        // If this site has writes that the new leader site lacks, history breaks must keep their revision numbers from being reused. It can
+        // have such writes after a forced promotion, or if leastRevision allows a snapshot that is no newer than our catalogue.
         if (leastRevision <= read || leadership.Latest.IsForced)
             await AskForBreaksAsync(cancellationToken);
         InstallCommand install =
             await snapshots.StageAsync(group, table, incarnation, Math.Max(leastRevision, repeated), cancellationToken);
-        // Fail if the local catalogue changed during the fetch, because the snapshot could then undo a revocation. A node that has not
-        // heard of the new leader site might have accepted one in the meantime.
+        // Fail if the local catalogue changed during the fetch. The change might be a revocation, accepted by a node that has not heard of
+        // the new leader site yet. Installing the snapshot would undo that revocation.
         return group.Reader.Revision == read ? install : throw new IOException("this site's catalogue has changed meanwhile");
     }
 
@@ -51,15 +54,16 @@ internal sealed partial class RevokingSnapshots(
     /// Asks the leader site for a history break in each table, so that it never reuses a revision number that this site has seen.
     /// </summary>
     /// <remarks>
-    /// Call this before replacing the catalogue. If a table was restored or recreated at only one of the two sites, the new catalogue drops
-    /// the local copy, which might have the higher revisions.
+    /// Call this before replacing the catalogue, while the local revisions can still be read. The replacement drops the local copy of any
+    /// table that was restored or recreated at only one of the two sites.
     /// </remarks>
     private async Task AskForBreaksAsync(CancellationToken cancellationToken)
     {
         foreach (ServedTable table in served.Snapshot.Tables.Where(static table => table.HasArrived))
         {
             long revision = table.Group.Reader.Revision;
-            // Skip a table if it already follows the new leader site, or if it started at revision 0 and has never had a history break.
+            // Skip a table that already follows the new leader site. Also skip one whose revisions have simply counted up from 0: a
+            // recreated table would start far above them, at a revision derived from the clock.
             if (leadership.IsCurrent(table) || table is { First: 0, Group.Reader.Break.Revision: 0 })
                 continue;
             try
@@ -68,8 +72,8 @@ internal sealed partial class RevokingSnapshots(
             }
             catch (LeaderSiteException e) when (e.Failure == LeaderSiteFailure.NoTable)
             {
-                // The leader site has no such table, so no history break is needed. If it creates the table later, the first revision is
-                // derived from the clock and so is higher than ours.
+                // The leader site has no such table, so no history break is needed. If it creates the table later, it derives the first
+                // revision from the current time, which gives a higher number than any that this site has seen.
             }
         }
     }

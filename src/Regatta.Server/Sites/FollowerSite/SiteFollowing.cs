@@ -87,22 +87,24 @@ internal sealed class SiteFollowing(
     }
 
     /// <summary>
-    /// Resends a <c>regatta table adopt</c> request that was already accepted. The request would otherwise be lost if another node took
-    /// over the table's replication.
+    /// Asks the table's Raft leader again to replace the diverged table with the leader site's copy (<c>regatta table adopt</c>). Even an
+    /// accepted request must be repeated, because it is lost if another node takes over the table's replication.
     /// </summary>
-    /// <exception cref="ServerException">The adoption can no longer complete.</exception>
+    /// <exception cref="ServerException">The table can no longer be replaced.</exception>
     public async Task AdoptAgainAsync(ServedTable table, CancellationToken deadline)
     {
         if ((leadership.Leads ? AdoptHere(table) : follower.Gate.Refusal) is { } refusal)
             throw refusal.ToException();
-        // Ignore a refusal. A node that has just taken over the table's replication refuses until it has detected the divergence itself.
+        // Ignore the error, which can be temporary. A node that has just taken over the table's replication refuses the request until it
+        // too has detected that the table has diverged.
         _ = await AdoptAsync(table, deadline);
     }
 
     /// <summary>
-    /// Starts replacing a diverged table with the leader site's copy, provided that this node is the one that pulls the table.
+    /// Starts replacing a diverged table with the leader site's copy. This works only on the table's Raft leader, which is the node that
+    /// pulls its changes.
     /// </summary>
-    /// <returns>Null if the adoption has started, otherwise the error.</returns>
+    /// <returns>Null if the replacement has started, otherwise the error.</returns>
     public ServerError? AdoptHere(ServedTable table) => leadership.Leads
         ? new ServerError(ErrorKind.FailedPrecondition,
             "`regatta table adopt` works only at a follower site, but this is the leader site; "

@@ -11,8 +11,8 @@ namespace Regatta.Server.Sites.FollowerSite;
 /// <see cref="Arrival"/>). Thread-safe.
 /// </summary>
 /// <remarks>
-/// The target can be any revision that the leader site has reported as current, or one at which another node of this site can serve the
-/// table.
+/// The leader site reports the table's current revision, and each other node of this site reports a revision at which it can serve the
+/// table. Reaching the lowest of these is enough.
 /// </remarks>
 internal sealed class TableArrivals(
     ArrivalStore store, ServedTables served, TableCatalogue catalogue, SiteFollower follower, SiteLeadership leadership, SiteRpc rpc,
@@ -54,11 +54,14 @@ internal sealed class TableArrivals(
     /// <summary>How much longer a read should wait for a table's initial fetch. Zero or negative if it should not wait.</summary>
     public TimeSpan GraceLeft(ServedTable table) => Grace - time.GetElapsedTime(table.Opened);
 
-    /// <summary>Runs until it is cancelled.</summary>
+    /// <summary>Polls for the revision that each table must reach to finish its initial fetch. Runs until cancelled.</summary>
     public Task RunAsync(CancellationToken cancellationToken) =>
         WorkLoop.RunAsync(AskAsync, [served.Published, leadership.Changed], time, logger, cancellationToken);
 
-    /// <summary>Tells another node of this site, for each requested table, a revision from which the table is safe to serve.</summary>
+    /// <summary>
+    /// Answers another node of this site that is still fetching tables. For each table, returns the revision that the node must reach
+    /// before it serves the table.
+    /// </summary>
     public ArrivalsResponse Answer(ArrivalsRequest request)
     {
         Dictionary<long, long> known = served.Snapshot.Tables.ToDictionary(
@@ -90,8 +93,8 @@ internal sealed class TableArrivals(
             || (!served.HasCatalogue && time.GetElapsedTime(_started) < Grace);
         if (heard.Count > 0)
             return isAwaited ? GraceInterval : Interval;
-        // Keep polling even though all tables are complete: installing an older snapshot can make a fetched table incomplete again, without
-        // raising a signal. Only a leader site that created all its tables itself can stop polling.
+        // Every initial fetch has finished, but keep polling. Installing an older snapshot can put a table back below its target revision,
+        // and nothing wakes this loop when that happens. Only a leader site that created all its tables itself can stop polling.
         bool hasCreatedAll = leadership.Leads && served.Snapshot.Tables.All(static table => table.Arrival.Revision == 0);
         return hasCreatedAll ? Timeout.InfiniteTimeSpan : NextChange.Unsignalled;
     }

@@ -23,7 +23,7 @@ internal sealed partial class TableEraser(
 
     private readonly HashSet<long> _kept = [];
 
-    /// <summary>Runs until it is cancelled.</summary>
+    /// <summary>Erases tables whenever this site loses the right to have them. Runs until cancelled.</summary>
     public Task RunAsync(CancellationToken stopping) =>
         WorkLoop.RunAsync(EraseAllAsync, [served.Published, leaders.Changed], time, logger, stopping);
 
@@ -48,8 +48,8 @@ internal sealed partial class TableEraser(
 
     private async Task EraseAsync(ServedTable table, CancellationToken stopping)
     {
-        // Check again after a read barrier, because this node might lag. The site might have regained its right to the table, or the leader
-        // site might have changed.
+        // This node's catalogue might lag, so confirm after a read barrier that the table must still be erased. The site might have
+        // regained its right to the table, or the leader site might have changed.
         if (!(await catalogue.Group.ReadBarrierAsync(stopping)).Succeeded
             || !reconciler.IsCurrent || !served.Snapshot.Excluded.Contains(table) || !leadership.IsCurrent(table))
             return;

@@ -86,8 +86,8 @@ internal sealed class UpstreamRoutes(
     /// </summary>
     public ImmutableArray<Uri> LeaderAddresses()
     {
-        // Include the addresses learned through gossip. If the leader site's addresses have changed, the local catalogue keeps the old ones
-        // until this node reaches that site.
+        // Include the addresses learned through gossip. The local catalogue is not enough: if the leader site has moved, this node needs
+        // the new addresses before it can replicate the catalogue that lists them.
         if (leadership.Current is { Source: { } source } state)
             return [.. gossip.AddressesOf(source).Union(source == state.Latest.Site ? state.ToldAddresses : [])];
         if (_configured.IsEmpty)
@@ -99,7 +99,7 @@ internal sealed class UpstreamRoutes(
     }
 
     /// <summary>
-    /// Records which site the node at an address belongs to, and the id of the original leader site, as reported by that node.
+    /// Records what the node at an address has reported: its own site, and the id of the deployment's first leader site (<c>founder</c>).
     /// </summary>
     /// <param name="site">
     /// The node's site. Null if that site was started as the leader site, or runs a version without relay support.
@@ -125,6 +125,7 @@ internal sealed class UpstreamRoutes(
             leadership.Report(new SiteEvent.Abandon());
     }
 
+    /// <summary>Sets this node's upstream, and redirects its connections there.</summary>
     /// <param name="route">The route to pull from, or null to pull directly from the leader site.</param>
     public void Use(UpstreamRoute? route)
     {

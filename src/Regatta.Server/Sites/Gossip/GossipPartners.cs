@@ -17,7 +17,7 @@ internal sealed record GossipPartners(
     /// <summary>Picks up to 2 nodes for a routine gossip round.</summary>
     public Uri[] Few() => [.. Upstream.Take(1).Union(Pick(Others.Concat(Peers).Concat(Near), 1))];
 
-    /// <summary>Picks up to 16 nodes, for a gossip round in which the leader site might have changed.</summary>
+    /// <summary>Picks up to 16 nodes to gossip with. Used when the leader site might have changed.</summary>
     public Uri[] Many() =>
         [.. Pick(Upstream, 2).Union(Pick(Peers, 4)).Union(Pick(Near, 5)).Union(Pick(Promotable, 3)).Union(Pick(Others, 2))];
 

@@ -40,7 +40,7 @@ internal sealed class GossipRounds(
     private ImmutableArray<Uri> _leaderSite = [];
     private ImmutableArray<Uri> _formerLeaderSite = [];
 
-    /// <summary>Runs until it is cancelled. Call it once.</summary>
+    /// <summary>Gossips periodically and keeps this node registered in the catalogue, until cancelled. Call it only once.</summary>
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAllAsync(
         [
             token => WorkLoop.RunAsync(RoundAsync, Interval, time, logger, token),
@@ -56,8 +56,8 @@ internal sealed class GossipRounds(
     }
 
     /// <summary>
-    /// If the current epoch began with a forced promotion, announces it again to the sites that have the right to be promoted. Skips sites
-    /// whose health reports show that they are already followers.
+    /// After a forced promotion, announces the current epoch again to every site that might still consider itself the leader site. That is
+    /// any site with the right to be promoted, unless its health report shows that it is a follower.
     /// </summary>
     /// <inheritdoc cref="EpochGossip.AnnounceAsync"/>
     public async Task<IEnumerable<string>> AnnounceAgainAsync(CancellationToken cancellationToken)

@@ -11,13 +11,16 @@ using Regatta.Storage.Files;
 
 namespace Regatta.Server.Sites.Joining;
 
-/// <summary>What a node keeps for one join token in its data directory. Only the node's user can read it. Not thread-safe.</summary>
+/// <summary>
+/// The files that a node stores in its data directory when it joins with a token. Only the node's OS user can read them. Not thread-safe.
+/// </summary>
 /// <remarks>
+/// ID is derived from a hash of the token's secret.
 /// <code>
-/// join/token         the token in use. Written last: a crash or a refusal leaves the former one in effect
-/// join/ID/node.key   written before the first request, so that the node can repeat the request after a crash
-/// join/ID/...        the answer: node.crt, sites.crt, join-ca.crt, clients.crt, upstream
-/// join/ID/issuers    the nodes that could renew the certificate, as last known
+/// join/token         the token in use; written last, so that a failed join leaves the previous token in effect
+/// join/ID/node.key   the private key; written first, so that the node can repeat its join request after a crash
+/// join/ID/...        the reply to the join request: node.crt, sites.crt, join-ca.crt, clients.crt, upstream
+/// join/ID/issuers    the last known URLs of the nodes that can renew node.crt
 /// </code>
 /// </remarks>
 internal sealed class JoinedFiles(string dataDirectory, JoinToken token)
@@ -57,7 +60,8 @@ internal sealed class JoinedFiles(string dataDirectory, JoinToken token)
 
     public static bool Exist(string dataDirectory) => File.Exists(TokenPath(dataDirectory));
 
-    /// <returns>The node's stored files, or null if it has not joined with a token.</returns>
+    /// <summary>Finds the certificates and other files that this node stored when it joined with a join token.</summary>
+    /// <returns>Null if the node has not joined with a token.</returns>
     public static JoinedFiles? Find(string dataDirectory) =>
         Exist(dataDirectory) ? new JoinedFiles(dataDirectory, JoinTokenText.Parse(File.ReadAllText(TokenPath(dataDirectory)))) : null;
 
@@ -74,7 +78,8 @@ internal sealed class JoinedFiles(string dataDirectory, JoinToken token)
         Write(ForSites.Key, key.ExportPkcs8PrivateKeyPem());
     }
 
-    /// <exception cref="JoinException">The key is damaged.</exception>
+    /// <summary>Builds the request that exchanges the join token for a certificate.</summary>
+    /// <exception cref="JoinException">This node's private key file is damaged.</exception>
     public RedeemRequest Request() => Read(ForSites.Key, pem =>
     {
         using ECDsa key = ECDsa.Create();

@@ -11,12 +11,13 @@ using AccessRule = Regatta.Server.Access.AccessRule;
 
 namespace Regatta.Server.Sites.Joining;
 
-// Implements `regatta site forget`, which removes a site that is gone for good. It leaves a limit in the catalogue that allows the site no
-// tables. Otherwise the site's certificate could still get access through a rule for a group that it belongs to.
+// Implements `regatta site forget`, which removes a site that is gone for good. The catalogue keeps an empty list of allowed tables for
+// that site. Otherwise the site's certificate could still get access through a rule for one of its groups.
 internal sealed partial class SiteAdmin
 {
+    /// <summary>Removes a site from all lists of sites, and revokes its join tokens and its access to tables.</summary>
     /// <param name="name">The site's name, or its id.</param>
-    /// <param name="isForced">Whether to forget the site even if it still sends health reports.</param>
+    /// <param name="isForced">Whether to forget the site even if it is unknown or still sends health reports.</param>
     public Task<SiteChange> ForgetAsync(Call call, string name, bool isForced, bool isDryRun) =>
         ChangeAsync(call, $"forget '{name}'", isDryRun, (policy, sites, change) =>
         {

@@ -111,7 +111,8 @@ internal sealed partial class SiteAdmin(
     }
 
     /// <summary>
-    /// Returns warnings about a new <c>site-tables</c> limit if its patterns match no site or table, or if it cannot be enforced.
+    /// Checks a new limit on which tables certain sites may store. Returns warnings if its patterns match no site or no table, or if it
+    /// cannot be enforced.
     /// </summary>
     private IEnumerable<string> Warnings(Placement wanted, AccessPolicy policy, SiteReport[] sites)
     {

@@ -33,7 +33,8 @@ internal sealed class SiteInviter(
 
     private static readonly TimeSpan MaxTtl = TimeSpan.FromDays(1);
 
-    /// <returns>A token for each node of the request.</returns>
+    /// <summary>Invites a site's nodes to join the deployment. Works only at the leader site.</summary>
+    /// <returns>One join token for each node listed in the request.</returns>
     public async Task<string[]> InviteAsync(Call call, InviteRequest request)
     {
         access.AuthorizeAccessChange(call, $"{request.Site} with {request.Nodes.Count} nodes");

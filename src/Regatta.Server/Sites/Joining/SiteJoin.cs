@@ -67,7 +67,8 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
             ],
             stopping);
 
-        // Saves the issuers' URLs to a file, because a node with an expired certificate cannot open its catalogue to look them up.
+        // Saves the URLs at which this node can renew its certificate. They go in a file, because a node with an expired certificate cannot
+        // open its catalogue to look them up.
         Task<TimeSpan> RememberAsync(CancellationToken cancellationToken)
         {
             if (issuers().Take(MostIssuers).ToArray() is var known && !known.SequenceEqual(files.Issuers))
@@ -97,7 +98,7 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
     private JoinToken? ConfiguredToken(bool hasJoined) => options.Join switch
     {
         { Token: { Length: > 0 } text } => JoinTokenText.Parse(text.Trim()),
-        // The operator may have deleted the file after the first start.
+        // A missing token file is an error only until the site has joined. After that, the operator may delete it.
         { TokenFile: { Length: > 0 } file } when File.Exists(file) => JoinTokenText.Parse(File.ReadAllText(file).Trim()),
         // Keep the path out of the message: it might be the secret token itself, passed to the wrong option.
         { TokenFile.Length: > 0 } when !hasJoined => throw new JoinException(
@@ -143,8 +144,8 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
     /// <param name="preferred">The nodes to try first. The nodes listed in the token are tried after them.</param>
     private async Task RedeemAsync(JoinedFiles files, IEnumerable<Uri> preferred, CancellationToken cancellationToken)
     {
-        // Do not trust the CA that signs the certificates of joined sites. Otherwise such a site could pose as the issuer, receive the
-        // token's secret, and choose the CAs that this node trusts.
+        // Do not trust the CA that signs the certificates of sites that joined with a token. Otherwise any such site could impersonate the
+        // node that we call, receive our token's secret, and reply with its own CAs for this node to trust.
         CertificateStore trusted =
             new(new CertificateFiles { Authorities = files.UsesTls ? files.ForSites.Authorities : "" }, time, logger);
         List<ServerError> failures = [];

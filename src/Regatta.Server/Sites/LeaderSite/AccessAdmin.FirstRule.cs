@@ -5,8 +5,8 @@ using Regatta.Server.Catalogue;
 
 namespace Regatta.Server.Sites.LeaderSite;
 
-// Grants the known follower sites the right to follow when the first access rule is added. Otherwise that rule would cut them off, so they
-// would never receive it and would stay open to everybody.
+// When the first access rule is added, also grants the known follower sites the right to follow. The first rule turns on access control,
+// which would otherwise stop their replication. They would then never receive the rule, and would stay open to everybody.
 internal sealed partial class AccessAdmin
 {
     private static IEnumerable<string> NotesOn(AccessRule[] kept)

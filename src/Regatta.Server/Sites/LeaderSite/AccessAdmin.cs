@@ -110,10 +110,13 @@ internal sealed partial class AccessAdmin(
     }
 
     /// <summary>
-    /// Revokes the tokens and rights that the calling site had already revoked, provided that the site is trusted. After a forced
-    /// promotion, that site must discard its own catalogue changes, which would otherwise undo these revocations. See
-    /// <see cref="Revocations"/>.
+    /// Revokes the tokens and rights that are already revoked in the calling site's catalogue. Changes nothing unless that site has the
+    /// <c>promote</c> right.
     /// </summary>
+    /// <remarks>
+    /// After a forced promotion, this site might have missed some revocations. Without this call, they would be lost when the calling site
+    /// replaces its catalogue with ours. See <see cref="Revocations"/>.
+    /// </remarks>
     public async Task<RevokeResponse> RevokeAgainAsync(Call call, IReadOnlyCollection<Revocation> revocations)
     {
         access.AuthorizeSiteChange(call, AccessRights.Follow, $"{revocations.Count} revocations");
@@ -184,6 +187,9 @@ internal sealed partial class AccessAdmin(
         return AccessRecords.Read(view);
     }
 
+    /// <summary>
+    /// Changes the access rules or tokens in one transaction, and returns the catalogue's revision. Throws unless this is the leader site.
+    /// </summary>
     /// <param name="changes">Computes the operations from the current rules and tokens. Called again after a concurrent change.</param>
     public async Task<long> ChangeAsync(Func<AccessPolicy, TxnOp[]> changes, Call call)
     {

@@ -29,8 +29,8 @@ internal sealed class FollowerRequests(
     DownstreamReports reports, ProbeMessages messages, CallDeadlines deadlines, TimeProvider time)
 {
     /// <summary>
-    /// The <see cref="Call.Method"/> of <see cref="GossipAsync"/>. Unlike the other methods, it does its own check of the caller's
-    /// <c>follow</c> right.
+    /// The method name (<see cref="Call.Method"/>) of calls to <see cref="GossipAsync"/>. These calls skip the usual check of the caller's
+    /// <c>follow</c> right, because the method checks the right itself.
     /// </summary>
     public const string GossipMethod = "Metadata.Meet";
 
@@ -144,8 +144,9 @@ internal sealed class FollowerRequests(
         return await ReadableAsync(async () =>
         {
             ThrowUnlessOwnHistory(request.HistoryId);
-            // Skip the write check if this site has handed over its leadership. It can no longer create a history break, but it must still
-            // confirm an existing one, because the new leader site has no other site to ask.
+            // Require the table to be writable here, unless this site has handed over its leadership. In that case it cannot create a
+            // history break, but the request must still succeed if the break already exists, because the new leader site has no other site
+            // to ask.
             ServedTable table = served.Get(request.Table);
             if (leadership.Role != SiteRole.HandedOver)
                 _ = leadership.Writable(table);

@@ -33,7 +33,10 @@ internal sealed partial class HiddenTables(
         "the restore or creation of the table was cancelled by a concurrent operation, such as a hotfix, a rollback or another restore; "
         + "nothing was changed. Check the table before you try again");
 
-    /// <summary>Allows only one restore at a time, so that lagging nodes can still fetch the snapshots that they need.</summary>
+    /// <summary>
+    /// Allows only one restore at a time on this node. Restores count against a node's limit on concurrent snapshot fetches, so several at
+    /// once could keep a lagging table from catching up.
+    /// </summary>
     private SemaphoreSlim Turn { get; } = new(1);
 
     /// <summary>
@@ -45,7 +48,12 @@ internal sealed partial class HiddenTables(
         takesOver: table.Name, cancellationToken);
 
     /// <summary>Creates and fills a table, and waits until it is usable on this node.</summary>
-    /// <param name="plan">Called after a read barrier. Returns the table to create, or null if there is nothing to do.</param>
+    /// <param name="plan">
+    /// Returns the table to create, or null if there is nothing to do. Called once this node's copy of the catalogue is up to date.
+    /// </param>
+    /// <param name="takesOver">
+    /// The name of an import, draft or ring whose unfinished creation is cancelled first, even if another node started it. Can be null.
+    /// </param>
     /// <returns>The new table's incarnation number, or 0 if no table was created.</returns>
     /// <exception cref="ServerException">
     /// The creation failed. If the code is UNKNOWN, the table might exist anyway. Otherwise nothing was changed.
@@ -59,8 +67,8 @@ internal sealed partial class HiddenTables(
             await BarrierAsync(cancellationToken);
             if (await plan() is not { } table)
                 return 0;
-            // Clean up leftovers from earlier restores. They remain if a cleanup failed, or if it was unclear whether a restore had
-            // started.
+            // Clean up abandoned restores. A restore is left behind if its own cleanup failed, or if the write that started it had an
+            // unknown outcome.
             await GiveUpFormerAsync(takesOver);
             return await admission.RunAsync(() => RunAsync(table, cancellationToken), cancellationToken);
         }
@@ -70,7 +78,7 @@ internal sealed partial class HiddenTables(
         }
     }
 
-    /// <summary>Fills a hidden table with the files of another table.</summary>
+    /// <summary>Fills a new table, which clients cannot see yet, with the files of another table.</summary>
     public async Task InstallFilesAsync(
         ITableGroup group, SnapshotManifest manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read,
         CancellationToken cancellationToken)
@@ -116,9 +124,12 @@ internal sealed partial class HiddenTables(
         }
     }
 
-    /// <summary>Cleans up abandoned restores. Must not be called while this node is running a restore.</summary>
+    /// <summary>
+    /// Cancels the unfinished restores that were started by this node, or by a node that has left the site. Must not be called while this
+    /// node is running a restore.
+    /// </summary>
     /// <param name="takesOver">
-    /// The name of a table (an import, a draft or a ring) whose unfinished creation is cancelled even if another node started it.
+    /// A table name. If any node is still creating this table for an import, a draft or a ring, that attempt is cancelled too.
     /// </param>
     private async Task GiveUpFormerAsync(string? takesOver = null)
     {
@@ -189,8 +200,8 @@ internal sealed partial class HiddenTables(
 
     private async Task NameAsync(CatalogueRestore restore, NewTable table, CancellationToken cancellationToken)
     {
-        // Count the proposals whose outcome is unknown. They can still be applied, even after a read barrier, so a later error must not
-        // claim that nothing was changed.
+        // Count the proposals whose outcome is unknown. Such a proposal can still be applied later, even if an up-to-date read does not
+        // show it yet. If there are any, an error must not claim that nothing was changed.
         int unknownAttempts = 0;
         long announced = 0;
         try
@@ -213,7 +224,7 @@ internal sealed partial class HiddenTables(
                 {
                     await retirement.AnnounceAsync(present, cancellationToken);
                     announced = present.Number;
-                    // The catalogue might have changed while we announced the old table's retirement, so repeat the checks.
+                    // Repeat the checks. The catalogue might have changed while we marked the old table as about to be replaced.
                     continue;
                 }
 
@@ -257,7 +268,7 @@ internal sealed partial class HiddenTables(
     }
 
     /// <summary>
-    /// Cancels a restore and discards its hidden table. If this fails, the node tries again at its next restore or startup.
+    /// Cancels a restore and discards the table that it was filling. If this fails, the node tries again at its next restore or startup.
     /// </summary>
     [SuppressMessage("Design", "CA1031", Justification = "The error that ended the restore matters, not this one.")]
     private async Task GiveUpAsync(CatalogueRestore restore)

@@ -28,6 +28,7 @@ internal sealed class RevisionSignal
         Changed.Raise();
     }
 
+    /// <summary>Waits until the published revision is at least the given one.</summary>
     /// <exception cref="TableClosedException">The signal was closed before the revision was reached.</exception>
     public async Task WaitAsync(long revision, CancellationToken cancellationToken)
     {

@@ -13,8 +13,8 @@ internal sealed partial class TableReconciler
     private CatalogueState Read()
     {
         (CatalogueState state, _placement) = catalogue.Read(view => (CatalogueState.Read(view), placements.OwnIn(view)));
-        // If an excluded table is now allowed at this site, forget it so that it is reopened. This resets its outdated fetch status and
-        // staleness.
+        // If this site may now store a table that was excluded, remove the table from _running so that it is reopened. Reopening resets two
+        // outdated values: whether the table has been fetched, and how stale it is.
         foreach (ServedTable gained in served.Snapshot.Excluded.Where(table => !IsExcluded(table)))
             _running.Remove(gained.Group.GroupId);
         return state;
@@ -23,8 +23,8 @@ internal sealed partial class TableReconciler
     private bool IsExcluded(ServedTable table) => _placement?.Covers(table.Name) == false;
 
     /// <summary>
-    /// Marks tables that this site is not allowed to store as not yet fetched. This keeps their leftover data from being mistaken for a
-    /// full copy, even by <c>regatta site recover</c>.
+    /// Marks the given tables as not yet fetched. This site is not allowed to store them, and any data left on disk must not be mistaken
+    /// for a full copy, even by <c>regatta site recover</c>.
     /// </summary>
     private void Exclude(ServedTable[] tables)
     {

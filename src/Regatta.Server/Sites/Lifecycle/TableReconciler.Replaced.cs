@@ -27,7 +27,8 @@ internal sealed partial class TableReconciler
     }
 
     /// <summary>
-    /// Reopens a replaced table after a restart. Returns null if that is not possible, in which case the current pass deletes the table.
+    /// After a restart, reopens an old table that a restore has replaced, to serve it until the new one is fetched. Returns null if that is
+    /// not possible. The old table is then deleted.
     /// </summary>
     private async Task<ServedTable?> ReopenAsync(TombstoneRecord tombstone, CancellationToken cancellationToken)
     {
@@ -35,7 +36,8 @@ internal sealed partial class TableReconciler
             return null;
         try
         {
-            // Serve the table without first comparing it with the other nodes' copies, because they might have deleted theirs.
+            // Skip the usual divergence check against the Raft leader, because the other nodes might already have deleted the replaced
+            // table.
             return host.HasUsableState(tombstone.GroupId, withWholeLog: false)
                 ? await StartAsync(tombstone.Table, isServedUncompared: true, cancellationToken)
                 : null;
@@ -48,7 +50,8 @@ internal sealed partial class TableReconciler
 
     private ServedTable? ReplacementOf(TombstoneRecord? tombstone)
     {
-        // Each replacement has a higher group id than the table before it.
+        // The replacement might have been replaced too, so follow the chain to a running table. Group ids increase along the chain, so the
+        // loop always ends.
         while (tombstone is not null && tombstone.ReplacedBy > tombstone.GroupId)
         {
             if (_running.TryGetValue(tombstone.ReplacedBy, out ServedTable? table))

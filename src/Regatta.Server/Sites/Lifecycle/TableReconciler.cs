@@ -47,15 +47,15 @@ internal sealed partial class TableReconciler(
     public long Reached => _reconciled.Reached;
 
     /// <summary>
-    /// Whether the catalogue is unchanged since the last pass. Comparing revisions with <see cref="Reached"/> is not enough, because
-    /// installing a snapshot can lower the catalogue's revision.
+    /// Whether the catalogue is unchanged since this node's tables were last reconciled with it. Comparing its revision with
+    /// <see cref="Reached"/> is not enough, because installing a snapshot can lower that revision.
     /// </summary>
     public bool IsCurrent => _done.Value == catalogue.Place;
 
     /// <summary>The Raft group ids of deleted tables, as of the last reconciliation pass.</summary>
     public ImmutableHashSet<long> Dropped => Volatile.Read(ref _dropped);
 
-    /// <summary>Raised after each pass.</summary>
+    /// <summary>Raised each time this node has reconciled its Raft groups with the catalogue.</summary>
     public Signal Passed => _reconciled.Changed;
 
     /// <summary>Waits until a reconciliation pass has processed the given catalogue revision or a later one.</summary>
@@ -110,7 +110,7 @@ internal sealed partial class TableReconciler(
                 // barrier returns a failure.
                 cancellationToken.ThrowIfCancellationRequested();
                 // If a snapshot has just replaced the catalogue, catch up with a read barrier first. The snapshot might not list the newest
-                // tables, and the pass would quarantine them as unknown.
+                // tables, and PassAsync moves the data of any unlisted table to a quarantine directory.
                 if (!await WaitForChangeAsync(cancellationToken)
                     && !(await catalogue.Group.ReadBarrierAsync(cancellationToken)).Succeeded)
                     continue;
@@ -123,14 +123,16 @@ internal sealed partial class TableReconciler(
         }
     }
 
-    /// <summary>
-    /// Runs one reconciliation pass. Call it only after a read barrier on the catalogue, because it quarantines every Raft group that the
-    /// local catalogue does not list. Calls must not overlap.
-    /// </summary>
+    /// <summary>Runs one pass that makes this node's Raft groups match the catalogue. Calls must not overlap.</summary>
+    /// <remarks>
+    /// Run a read barrier on the catalogue first. A stale catalogue might not list the newest groups, and the pass would stop them and move
+    /// their data to the quarantine directory.
+    /// </remarks>
     public async Task PassAsync(CancellationToken cancellationToken)
     {
         CatalogueState state = await OpenListedAsync(cancellationToken);
-        // Remove duplicates: if a recovery has undone a restore, a table can be both running and listed as replaced.
+        // Collect the open tables: the running ones, and the old ones that are still served while their restored replacements are fetched.
+        // If a recovery has undone the restore, the old table can be in both sets, so remove duplicates.
         Dictionary<long, ServedTable> before = _running.Values.Concat(Replacing.Select(static table => table.Replaced!))
             .DistinctBy(static table => table.Group.GroupId).ToDictionary(static table => table.Group.GroupId);
         ImmutableArray<long> gone = [.. _running.Keys.Except(state.Groups.Select(table => table.GroupId))];
@@ -170,7 +172,7 @@ internal sealed partial class TableReconciler(
         return true;
     }
 
-    /// <summary>Fails all waiters. Call this when no more passes will run.</summary>
+    /// <summary>Fails all pending <c>WaitAsync</c> calls. Call this when reconciliation has stopped for good.</summary>
     public void Close() => _reconciled.Close();
 
     /// <returns>A catalogue state in which every listed table has either been opened or failed to open.</returns>
@@ -204,6 +206,7 @@ internal sealed partial class TableReconciler(
         }
     }
 
+    /// <summary>Opens the tables that the catalogue lists but that are not yet running on this node.</summary>
     /// <returns>False if a table was deleted or replaced while it was being opened.</returns>
     private async Task<bool> StartMissingAsync(CatalogueState state, bool isServedUncompared, CancellationToken cancellationToken)
     {
@@ -339,7 +342,8 @@ internal sealed partial class TableReconciler(
         return hasDropped;
     }
 
-    // A failure to quarantine a group stops the node. Otherwise a new table could reuse the group's id and inherit its data.
+    // Quarantines the Raft groups that are on disk but not in the catalogue. A failure stops the node, because a new table could reuse the
+    // id of a leftover group and inherit its data.
     private async Task QuarantineUnknownAsync(CatalogueState state, CancellationToken cancellationToken)
     {
         HashSet<long> known = [CatalogueKeys.CatalogueGroup, .. state.Dropped, .. state.Groups.Select(table => table.GroupId)];

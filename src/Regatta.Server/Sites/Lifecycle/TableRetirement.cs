@@ -10,8 +10,9 @@ using Regatta.Tables.Hosting;
 namespace Regatta.Server.Sites.Lifecycle;
 
 /// <summary>
-/// Writes a retirement marker to a table's Raft log before the table is deleted or replaced. The marker tells <see cref="ListedGroup"/> to
-/// check that the table still exists before completing a call. Thread-safe.
+/// Writes a marker to a table's Raft log before the table is deleted or replaced, so that a node with an outdated catalogue does not keep
+/// accepting writes to it. Once the marker is applied, <see cref="ListedGroup"/> checks that the table still exists before completing a
+/// call. Thread-safe.
 /// </summary>
 internal sealed class TableRetirement(
     IGroupHost groups, TableCatalogue catalogue, TableReconciler reconciler, SiteRpc site, ServerOptions options, TimeProvider time)
@@ -22,11 +23,12 @@ internal sealed class TableRetirement(
     private static readonly TimeSpan OpenTimeout = TimeSpan.FromSeconds(2);
 
     /// <summary>
-    /// Commits a <see cref="RetireCommand"/> to the table's log. Also succeeds if so few nodes can open the table that it cannot commit
-    /// anything. The request goes to all nodes, because the local copy might be damaged.
+    /// Warns the site's nodes that the table is about to be deleted or replaced, by committing a <see cref="RetireCommand"/> to its log.
+    /// Every node is asked to propose the command, because this node's copy might be damaged. If too few nodes can open the table to form a
+    /// quorum, the method succeeds without committing, so that a broken table can still be deleted.
     /// </summary>
     /// <exception cref="ServerException">
-    /// The retirement was not confirmed, and the table might still have a quorum. The table stays usable.
+    /// No node confirmed the commit, and the table might still have a quorum. The table stays usable.
     /// </exception>
     public async Task AnnounceAsync(CatalogueTable table, CancellationToken cancellationToken)
     {
@@ -53,7 +55,10 @@ internal sealed class TableRetirement(
                 + "Start the nodes that are down, wait until they are ready, and try again")).ToException();
     }
 
-    /// <summary>Tries to commit the table's retirement marker from this node. An empty answer means that the outcome is unknown.</summary>
+    /// <summary>
+    /// Tries to commit a <c>RetireCommand</c>, which marks the table as about to be deleted or replaced. Returns an empty response if the
+    /// outcome is unknown.
+    /// </summary>
     public async Task<NodeResponse> AnswerAsync(RetireRequest request, CancellationToken cancellationToken)
     {
         if (!groups.TryGet(request.GroupId, out _))
@@ -62,7 +67,8 @@ internal sealed class TableRetirement(
             using TimeLimit opening = new(OpenTimeout, time, cancellationToken);
             await reconciler.WaitAsync(request.ListedAt, opening.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             cancellationToken.ThrowIfCancellationRequested();
-            // Answer "unknown" if the table is merely slow to open, because it can still commit writes later.
+            // If the table is merely slow to open, answer "unknown". Retired = false would wrongly promise that this node cannot commit any
+            // more writes to it.
             if (reconciler.Reached < request.ListedAt && !groups.MustFetch(request.GroupId) && !groups.TryGet(request.GroupId, out _))
                 return new();
         }

@@ -4,8 +4,8 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Sites.Lifecycle;
 
 /// <summary>
-/// Stops <c>TableReconciler</c> from waiting for a table to open if that table is deleted during the pass. Opening can take a long time
-/// after this node has lost its disk, because it then waits for other nodes.
+/// Lets <c>TableReconciler</c> stop waiting for a table that is deleted while it is being opened. Opening can take a long time if this node
+/// has lost its disk, because the table must then wait for other nodes.
 /// </summary>
 internal sealed class TableStarts : IAsyncDisposable
 {
@@ -28,7 +28,8 @@ internal sealed class TableStarts : IAsyncDisposable
     }
 
     /// <summary>
-    /// The token for opening all tables. It is cancelled by the caller's token, or if the catalogue can no longer be read.
+    /// A token that cancels the opening of all tables. It fires when the token passed to the constructor does, or when the catalogue can no
+    /// longer be read.
     /// </summary>
     public CancellationToken Token => _over.Token;
 
@@ -72,7 +73,7 @@ internal sealed class TableStarts : IAsyncDisposable
         }
         catch (Exception e) when (e is not OperationCanceledException)
         {
-            // The watch has failed, so a deletion would go unnoticed. Cancel the opening of all tables.
+            // The catalogue can no longer be read, so we might keep waiting for a deleted table to open. Cancel the opening of all tables.
             await _over.CancelAsync();
             throw;
         }

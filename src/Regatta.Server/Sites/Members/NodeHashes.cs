@@ -17,6 +17,7 @@ internal sealed record NodeHashes(long NodeId, long Revision, TableHash? Content
 
     public static NodeHashes Failed(long nodeId, long revision, ServerError failure) => new(nodeId, revision, null, default, failure);
 
+    /// <summary>Reads a node's hashes from its reply.</summary>
     /// <exception cref="IOException">A hash is malformed.</exception>
     public static NodeHashes Of(NodeHash message) => new(
         (long)message.NodeId,

@@ -105,6 +105,7 @@ internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions optio
     public async Task<ServerError?> MoveLeaderAsync(ServedTable table, long nodeId, CancellationToken deadline) =>
         await table.Group.MoveLeaderAsync(nodeId, deadline) is { } obstacle ? new ServerError(ErrorKind.Unavailable, obstacle) : null;
 
+    /// <summary>Returns the URL at which etcd clients reach a table on the given node.</summary>
     /// <returns>An empty string if the node has no etcd port for the table, or does not answer quickly.</returns>
     private async Task<string> EtcdUrlAsync(long nodeId, string table, CancellationToken deadline)
     {
@@ -128,8 +129,8 @@ internal sealed class SiteNodes(SiteRpc rpc, ISiteLink link, ServerOptions optio
         }
         catch (Exception e) when (e is IOException or OperationCanceledException)
         {
-            // Tell the other node to stop hashing. The cancellation cannot overtake the original request. It needs no retry either, because
-            // a broken connection also stops the hashing.
+            // Tell the other node to stop hashing. Sending this once is enough: it cannot arrive before the request that it cancels, and if
+            // the connection breaks, the node stops hashing anyway.
             if (e is OperationCanceledException)
                 _ = AskSoonAsync(nodeId, new NodeRequest { Withdrawn = question.Id }, CancellationToken.None);
             string why = e is OperationCanceledException ? "the deadline passed" : e.Message;

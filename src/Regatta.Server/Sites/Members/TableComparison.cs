@@ -28,8 +28,8 @@ internal sealed class TableComparison(ISiteCalls site, TimeProvider time)
         {
             await table.Group.BarrierAsync(deadline);
             long newest = table.Group.Reader.Revision;
-            // If a node had already passed the previous target, aim at a future revision. The margin is the number of revisions written
-            // since the previous attempt, multiplied by 2^tries.
+            // If a node was already past the revision that we last asked for, ask for a future one. Aim ahead by the number of revisions
+            // written since that attempt, multiplied by 2^tries.
             long margin = isPast ? Math.Max(1, newest - before) << tries : 0;
             before = newest;
             (NodeHashes[] nodes, bool isLate) = await AskAsync(table, newest + margin, Patience, deadline.Token);
@@ -45,8 +45,9 @@ internal sealed class TableComparison(ISiteCalls site, TimeProvider time)
     }
 
     /// <summary>
-    /// Has every node hash the table's content and history as of the Raft log entry that contains <paramref name="revision"/>. If a node is
-    /// already past that entry, the nodes hash only the history, up to exactly <paramref name="revision"/>.
+    /// Asks every node to hash the table's content and history once it has applied the Raft entry that contains
+    /// <paramref name="revision"/>. If any node is already past that entry, it is too late to compare the content. All nodes then return
+    /// only the history hash at exactly <paramref name="revision"/>.
     /// </summary>
     public async Task<NodeHashes[]> AtAsync(ServedTable table, long revision, CancellationToken deadline)
     {

@@ -82,8 +82,10 @@ internal sealed class GoComparison(GoLeaderSite leader, TimeProvider time)
         private readonly Dictionary<ReadOnlyMemory<byte>, ReadOnlyMemory<byte>?> _written = new(KeyComparer.Instance);
         private readonly List<KeyRange> _deleted = [];
 
+        /// <summary>Records a command's puts and deletes on top of the earlier changes.</summary>
         /// <param name="command">
-        /// A command from the changelog. It contains only the resulting writes, so there are no conditions to evaluate.
+        /// A command from the changelog. The changelog stores only the writes that a transaction made, so there are no conditions to
+        /// evaluate.
         /// </param>
         public void Add(TableCommand command)
         {

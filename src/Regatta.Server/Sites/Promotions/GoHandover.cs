@@ -31,7 +31,8 @@ internal sealed class GoHandover(
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(3);
 
     /// <summary>
-    /// Compares all tables with the leader site's. Tables whose names are invalid here are marked <see cref="PlannedTable.Missing"/>.
+    /// Compares all tables with those of the leader site, which runs Go Regatta. A table whose name only Go Regatta allows is marked
+    /// <see cref="PlannedTable.Missing"/>.
     /// </summary>
     /// <param name="compared">The tables to skip, because an earlier plan has already compared them.</param>
     /// <exception cref="ServerException">A table differs, or cannot be compared now.</exception>
@@ -46,13 +47,10 @@ internal sealed class GoHandover(
     });
 
     /// <summary>
-    /// Pauses this site's writes, waits until it has fully caught up with the leader site, and then calls <paramref name="begin"/>.
+    /// Pauses this site's writes, waits until it has caught up with Go Regatta, and then calls <paramref name="begin"/> to promote it.
     /// </summary>
-    /// <returns>
-    /// For each table, this site's revision before the call to <paramref name="begin"/>, and the former leader site's revision after that
-    /// call.
-    /// </returns>
-    /// <exception cref="ServerException">The sites differ, or others still write to the leader site.</exception>
+    /// <returns>Two revisions for each table: this site's just before the promotion, and Go Regatta's just after it.</returns>
+    /// <exception cref="ServerException">A table differs between the two sites, or someone else is still writing to Go Regatta.</exception>
     public async Task<FollowingResponse> RunAsync(PromoteRequest request, Func<Task> begin, CancellationToken deadline)
     {
         await PlanAsync(request.Planned, deadline);
@@ -154,7 +152,8 @@ internal sealed class GoHandover(
     }
 
     /// <summary>
-    /// Reads the former leader site's revision once more, so that the operator learns of any write that just missed the handover.
+    /// Builds a table's row in the promotion's result. Reads the former leader site's revision once more, so that the operator can see
+    /// whether a write arrived there after the handover.
     /// </summary>
     private async Task<FollowedTable> RowAsync(ServedTable table, long last, CancellationToken deadline)
     {

@@ -50,7 +50,8 @@ internal sealed class KnownCopies(InventoryResponse own, IReadOnlyList<AskedNode
     }
 
     /// <summary>
-    /// Returns a warning for the operator if an untrusted node claims to have data that the trusted nodes lack, otherwise null.
+    /// Returns a warning for the operator if the node claims to have the newest data, but the promotion will not use that data because the
+    /// node's site lacks the <c>promote</c> right. Otherwise returns null.
     /// </summary>
     private string? Distrust(AskedNode node)
     {

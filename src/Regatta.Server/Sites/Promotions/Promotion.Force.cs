@@ -21,7 +21,11 @@ internal sealed partial class Promotion
         return true;
     }
 
-    /// <returns>Each table's revision just before the promotion, both at this site and at the former leader site.</returns>
+    /// <summary>Promotes this site without a handover from the former leader site.</summary>
+    /// <returns>
+    /// For each table, this site's revision just before the promotion, and the former leader site's last known revision. Empty if this site
+    /// did not need a forced promotion.
+    /// </returns>
     private async Task<FollowingResponse> ForceAsync(PromoteRequest request, bool isOrdered, PromoteResponse reply, CallDeadline deadline)
     {
         if (!await NeedsForceAsync(deadline))
@@ -90,8 +94,11 @@ internal sealed partial class Promotion
         return true;
     }
 
+    /// <summary>
+    /// Begins the new epoch of a forced promotion. First gets the witnesses' agreement, unless the request bypasses them.
+    /// </summary>
     /// <param name="catchUpAgain">
-    /// Catches up once more. Called after the witnesses have stopped the former leader site from writing.
+    /// Pulls the changes that this site still lacks. Called after the witnesses have stopped the former leader site from writing.
     /// </param>
     private async Task BeginForcedAsync(PromoteRequest request, bool isOrdered, Func<Task> catchUpAgain, CallDeadline deadline)
     {

@@ -151,14 +151,14 @@ internal sealed partial class Promotion(
         if (served.Snapshot.Faults.Values.FirstOrDefault() is { } fault)
             throw ServerError.Precondition(
                 $"the promotion was refused, because a table is unavailable at the current leader site: {fault.Message}").ToException();
-        // Refuse if this site is restricted to certain tables once it becomes a follower. It would erase the others while the new leader
-        // site still needs their last writes.
         if (placements.OwnAsFollower is { } limit)
             throw ServerError.Precondition(
                 "the promotion was refused: the current leader site has a site-tables limit, so as a follower it would erase tables "
                 + $"that the new leader site still needs ({limit}). "
                 + $"First remove the limit with `regatta limit set site-tables '{limit.Sites}' unlimited`").ToException();
-        // Register the address before the epoch begins, so that every site that learns of the successor can reach it.
+        // Refuse if this site would be allowed to keep only some tables as a follower. It would erase the other tables while the new leader
+        // site still needs their last writes.
+        // Register the new leader site's address before its epoch begins, so that every site that learns of the promotion can reach it.
         await gossip.RegisterAsync(node, identity, deadline.Token);
         if (successor == leadership.Site || gossip.AddressesOf(successor).IsEmpty)
             throw NoAddress.ToException();
@@ -201,6 +201,7 @@ internal sealed partial class Promotion(
         served.ThrowIfClosed();
     }
 
+    /// <summary>Checks that this site is ready for a planned promotion, then asks the leader site to hand over its role.</summary>
     /// <returns>This site's replication status before the handover.</returns>
     private async Task<FollowingResponse> AskForHandoverAsync(CallDeadline deadline)
     {
@@ -218,8 +219,10 @@ internal sealed partial class Promotion(
         return before;
     }
 
-    /// <summary>Checks that this site can take over from Go Regatta.</summary>
-    /// <returns>False if this site is already the leader site.</returns>
+    /// <summary>
+    /// Returns true if this site follows a Go Regatta site, or false if it is already the leader site. Throws if it cannot be promoted by
+    /// force, or if its leader site does not run Go Regatta.
+    /// </summary>
     private async Task<bool> FollowsGoAsync(CallDeadline deadline)
     {
         if (!await NeedsForceAsync(deadline) || leadership.Leads)
@@ -270,11 +273,11 @@ internal sealed partial class Promotion(
     }
 
     /// <summary>
-    /// Whether a table is not ready for a handover, because its replication is interrupted or it has not caught up with the last promotion.
+    /// Whether a table is not ready for a planned promotion: its replication is interrupted, or it has not reached the current epoch.
     /// </summary>
     /// <remarks>
-    /// Such a table might hold writes that must be discarded. Discarding them requires a history break, and no site can make one during a
-    /// handover.
+    /// Such a table might hold writes that the leader site does not have. Discarding them requires a history break, which no site can make
+    /// while leadership is being handed over.
     /// </remarks>
     private bool Lags(FollowedTable table) =>
         table.Following.State is not (Following.Types.State.Following or Following.Types.State.CatchingUp)
@@ -345,8 +348,8 @@ internal sealed partial class Promotion(
         {
             deadline.ThrowIfCancellationRequested();
             FollowedTable? row = before.Tables.FirstOrDefault(row => row.Name == table.Name);
-            // Search the changelog for the table's last revision before the promotion, and omit the table if that part was compacted. `row`
-            // is null if this site was already leading; the search then starts at revision 0.
+            // Report the table's last revision before the promotion, or omit the table if its changelog no longer goes back that far. If
+            // this site was already the leader site, `row` is null, so search from revision 0.
             if (LastBefore(catalogue.Epoch, table, (long)(row?.Revision ?? 0)) is { } last)
                 reply.Tables.Add(new PromotedTable
                 {

@@ -33,7 +33,8 @@ internal sealed partial class PromotionCatchUp(
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(10);
 
     /// <summary>
-    /// Checks with a read barrier that the group has a quorum. Without one, this site could believe that it leads, yet commit no writes.
+    /// Runs a read barrier, and throws if the group has no quorum. A site that is promoted without a quorum could believe that it leads,
+    /// yet be unable to commit writes.
     /// </summary>
     public static async Task ThrowWithoutMajorityAsync(ITableGroup group, CallDeadline deadline)
     {
@@ -78,8 +79,8 @@ internal sealed partial class PromotionCatchUp(
         return copies.Plan(served.Snapshot.Faults);
     }
 
-    /// <summary>Catches up with all trusted sites that answer: the catalogue first, then its tables.</summary>
-    /// <returns>The plan that was carried out, and the addresses of other nodes that claim that their site leads.</returns>
+    /// <summary>Fetches the newest copy of the catalogue, and then of each table, from the trusted sites that answer.</summary>
+    /// <returns>The plan that was carried out, and the addresses of other nodes that claim to be in the leader site.</returns>
     /// <exception cref="ServerException">A newer copy could not be fetched, or more data would be lost than the request allows.</exception>
     public async Task<(PromotionPlan Plan, Uri[] Leading)> RunAsync(PromoteRequest request, CallDeadline deadline)
     {
@@ -129,9 +130,9 @@ internal sealed partial class PromotionCatchUp(
         Dictionary<string, PlannedTable> now = plan.Tables.ToDictionary(static table => table.Name);
         foreach (PlannedTable planned in request.Planned.Where(static table => table.Missing.Length == 0))
         {
-            // Skip tables from the earlier plan that the catalogue no longer lists. Either the table was deleted, which is fine, or the
-            // catalogue is older than that plan expected. The second case still fails, because this loop checks the catalogue's revision
-            // too.
+            // Every revision that was available when the promotion was planned must still be available. A table that the catalogue no
+            // longer lists counts as deleted, and is skipped. An outdated catalogue cannot hide a table this way, because this loop checks
+            // the catalogue's own revision too.
             if (now.TryGetValue(planned.Name, out PlannedTable? table)
                 && (table.BestRevision < planned.BestRevision || table.Missing.Length > 0))
             {
@@ -187,8 +188,8 @@ internal sealed partial class PromotionCatchUp(
 
                 if (status.State == PullState.Fenced)
                 {
-                    // The histories have diverged, so a retry cannot help. Suggest skipping the other sites too, because they usually share
-                    // the conflicting history.
+                    // The histories have diverged, so a retry cannot help. The suggested --skip-sites also lists the other sites, because
+                    // they usually have the same conflicting writes.
                     throw ServerError.Precondition(
                         $"{NotPromoted}: it and site {node.Site} have conflicting writes in table '{name}', probably because one of them "
                         + $"was restored from an older backup or disk copy. Only one version can be kept. To keep that of {node.Site}, "

@@ -12,7 +12,8 @@ internal sealed partial class RecoveredSite(
     private static readonly TimeSpan RetryDelay = TimeSpan.FromSeconds(1);
 
     /// <summary>
-    /// Promotes the recovered site, retrying on failure, and runs until cancelled. Returns at once if the site is not being recovered.
+    /// Promotes this site after <c>regatta site recover</c>, retrying on failure. Returns at once if there is no recovery to finish.
+    /// Otherwise the task runs until cancelled, even after the promotion has succeeded.
     /// </summary>
     public Task RunAsync(CancellationToken cancellationToken) => leadership.Role == SiteRole.Recovered
         ? WorkLoop.RunAsync(TakeOverAsync, [leadership.Changed], time, logger, cancellationToken)

@@ -16,11 +16,17 @@ namespace Regatta.Server.Sites.Promotions;
 /// <param name="Problem">Why there is no answer.</param>
 internal sealed record AskedNode(Uri Address, string Site, InventoryResponse? Answer, string Problem = "")
 {
-    /// <summary>The answer of an untrusted site. It is used only to inform the operator in the promotion plan.</summary>
+    /// <summary>
+    /// The node's answer, if <c>SiteTrust</c> does not allow the promotion to take data from its site. It is used only to inform the
+    /// operator.
+    /// </summary>
     public InventoryResponse? Claim { get; init; }
 }
 
-/// <summary>Lists which revisions this node has, and asks the nodes of other sites for theirs. Thread-safe.</summary>
+/// <summary>
+/// Reports the revision that each table has reached on this node, and collects the same information from the nodes of other sites for a
+/// promotion. Thread-safe.
+/// </summary>
 internal sealed class SiteInventory(
     TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, SiteFollower follower, EpochGossip gossip,
     PromotionRights rights, Freshness freshness, SiteFollowing following, IRemoteSites sites, ServerOptions options,
@@ -31,7 +37,8 @@ internal sealed class SiteInventory(
 
     public InventoryResponse Local() => Local(static _ => true);
 
-    /// <param name="mayHave">The tables that the asking site may know about.</param>
+    /// <summary>Lists this node's tables and their revisions, without asking other nodes.</summary>
+    /// <param name="mayHave">Returns whether the asking site may know about the named table. Other tables are left out.</param>
     public InventoryResponse Local(Func<string, bool> mayHave)
     {
         CatalogueState state = catalogue.Read();
@@ -46,8 +53,8 @@ internal sealed class SiteInventory(
     }
 
     /// <summary>
-    /// Lists this node's tables and their revisions. Each entry also gives the last known revision at the leader site, which is the highest
-    /// that any node of this site reports.
+    /// Lists this node's tables and their revisions. Each entry also says how far the table had advanced at the leader site, using the
+    /// highest revision that any node of this site has heard of.
     /// </summary>
     public async Task<InventoryResponse> OwnAsync(CancellationToken cancellationToken)
     {
@@ -59,10 +66,11 @@ internal sealed class SiteInventory(
         return own;
     }
 
-    /// <summary>Requests the table revisions of every known node of other sites that has not been asked yet.</summary>
-    /// <param name="skipped">Names of sites whose answers do not count.</param>
+    /// <summary>Asks all known nodes of other sites which revision of each table they have.</summary>
+    /// <param name="before">The nodes that have already been asked. They are not asked again.</param>
+    /// <param name="skipped">The names of the sites to ignore.</param>
     /// <exception cref="ServerException">
-    /// A trusted site denies this site access, so it would not follow this site after a promotion.
+    /// A trusted site (see <c>SiteTrust</c>) refused the request, which means that it would not follow this site after a promotion.
     /// </exception>
     public async Task<AskedNode[]> AskAsync(IEnumerable<AskedNode> before, IList<string> skipped, CancellationToken cancellationToken)
     {

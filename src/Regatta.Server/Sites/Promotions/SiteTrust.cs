@@ -40,8 +40,11 @@ internal sealed class SiteTrust(ITableView catalogue, bool hasTls, IReadOnlyColl
         };
     }
 
-    /// <summary>Removes the parts of a node's answer that cannot be trusted.</summary>
-    /// <param name="named">The sites that the operator trusts.</param>
+    /// <summary>
+    /// Filters the list of tables that a node has reported, keeping only those that a forced promotion may take from it. If the node's site
+    /// is not trusted, the result has a null <c>Answer</c>.
+    /// </summary>
+    /// <param name="named">The names of additional sites that the operator trusts.</param>
     public AskedNode Judge(AskedNode node, IList<string> named)
     {
         if (node.Answer is not { } answer)
@@ -69,8 +72,8 @@ internal sealed class SiteTrust(ITableView catalogue, bool hasTls, IReadOnlyColl
     private Placement? LimitOf(SiteNodeRecord node) => _policy.LimitOf(SitePlacements.IdentityOf(node));
 
     /// <summary>
-    /// Filters a restricted site's answer down to the tables that the site is allowed to have. Otherwise the site could supply forged
-    /// tables, or a catalogue that lifts its restriction.
+    /// Filters the table list reported by a site that may store only certain tables. Only those tables are kept, and the catalogue is
+    /// ignored. Otherwise the site could supply forged tables, or a catalogue that lifts its restriction.
     /// </summary>
     private InventoryResponse Within(Placement limit, InventoryResponse answer) => new()
     {

@@ -16,20 +16,21 @@ using HealthRequest = Regatta.Protocol.V1Ext.HealthRequest;
 namespace Regatta.Server.Sites.Promotions;
 
 /// <summary>
-/// Checks, when a node of the leader site starts, that no other site was promoted while it was down. Writes are blocked until the check
+/// Checks that no other site was promoted while this node of the leader site was down. It runs at startup, and writes are blocked until it
 /// clears <see cref="SiteState.Doubt"/>. Thread-safe.
 /// </summary>
 /// <remarks>
-/// The node asks the promotable sites, and waits up to <c>replication.start-wait</c> for their answers. If a site objects, writes stay
-/// blocked, even across restarts, until it stops objecting or the operator overrides it. See docs/design/decisions/0062.
+/// The node asks the promotable sites, and waits up to <c>replication.start-wait</c> for their answers. If one of them reports a later
+/// epoch or refuses the call, writes stay blocked, even across restarts. They resume when that site agrees that this one leads, or the
+/// operator overrides the check. See docs/design/decisions/0062.
 /// </remarks>
 internal sealed partial class StartCheck(
     SiteLeadership leadership, EpochGossip gossip, PromotionRights rights, TableCatalogue catalogue, ServedTables served,
     HistoryBreaks breaks, IRemoteSites sites, SiteRpc rpc, LatestReports reports, ServerOptions options, TimeProvider time,
     StoredRefusals refusals, ILogger<StartCheck> logger)
 {
-    // Limits how many sites are asked, since without access rules every site is promotable. A sample is enough in a large fleet, because
-    // gossip spreads the news of a promotion.
+    // The maximum number of sites to ask whether a promotion has happened. Without access rules, every site is promotable, so there can be
+    // many. A sample is enough, because sites tell each other about promotions.
     private const int MostSites = 16;
 
     private static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(250);
@@ -45,13 +46,17 @@ internal sealed partial class StartCheck(
 
     private IEnumerable<SiteNodeRecord> Promotable => gossip.Known().Where(node => node.Site != leadership.Site && rights.MayLead(node));
 
-    /// <summary>Returns a warning for each site that did not answer the startup check and has still not reported.</summary>
+    /// <summary>
+    /// Returns a warning for each site that might have been promoted while this node was down: the site did not answer when asked at
+    /// startup, and still sends no health reports.
+    /// </summary>
     public IEnumerable<string> Warnings() => _silent
         .Where(node => IsSure && reports.IsSilent(node.Site) && Promotable.Any(known => known.Site == node.Site))
         .Select(static node => $"this site has started without an answer from site {node.Name}, which may have been promoted");
 
     /// <summary>
-    /// Ends the startup check at once if there is no site to ask. Call this after the node has loaded the catalogue and the tables.
+    /// Ends the startup check at once if there is no site to ask about a missed promotion. Call this after the node has loaded the
+    /// catalogue and the tables.
     /// </summary>
     public void EndIfNeedless()
     {
@@ -59,7 +64,10 @@ internal sealed partial class StartCheck(
             leadership.Report(new SiteEvent.Judge(Doubt: null));
     }
 
-    /// <summary>Runs the startup check to its end. Call this after <see cref="EndIfNeedless"/>.</summary>
+    /// <summary>
+    /// Asks other sites whether one of them was promoted while this node was down. Returns once writes no longer have to wait for the
+    /// answers. Call this after <see cref="EndIfNeedless"/>.
+    /// </summary>
     public async Task RunAsync(CancellationToken stopping)
     {
         SiteNodeRecord[][] asked = MustAsk ? ChooseSites() : [];
@@ -106,7 +114,8 @@ internal sealed partial class StartCheck(
         Dictionary<SiteNodeRecord, Answer> answers = new(_answers);
         refusals.Replace([.. answers.Where(static one => one.Value.Refusal is not null).Select(static one => one.Key.Address)]);
 
-        // Answers from a majority of a site's nodes are enough, because a promotion needs a majority too.
+        // A site has answered once a majority of its nodes have. Promoting it also takes a majority, so at least one of those nodes would
+        // have taken part.
         SiteNodeRecord[] silent = [.. asked.Where(site => 2 * site.Count(answers.ContainsKey) <= site.Length).Select(Enumerable.First)];
         string? doubt = asked.SelectMany(static site => site).Select(node => answers.GetValueOrDefault(node)?.Refusal).Max();
         if (doubt is null && silent.Length > 0 && !hasWaited)
@@ -134,8 +143,8 @@ internal sealed partial class StartCheck(
     }
 
     /// <summary>
-    /// Polls the other nodes of this site, and ends the startup check if one of them accepts writes. In that case only this node has
-    /// restarted, not the whole site.
+    /// Polls the other nodes of this site, and unblocks writes on this node if one of them accepts writes. In that case only this node has
+    /// restarted, so it need not wait for other sites to confirm that this site still leads.
     /// </summary>
     private async Task AskPeersAsync(CancellationToken ending)
     {
@@ -148,7 +157,8 @@ internal sealed partial class StartCheck(
     }
 
     /// <summary>
-    /// Keeps asking a node until it agrees that this site leads. An objection stays in effect even if the node stops answering.
+    /// Polls a node of another site until it accepts this site as the leader site. If the node refuses and then stops answering, its
+    /// refusal still counts.
     /// </summary>
     private async Task AskAsync(SiteNodeRecord node, CancellationToken ending)
     {
@@ -205,8 +215,8 @@ internal sealed partial class StartCheck(
             return false;
         }
 
-        // Compare the catalogue's revisions only if it has never recorded a recovery. After a recovery, new tables start above any lost
-        // revisions anyway.
+        // If the catalogue is behind, this site may have lost whole tables, and new tables could reuse their revisions. Skip this check if
+        // a recovery has ever been recorded, because new tables then start above any lost revisions anyway.
         if (theirs.Catalogue is { } listed && catalogue.RecoveryRevision == 0 && await LacksAsync(catalogue.Group, listed))
             return true;
         foreach (InventoryTable row in theirs.Tables)
@@ -233,6 +243,8 @@ internal sealed partial class StartCheck(
     [LoggerMessage(LogLevel.Warning, "Leader site starts from old disks: another site has revisions that it lacks")]
     private partial void LogOldDisks();
 
-    /// <param name="Refusal">The reason why this answer blocks writes, or null if it does not block them.</param>
+    /// <summary>The result of checking with one node of another site.</summary>
+    /// <param name="Refusal">Why this site must not accept writes yet, or null if that node has no objection.</param>
+    /// <param name="IsAhead">Whether that node has writes that this site has lost.</param>
     private sealed record Answer(string? Refusal, bool IsAhead);
 }

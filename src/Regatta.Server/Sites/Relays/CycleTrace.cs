@@ -45,7 +45,8 @@ internal sealed class CycleTrace(
             : null;
 
     /// <summary>
-    /// Passes a cycle trace on to the upstreams of all nodes of this site, because any of the nodes might be pulling a table.
+    /// Answers a site that asks whether this site gets its data from it, directly or indirectly. Each node of this site passes the question
+    /// on to its own relay, because any of the nodes might be pulling a table.
     /// </summary>
     public async Task<TraceResponse> AnswerAsync(TraceRequest request, CancellationToken cancellationToken)
     {
@@ -59,17 +60,21 @@ internal sealed class CycleTrace(
             token => rpc.Others.Select(node => AskPeerAsync(node, onward, token)).Append(ContinueAsync(onward, token)), cancellationToken);
     }
 
-    /// <summary>Forwards a cycle trace to the relay that this node follows, and to any relay that it is about to switch to.</summary>
+    /// <summary>
+    /// Continues the search for a replication cycle. Forwards the request to the relay that this node follows, and to any relay that it is
+    /// about to switch to.
+    /// </summary>
     public Task<TraceResponse> ContinueAsync(TraceRequest request, CancellationToken cancellationToken)
     {
-        // Read _intent before the current upstream. It is cleared only after a switch completes, so this order cannot miss the new upstream
-        // during a concurrent switch.
+        // Read _intent (the relay that we are switching to) before the current upstream. In the opposite order, a switch could complete and
+        // clear _intent between the two reads, and we would miss the new relay.
         Uri?[] next = [_intent, leadership.Upstream.Relay is null ? null : sites.UpstreamNode];
         return FirstCycleAsync(token => next.OfType<Uri>().Distinct().Select(node => AskAsync(node, request, token)), cancellationToken);
     }
 
     /// <summary>
-    /// Runs all branches of a trace in parallel. The first cycle found cancels the rest, so an unresponsive branch cannot delay it.
+    /// Asks several nodes in parallel to look for a replication cycle. As soon as one finds a cycle, the other requests are cancelled, so
+    /// that an unresponsive node cannot delay the result.
     /// </summary>
     private static async Task<TraceResponse> FirstCycleAsync(
         Func<CancellationToken, IEnumerable<Task<TraceResponse>>> start, CancellationToken cancellationToken)

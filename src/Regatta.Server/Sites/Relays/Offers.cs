@@ -32,7 +32,7 @@ internal sealed class Offers(
     private IEnumerable<ServedTable> All => served.Snapshot.Tables.Prepend(gate.Catalogue);
 
     /// <summary>
-    /// Returns the staleness of this node's own tables and catalogue, for comparison with the offers of possible upstreams.
+    /// Returns how stale this node's own tables and catalogue are, so that they can be compared with the copies at possible upstreams.
     /// </summary>
     public UpstreamOffer Own() => new(All.ToDictionary(static table => table.Group.GroupId, Staleness));
 
@@ -40,6 +40,10 @@ internal sealed class Offers(
     public bool IsInterrupted() =>
         All.Any(table => follower.Status(table.Group.GroupId)?.State is PullState.LeaderUnreachable or PullState.Refused);
 
+    /// <summary>
+    /// Tells another site which tables this node could supply, and how stale they are. If the request has no epoch, the reply describes
+    /// this node but lists no tables.
+    /// </summary>
     /// <exception cref="InvalidDataException">The request is malformed.</exception>
     public OfferResponse Answer(Call call, OfferRequest request)
     {

@@ -37,8 +37,8 @@ internal sealed class RelayGate(
     /// <summary>Polls this site's nodes for fenced tables (those that have diverged from the upstream) until cancelled.</summary>
     public Task RunAsync(CancellationToken cancellationToken) => WorkLoop.RunAsync(LookAsync, Interval, time, logger, cancellationToken);
 
-    /// <summary>Returns why the table must not be sent now, or null if sending is allowed.</summary>
-    /// <param name="followed">The latest epoch that the caller knows.</param>
+    /// <summary>Returns why another site must not pull the table from this node now, or null if it may.</summary>
+    /// <param name="followed">The latest epoch that the other site knows.</param>
     public RelayRefusal? Refusal(ServedTable table, SiteEpoch followed)
     {
         SiteEpoch latest = leadership.Latest;
@@ -82,7 +82,8 @@ internal sealed class RelayGate(
 
     private async Task LookAsync(CancellationToken cancellationToken)
     {
-        // A fenced (diverged) table always becomes stale, so there is no need to ask the other nodes while all tables are fresh.
+        // A table that has diverged from the leader site stops replicating, and so becomes stale. While all tables are fresh, we need not
+        // ask the other nodes whether any has diverged.
         TimeSpan fresh = Interval + (4 * options.ReplicationProbeInterval);
         if (_fencedAt.IsEmpty && (leadership.Leads || !freshness.IsKnown
             || served.Snapshot.Tables.All(table => freshness.Staleness(table) <= fresh)))

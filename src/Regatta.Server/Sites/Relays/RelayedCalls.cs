@@ -13,6 +13,7 @@ internal sealed class RelayedCalls(Authorizer access, SiteLeadership leadership,
 {
     private const int MostRelays = 8;
 
+    /// <summary>Decides whether to forward another site's call toward the leader site.</summary>
     /// <param name="relays">The number of relays that have already forwarded the call.</param>
     /// <param name="isOfClient">Whether the calling site acts on behalf of a client.</param>
     /// <returns>True if this node should forward the call, false if it should answer the call itself.</returns>

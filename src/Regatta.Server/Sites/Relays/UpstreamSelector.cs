@@ -6,8 +6,8 @@ using Regatta.Server.Sites.Staleness;
 namespace Regatta.Server.Sites.Relays;
 
 /// <summary>
-/// Chooses the site that this node replicates from (its upstream), using the rules of <see cref="UpstreamChoice"/>. While the preferred
-/// upstream keeps the tables fresh, other addresses are contacted only to find out which site they belong to.
+/// Chooses the site that this node replicates from (its upstream), using the rules of <see cref="UpstreamChoice"/>. As long as the
+/// preferred upstream keeps the tables fresh, the node does not ask other sites how fresh they are.
 /// </summary>
 internal sealed partial class UpstreamSelector(
     SiteLeadership leadership, UpstreamRoutes routes, Offers offers, CycleTrace cycles, IRemoteSites sites, FreshnessProbes probes,
@@ -113,8 +113,8 @@ internal sealed partial class UpstreamSelector(
             : suffices && route.Rank >= all[current].Rank ? UpstreamOffer.None
             : await offers.AskAsync(route, cancellationToken))));
         cancellationToken.ThrowIfCancellationRequested();
-        // Start over if the current upstream was dropped while we collected offers. That happens when a reply shows that its address now
-        // belongs to a different site.
+        // Start over if the current upstream was dropped while we were querying the candidates. That happens when a different site answers
+        // at the upstream's address.
         if (current >= 0 && routes.MustChoose)
             return;
 

@@ -10,8 +10,8 @@ namespace Regatta.Server.Sites.Reports;
 
 /// <summary>Receives health reports from downstream sites, and answers their queries about other sites. Thread-safe.</summary>
 /// <remarks>
-/// The table positions and release feedback in a report are derived from table contents. A site can therefore send and receive them only
-/// for tables that it is allowed to have.
+/// Reports reveal information about tables: their revisions and hashes, and how clients reacted to releases. If a site is not allowed to
+/// store a table, that table's information is removed from the reports that the site sends and receives.
 /// </remarks>
 internal sealed class DownstreamReports(
     LatestReports latest, SiteReports reports, PeerReports peers, UpstreamReports upstream, TablePositions positions,
@@ -38,8 +38,8 @@ internal sealed class DownstreamReports(
         Retain(delta.Reports, report => report.CalculateSize() <= MostReportBytes && MayReplace(report.Id) && IsBelow(report));
         Retain(delta.Renewals, renewal => MayReplace(renewal.Site));
         Retain(delta.Reports, report => consents.Allows(call, report));
-        // A renewal says that a stored report is still current. Ignore it unless the stored report names the caller as a permitted relay.
-        // The caller then resends the full report, which might include that permission.
+        // A renewal says that a site's stored report is still current. Accept it only if that report permits the caller to relay for the
+        // site. Otherwise, ask the caller for the full report, because a newer one might give that permission.
         HashSet<ByteString> unproven = [.. delta.Renewals.Select(static renewal => renewal.Site)
             .Where(site => latest.Find(site) is { } known && !consents.Allows(call, known.Report))];
         Retain(delta.Renewals, renewal => !unproven.Contains(renewal.Site));

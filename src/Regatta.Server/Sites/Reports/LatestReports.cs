@@ -37,7 +37,8 @@ internal sealed class LatestReports(TimeProvider time)
     public IEnumerable<DatedReport> Recent => Stored.Where(IsRecent);
 
     /// <summary>
-    /// Returns <see cref="Now"/> as a message. A downstream site uses it to timestamp its next reports on this node's clock.
+    /// Returns <see cref="Now"/> as a message for a downstream site. That site then timestamps its reports by this node's clock, so that
+    /// this node can tell how old they are.
     /// </summary>
     public ClockReading ReadClock() => new() { Clock = _clock, Ms = (long)Now.TotalMilliseconds };
 
@@ -64,8 +65,11 @@ internal sealed class LatestReports(TimeProvider time)
     /// <summary>Stores the health report that this node has created for its own site.</summary>
     public void AddOwn(SiteReport report, TimeSpan made) => Add(report, made, goesUp: true, isOwn: true);
 
-    /// <summary>Stores the reports from a reply to this node's query, unless it already has newer ones.</summary>
-    /// <param name="asked">When the query was sent. Ages are counted from this time, so that they include the time in transit.</param>
+    /// <summary>Stores the health reports that this node requested from another node, unless it already has newer ones.</summary>
+    /// <param name="asked">
+    /// When the request was sent. Each report's stated age is taken as its age at that time, so that a slow reply cannot make the report
+    /// look fresher.
+    /// </param>
     /// <exception cref="InvalidDataException">A site's id is malformed.</exception>
     public void AddAnswers(ReportDelta? delta, TimeSpan asked) => Add(delta, asked, goesUp: false);
 
@@ -85,8 +89,8 @@ internal sealed class LatestReports(TimeProvider time)
         goesUp: true);
 
     /// <summary>
-    /// Returns a copy of a report with its age raised to the given value, if it was lower. The same increase is added to the report's
-    /// staleness and backup age.
+    /// Returns a copy of a report that accounts for the time that has passed. Its age is raised to the given value, and its staleness and
+    /// backup age grow by the same amount. The age is never lowered.
     /// </summary>
     public static SiteReport WithAge(SiteReport report, TimeSpan age)
     {

@@ -7,12 +7,14 @@ using Scope = Regatta.Protocol.Replication.ReportQuery.Types.Scope;
 
 namespace Regatta.Server.Sites.Reports;
 
-/// <summary>Shares reports among the nodes of this site, because each downstream site reports to only one of them. Thread-safe.</summary>
+/// <summary>
+/// Shares health reports among the nodes of this site, because each downstream site sends its report to only one node. Thread-safe.
+/// </summary>
 internal sealed class PeerReports(
     LatestReports latest, TablePositions positions, SiteLeadership leadership, SiteRpc rpc, TimeProvider time, ILogger<PeerReports> logger)
 {
-    // How often to copy all recent reports from the other nodes, in polling rounds. If a node fails, the sites that reported to it need
-    // time to switch to another node. Our copies of their reports must not expire before then.
+    // Every fourth poll copies all recent reports from the other nodes. If a node fails, the copies must be fresh enough to last until the
+    // sites that reported to it have switched to another node.
     private const int RoundsPerCopy = 4;
 
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
@@ -22,7 +24,7 @@ internal sealed class PeerReports(
 
     private long _rounds;
 
-    /// <summary>Runs until it is cancelled. Call it once.</summary>
+    /// <summary>Periodically fetches reports from the other nodes of this site, until cancelled. Call it only once.</summary>
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(RoundAsync, Interval, time, logger, stopping);
 
     /// <summary>Fetches all reports that the other nodes have. Takes at most half a second.</summary>
@@ -47,8 +49,8 @@ internal sealed class PeerReports(
     };
 
     /// <summary>
-    /// Fetches reports from the other nodes of this site. Every few rounds, it fetches all recent reports. Otherwise it fetches only the
-    /// reports on the path to the leader site, which show downstream sites whether the leader site is alive.
+    /// Fetches health reports from the other nodes of this site. Most rounds fetch only the reports of this site and its chain of
+    /// upstreams, which downstream sites need to tell whether the leader site is alive. Every few rounds, all recent reports are fetched.
     /// </summary>
     private Task RoundAsync(CancellationToken stopping) =>
         _rounds++ % RoundsPerCopy == 0 ? AskAsync(new() { Scope = Scope.Recent }, stopping)

@@ -22,7 +22,8 @@ internal sealed class RelayConsents(
     private volatile Signed? _own;
 
     /// <summary>
-    /// Returns the signed list of relays that can pass on this site's report. Null if the site uses no relay, or has no certificate.
+    /// Returns a signed list of the relays that are allowed to forward this site's health report. Returns null if the site uses no relay or
+    /// has no certificate.
     /// </summary>
     public RelayConsent? Sign()
     {

@@ -5,8 +5,8 @@ using Regatta.Server.Sites.Staleness;
 namespace Regatta.Server.Sites.Reports;
 
 /// <summary>
-/// Encodes health reports as deltas. Each version of a report's content is called an edition. A receiver that already has the current
-/// edition gets only a short <see cref="ReportRenewal"/>, with the few fields that change within an edition. All methods are pure.
+/// Encodes health reports as deltas. A report keeps its version number (<c>Edition</c>) while only its age, staleness, backup age and lag
+/// change. A receiver that already has that version gets just these fields, in a <see cref="ReportRenewal"/>. All methods are pure.
 /// </summary>
 internal static class ReportDeltas
 {
@@ -14,8 +14,8 @@ internal static class ReportDeltas
     private const int MostLateTables = 10;
 
     /// <summary>
-    /// Encodes the reports with their ages as of <paramref name="now"/>. If the receiver already has the same version of a report, only a
-    /// short update is encoded.
+    /// Encodes health reports, each with its age at <paramref name="now"/>. <c>editions</c> lists the report versions that the receiver
+    /// already has. For those, a short update replaces the full report.
     /// </summary>
     public static ReportDelta Of(IEnumerable<DatedReport> reports, IEnumerable<ulong> editions, TimeSpan now)
     {
@@ -28,8 +28,8 @@ internal static class ReportDeltas
 
     public static IEnumerable<ulong> Editions(this IEnumerable<DatedReport> reports) => reports.Select(static one => one.Report.Edition);
 
-    /// <summary>Adds a report to the delta, either in full or as a short update.</summary>
-    /// <param name="isKnown">Whether the receiver already has this version of the report, so that a short update is enough.</param>
+    /// <summary>Adds a health report to the delta, either in full or as an update of only its age, staleness, backup age and lag.</summary>
+    /// <param name="isKnown">Whether the receiver already has the rest of the report, so that the update is enough.</param>
     /// <returns>The number of bytes added.</returns>
     public static int Add(this ReportDelta delta, DatedReport dated, bool isKnown, TimeSpan now)
     {

@@ -40,7 +40,8 @@ internal sealed class ReportSender(LatestReports latest, Func<ReportBatch, Cance
     public void AddOwn(SiteReport report, TimeSpan made)
     {
         report.Upstream = report.Leads ? ByteString.Empty : Upstream;
-        // A report that lists stale tables is always sent in full (edition 0), because a delta cannot carry per-table staleness.
+        // The edition identifies the full report that later deltas build on. A delta cannot carry per-table staleness, so a report that
+        // lists stale tables gets edition 0, which is always sent in full.
         report.Edition = report.Stalest.Count > 0 ? 0 : EditionOf(report, made);
         latest.AddOwn(report, made);
     }
@@ -57,8 +58,8 @@ internal sealed class ReportSender(LatestReports latest, Func<ReportBatch, Cance
         {
             ByteString? receiver = _clock.Reading?.Clock;
             receipt = await SendBatchAsync(pending, cancellationToken);
-            // Rebuild the queue if a different upstream node answered, or if it needs some reports resent. Do this at most twice, because a
-            // load balancer might pick a new node for every call.
+            // Recompute which reports to send if the upstream needs some resent, or if a different upstream node answered than last time.
+            // Do this at most twice, because a load balancer might pick a new node for every call.
             if (batches < 2 && (receipt.UnknownSites.Count > 0 || _clock.Reading?.Clock != receiver))
                 pending = Pending();
         }
@@ -100,8 +101,8 @@ internal sealed class ReportSender(LatestReports latest, Func<ReportBatch, Cance
             _delivered.Remove(site);
         if (receipt.Answered is { } answered)
         {
-            // If a different upstream node has answered, resend all reports. That node lacks the reports of sites that have gone silent,
-            // and had to estimate the ages of the reports that it just received.
+            // If a different upstream node has answered, resend all reports. Otherwise it would never get the last report of a site that
+            // has gone silent. It also had to estimate the ages of the reports just sent, because they were not dated by its clock.
             if (answered.Clock != _clock.Reading?.Clock)
                 _delivered.Clear();
             (_clock, Upstream) = ((answered, latest.Now), receipt.Site);

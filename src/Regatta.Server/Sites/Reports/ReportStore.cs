@@ -12,7 +12,8 @@ internal sealed class ReportStore
     private const int MostSites = 10_000;
     private const int MostPerName = 1_000;
 
-    // Small reports are accepted even above the memory limit, so that large ones cannot crowd them out.
+    // The limit on the total size of all reports. Small reports (see SmallBytes) are accepted even above it, so that large ones cannot
+    // crowd them out.
     private const int MostBytes = 64 << 20;
     private const int SmallBytes = 8 << 10;
 

@@ -25,7 +25,8 @@ internal sealed class SiteReports(
         foreach (SiteNodeRecord silent in gossip.Listed().Where(node => !sites.ContainsKey(node.Site)))
             sites.Add(silent.Site, new SiteReport { Id = CommandMessages.Id(silent.Site), Name = silent.SiteName });
 
-        // Take the leader site from the latest epoch, because the last report of a lost leader site still claims that it leads.
+        // Use the latest epoch to tell which site leads. The reports can be wrong: after a failed leader site has been replaced, its last
+        // report still says that it leads.
         if (leadership.Latest is { Number: > 0 } epoch)
         {
             foreach ((Guid id, SiteReport site) in sites)

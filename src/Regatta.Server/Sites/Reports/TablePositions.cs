@@ -18,14 +18,14 @@ internal sealed class TablePositions(ServedTables served, LatestReports latest, 
 
     private readonly ConcurrentDictionary<string, long> _askedAt = new(StringComparer.Ordinal);
 
-    /// <summary>Raised when this node is asked about a table that it is not tracking yet.</summary>
+    /// <summary>Raised when a client asks how far the sites have replicated a table that this node is not tracking yet.</summary>
     public Signal Asked { get; } = new();
 
     public bool AreWanted => WantedAnywhere().Any();
 
     /// <summary>
-    /// Records that a client wants the positions of these tables. The client can be connected to any node of this site or of a downstream
-    /// site.
+    /// Records that a client wants to know how far each site has replicated these tables. The client can be connected to any node of this
+    /// site or of a downstream site.
     /// </summary>
     public void Want(params IEnumerable<string> tables)
     {
@@ -39,13 +39,15 @@ internal sealed class TablePositions(ServedTables served, LatestReports latest, 
     }
 
     /// <summary>
-    /// Returns the tables that clients are asking about right now. The names are sent to the leader site, which then asks all sites to
-    /// report their positions in these tables.
+    /// Returns the tables whose replication progress a client has asked about in the last half second. The names are sent to the leader
+    /// site, which then asks every site which revisions it has reached.
     /// </summary>
     public IEnumerable<string> JustWanted() =>
         _askedAt.Where(one => time.GetElapsedTime(one.Value) < JustNow).Select(static one => one.Key);
 
-    /// <summary>The tables that this node was recently asked about, the latest first.</summary>
+    /// <summary>
+    /// Returns the tables whose revision and chain hash this node was recently asked to report, the latest request first.
+    /// </summary>
     public IEnumerable<string> Wanted()
     {
         foreach (KeyValuePair<string, long> expired in _askedAt.Where(one => time.GetElapsedTime(one.Value) > WantedFor))
@@ -54,7 +56,8 @@ internal sealed class TablePositions(ServedTables served, LatestReports latest, 
     }
 
     /// <summary>
-    /// Returns this node's revision and chain hash for each table that was asked about at any site, ordered by table name.
+    /// Returns the positions (revision and history hash) of tables on this node, ordered by table name. A table is included only if a
+    /// client at some site has recently asked for its position.
     /// </summary>
     public IEnumerable<TablePosition> Describe() =>
         WantedAnywhere().Distinct().Take(MostTables).Order(StringComparer.Ordinal).Select(PositionOf).OfType<TablePosition>();
@@ -63,7 +66,7 @@ internal sealed class TablePositions(ServedTables served, LatestReports latest, 
         .Where(one => one.Report.WantedTables.Count > 0 && latest.IsRecent(one))
         .OrderByDescending(static one => one.Report.Leads).SelectMany(static one => one.Report.WantedTables));
 
-    /// <summary>Returns the table's revision and chain hash on this node.</summary>
+    /// <summary>Returns the table's revision on this node, and the running hash of its history.</summary>
     /// <returns>Null if this node's copy of the table is faulty, and so does not represent the site.</returns>
     private TablePosition? PositionOf(string name)
     {

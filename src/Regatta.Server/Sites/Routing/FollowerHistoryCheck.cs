@@ -18,7 +18,9 @@ internal sealed class FollowerHistoryCheck(ServedTables tables, TableReconciler 
 {
     private const string RolledBack = "the leader site was probably restored from an older backup";
 
-    /// <summary>Refuses the write if the follower site's revision and chain hash are not part of this table's history.</summary>
+    /// <summary>
+    /// Refuses a forwarded write if the follower site's copy of the table is ahead of this site's, or has a different history.
+    /// </summary>
     /// <exception cref="ServerException">The histories differ, or the check did not finish in time.</exception>
     public async Task ThrowUnlessSharedAsync(ByteString name, FollowedState theirs, CallDeadline deadline)
     {

@@ -91,8 +91,8 @@ internal sealed class GoWrites(
             throw new ServerException(ErrorKind.Unknown,
                 "this site was promoted while it was forwarding the write to the old leader site, so the write may have been lost; "
                 + "check with a read before you retry");
-        // Revision 0 means that a transaction ran no operations. If this site was promoted meanwhile, the transaction must run again,
-        // because its conditions might have depended on writes that never arrived here.
+        // Revision 0 means that the write was a transaction that only evaluated its conditions and ran no operations. If this site was
+        // promoted meanwhile, return false so that it runs again: the conditions might have depended on writes that never arrived here.
         return header.Revision > 0 ? !jump.Skips(header.Revision) : catalogue.FollowsGoRegatta;
     }
 }

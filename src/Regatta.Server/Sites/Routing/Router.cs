@@ -76,8 +76,8 @@ internal sealed class Router(
         tables.ThrowIfExcluded(table);
         FollowedState? state = null;
         bool isToGo = catalogue.FollowsGoRegatta;
-        // This site might have been promoted since the call was routed. Check again, or the call could still reach a former leader site
-        // that runs Go Regatta.
+        // This site might have been promoted since we decided to forward the call. Without this check, the call could still be forwarded to
+        // a former leader site that runs Go Regatta.
         if (leadership.Leads)
             throw ServerError.NotLeaderSite.ToException();
         if (comparesHistory && !isToGo && tables.Find(table) is { } here)
@@ -109,8 +109,8 @@ internal sealed class Router(
         : ServerError.NotLeaderSite with { Message = $"{table.NotArrived}; {Failures.NothingHappened}" };
 
     /// <summary>
-    /// Returns the table's revision and chain hash for the leader site's divergence check. Null if this node's copy might differ from the
-    /// rest of its site.
+    /// Returns the table's revision and the hash of its history, which let the leader site check whether this site has diverged. Returns
+    /// null if this node's copy might differ from the rest of its site.
     /// </summary>
     private static FollowedState? StateOf(ServedTable table)
     {

@@ -30,7 +30,8 @@ internal sealed class Sessions(
     public ValueTask<long> BeginAsync(Call call, ByteString name) => call.Session is { } session ? SeenAsync(call, session, name) : default;
 
     /// <summary>
-    /// Refuses a call from a site that belongs to another deployment, as shown by its history id. The table does not have to exist here.
+    /// Refuses a call from another site if the call's session token has the id of a different deployment. The named table does not have to
+    /// exist on this node.
     /// </summary>
     public void ThrowIfOtherHistory(Call call, ByteString name)
     {
@@ -77,10 +78,12 @@ internal sealed class Sessions(
     }
 
     /// <summary>
-    /// Throws if the given revision might have been discarded in a recovery. Call this after waiting for a revision or for a leader site,
-    /// because a recovery might have happened during the wait.
+    /// Throws if a history break might have discarded the given revision. Call this after waiting for a revision or for a leader site,
+    /// because a break can happen during the wait.
     /// </summary>
-    /// <exception cref="ServerException">The revision might have been discarded in a recovery, or belongs to another ring.</exception>
+    /// <exception cref="ServerException">
+    /// The revision might have been discarded, or comes from another ring's copy of a staged table.
+    /// </exception>
     public void ThrowIfGivenUp(Call call, ByteString name, long revision)
     {
         if (revision > 0 && tables.Find(name) is { } table)
@@ -88,8 +91,8 @@ internal sealed class Sessions(
     }
 
     /// <summary>
-    /// Throws if a recovery has discarded any revision that the read depends on. Checking only the highest is not enough, because it can be
-    /// valid while a lower one was discarded.
+    /// Throws if a history break might have discarded any revision that the read depends on, such as the last one that its session saw.
+    /// Each revision is checked, because the highest can be valid even though a lower one was discarded.
     /// </summary>
     public void ThrowIfGivenUp(Call call, ByteString name, in Recency read)
     {
@@ -115,8 +118,8 @@ internal sealed class Sessions(
             call.Session = session = tables.Snapshot.Tables.Aggregate(session, WithoutNeedlessNote);
         if (!session.HasRoomFor(_history, name.Span))
         {
-            // Merging a client's tokens can produce one that is too long for any node to accept. Leave it out of the reply, so that the
-            // client keeps its old tokens.
+            // If the client sent several session tokens, the merged token can be too long for any node to accept. In that case, return no
+            // token, so that the client keeps the ones it has.
             if (session.ToString().Length > SessionToken.MaxLength)
                 call.Session = null;
             throw ServerError.Precondition(
@@ -152,8 +155,8 @@ internal sealed class Sessions(
     }
 
     /// <summary>
-    /// Checks a session that was merged from several tokens. Refuses it if a history break lies between their revisions, because the older
-    /// tokens might refer to lost writes.
+    /// Checks a session that the client made by combining several session tokens. Refuses it if a history break lies between the tokens'
+    /// revisions, because the older tokens might refer to lost writes.
     /// </summary>
     private async Task CheckJoinedAsync(Call call, ByteString name, ServedTable table, long lowest, SeenTable seen)
     {
@@ -167,8 +170,9 @@ internal sealed class Sessions(
     }
 
     /// <summary>
-    /// Shortens a merged session token if possible. Such a token keeps both the lowest and the highest revision seen for a table. The
-    /// lowest can be dropped once this node knows that no recovery happened between the two.
+    /// Shortens a token that was merged from several sessions. Such a token keeps a table's lowest revision as well as its highest, because
+    /// a history break between the two could have discarded the lowest. If this node knows that there was no such break, it drops the
+    /// lowest revision from the token.
     /// </summary>
     private SessionToken WithoutNeedlessNote(SessionToken session, ServedTable table)
     {
@@ -184,9 +188,12 @@ internal sealed class Sessions(
         table.Revision >= highest && table.Break is var latest && lowest >= (highest < latest.Revision ? latest.Earlier : latest.Revision);
 
     /// <summary>
-    /// Whether the session has seen a recovery that has not reached this node yet, and that undid the table's recreation. The session then
-    /// refers to an older incarnation of the table than this node's, but at a higher revision.
+    /// Whether the session has seen a recovery that brought back an older incarnation of the table, and this node has not.
     /// </summary>
+    /// <remarks>
+    /// For example, a table is deleted and created again, and then a forced promotion loses both changes. The old incarnation is back, and
+    /// its revisions jump ahead. The session therefore has an older incarnation than this node, but a higher revision.
+    /// </remarks>
     private static bool IsUndone(ServedTable? table, in SeenTable seen) => table is { First: > 0 } && table.Incarnation.Number > seen.Number
         && seen.Revision > Math.Max(table.First, table.Group.Reader.Revision);
 
@@ -231,8 +238,8 @@ internal sealed class Sessions(
     private void ThrowIfGivenUp(Call call, ByteString name, ServedTable table, long revision)
     {
         RingChoice? choice = alias.Resolve(table);
-        // For a staged table, the revision is checked against the client's ring. Skip the check if this node does not have that ring's
-        // data, or cannot tell which ring the client uses.
+        // Each ring of a staged table has its own revisions, so the check below needs the data of the client's ring. Skip it if this node
+        // lacks that data, or cannot tell which ring the client uses.
         if (choice is not null && (call.IsFromSite || choice.Awaits(revision)))
             return;
         ITableReader reader = (choice?.Source ?? table).Group.Reader;

@@ -29,8 +29,8 @@ internal sealed class Freshness(
     public bool IsKnown => isKnown();
 
     /// <summary>
-    /// Records that a read or another site needs up-to-date staleness information. This keeps the node from polling its upstream less
-    /// often, as it does when idle. See <see cref="ProbePace"/>.
+    /// Records that a read or another site needs recent watermarks. Without such demand, the node polls its upstream less often. See
+    /// <see cref="ProbePace"/>.
     /// </summary>
     public void NoteDemand()
     {
@@ -39,7 +39,7 @@ internal sealed class Freshness(
             Volatile.Write(ref _isInDemand, true);
     }
 
-    /// <summary>Returns whether anything has needed recent watermarks since the last call, and resets the flag.</summary>
+    /// <summary>Returns whether a read or another site has needed up-to-date staleness information since the last call.</summary>
     public bool TakeDemand() => Interlocked.Exchange(ref _isInDemand, false);
 
     /// <summary>
@@ -199,8 +199,8 @@ internal sealed class Freshness(
     {
         try
         {
-            // A staged table and its rings share one sequence of revisions, and each uses only its own numbers. If the table becomes staged
-            // during the wait, the awaited revision might belong to a ring. So wait in steps, and check after each step.
+            // The table might become staged during the wait. From then on it uses only every 64th revision (see Staging), and the awaited
+            // revision might belong to a ring's copy instead. To notice that, wait for at most 64 revisions at a time.
             for (long step = 0; step < revision;)
             {
                 step = Math.Max(step, group.Reader.Revision);

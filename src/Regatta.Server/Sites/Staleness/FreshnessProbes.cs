@@ -22,8 +22,8 @@ internal sealed class FreshnessProbes(
     /// <inheritdoc cref="ProbePace.Slack"/>
     public TimeSpan Slack => _pace.Slack;
 
-    /// <summary>Runs until it is cancelled. Call it once.</summary>
-    /// <param name="renewed">Called each time the tables' freshness watermarks have been refreshed.</param>
+    /// <summary>Refreshes the tables' watermarks periodically until cancelled. Call it once.</summary>
+    /// <param name="renewed">Called after each refresh.</param>
     public Task RunAsync(Action renewed, CancellationToken cancellationToken) => WorkLoop.RunAsync(
         async token =>
         {

@@ -7,12 +7,11 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Sites.Staleness;
 
 /// <summary>
-/// Asks the leader site for its tables' current revisions, so that this follower site can tell how out of date its copies are.
-/// Thread-safe.
+/// Asks the leader site for its tables' current revisions, so that this follower site can tell how out of date its copies are. Thread-safe.
 /// </summary>
 /// <remarks>
-/// <c>ProbeAllAsync</c> asks the upstream, and asks the other nodes of this site if that fails. <c>TableAsync</c> tries the leader site's
-/// nodes in turn and has no fallback.
+/// If the upstream does not answer, <c>ProbeAllAsync</c> falls back to the other nodes of this site. <c>TableAsync</c> does not: it only
+/// tries the leader site's nodes in turn.
 /// </remarks>
 internal sealed class LeaderSiteProbe(
     IRemoteSites sites, SiteLeadership leadership, PeerProbe peers, ProbeMessages messages, RoundTrips trips, TimeProvider time)

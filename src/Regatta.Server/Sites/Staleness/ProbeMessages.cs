@@ -22,8 +22,8 @@ internal sealed class ProbeMessages(ServedTables tables, Guid history, TimeProvi
 
     /// <summary>Returns the watermarks of all tables on this node.</summary>
     /// <param name="received">
-    /// When the request was received. Ages are measured at this time. The requester counts them from when it sent the request, so it can
-    /// only overestimate the staleness.
+    /// When the request was received. The reply gives each watermark's age at this time. The requester treats that as the age when it sent
+    /// the request, which was earlier, so it never underestimates the staleness.
     /// </param>
     public ProbeResponse Known(long received) => Known(received, static _ => true);
 

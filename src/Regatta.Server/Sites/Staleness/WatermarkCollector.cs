@@ -67,8 +67,8 @@ internal sealed class WatermarkCollector(ServedTables tables, SiteLeadership lea
         {
             try
             {
-                // Check that this site still accepts writes only after reading the watermark. An entry that was just applied might have
-                // handed the table over to another site.
+                // Read the watermark first, and then check that this site still accepts writes. The order matters, because an entry that
+                // was just applied might have handed the table over to another site.
                 if (await table.Group.LastQuorumContactAsync(limit.Token) is { } timestamp
                     && FreshnessWatermark.Of(table.Group.Reader, timestamp) is { } own && leadership.Accepts(table))
                 {

@@ -18,8 +18,8 @@ internal sealed partial class Candidacy(
 {
     private const string NotPromoted = "this site was not promoted";
 
-    // How long to wait for the witnesses' votes. In the worst case, two leases must expire in turn: one reserved by a site whose promotion
-    // failed, and one that the leader site acquired in the meantime.
+    // How long to wait for the witnesses' votes. The witnesses lease the right to write to one site at a time. In the worst case, two such
+    // leases must expire in turn: one reserved by a site whose promotion failed, and one that the leader site acquired in the meantime.
     public static readonly TimeSpan Patience = 3 * VoterState.Hold;
 
     /// <summary>The names of the witness sites in this node's catalogue, if any.</summary>
@@ -41,11 +41,12 @@ internal sealed partial class Candidacy(
     public Task CanvassAsync(CancellationToken cancellationToken) => QueryAsync(cancellationToken);
 
     /// <summary>
-    /// Obtains the witnesses' votes for a new epoch. Success guarantees that no other site has held the lease since this site began to
-    /// catch up, and that no site can get a lease for an earlier epoch.
+    /// Obtains the witnesses' votes for a new epoch. Success guarantees that no other site has had their permission to write since this
+    /// site began to catch up, and that no site can get that permission for an earlier epoch.
     /// </summary>
     /// <param name="isOrdered">
-    /// Whether an operator requested the promotion. If not, this site yields to any other promotion that it has missed.
+    /// Whether an operator requested the promotion. If false, the call fails if a witness has already voted for another site in an epoch
+    /// newer than any that this site knows.
     /// </param>
     /// <param name="catchUp">Fetches the leader site's last writes. Not called if there are no witnesses.</param>
     /// <param name="epochAbove">Chooses the epoch, given a number that it must exceed.</param>
@@ -70,7 +71,7 @@ internal sealed partial class Candidacy(
         long since = await AwaitQuorumAsync(reservation, cancellationToken);
         LogReserved();
         await catchUp();
-        // Skip one epoch number, because the leader site might have used it for a handover that no witness has heard of.
+        // Skip the next epoch number. The old leader site might already have used it for a planned promotion that no witness has heard of.
         SiteEpoch epoch = epochAbove(Math.Max(reservation.Promised.Number, CommandMessages.Read(set.Epoch).Number) + 1);
         ThrowIfInterrupted();
         await using Poll promise = polls.Start(Kind.Promise, set, epoch);
@@ -88,8 +89,8 @@ internal sealed partial class Candidacy(
     private static (SiteEpoch, PutCommand[]) Beginning(SiteEpoch epoch, WitnessSet set) =>
         (epoch, [new(CatalogueKeys.Witnesses, SiteLease.Encode(new(set) { Epoch = CommandMessages.Of(epoch) }), WantPrevious: false)]);
 
-    /// <summary>Waits until a quorum of witnesses grants the poll's request.</summary>
-    /// <returns>The timestamp at which the current quorum was first reached.</returns>
+    /// <summary>Waits until a majority of the witnesses has voted yes in the given poll.</summary>
+    /// <returns>The timestamp since which this site has had a majority without interruption.</returns>
     private static async Task<long> AwaitQuorumAsync(Poll poll, CancellationToken cancellationToken)
     {
         await poll.UntilAsync(() => poll.Quorum is not null || poll.NewerSet is not null, Patience, cancellationToken);

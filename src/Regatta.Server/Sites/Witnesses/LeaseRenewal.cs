@@ -18,18 +18,19 @@ internal sealed partial class LeaseRenewal(
     private bool _wasHeld;
 
     /// <summary>
-    /// The poll that keeps asking the witnesses to renew the lease. Null if none is running for the current epoch and witness set.
+    /// The poll that keeps asking the witnesses to renew this node's permission to accept writes (its <c>SiteLease</c>). Null if no poll is
+    /// running for the current epoch and witness set.
     /// </summary>
     public Poll? Poll => _poll is { } poll && leadership.Current is { Leads: true, Own: var own }
         && CommandMessages.Read(poll.Request.Epoch) == own && poll.Request.Set.Equals(lease.Witnesses) ? poll : null;
 
     /// <summary>
-    /// Whether a witness knows a later epoch or witness set, and so will never grant this site's current lease again. This happens after an
-    /// interrupted promotion, or if this site's disks are outdated.
+    /// Whether a witness will never renew this site's current permission to write, because it knows of a later epoch or a newer set of
+    /// witnesses. This happens after an interrupted promotion, or if this site started from outdated disks.
     /// </summary>
     public bool IsOutranked => Poll is { } poll && (poll.Promised > catalogue.Epoch || (poll.NewerSet is not null && !lease.IsValid));
 
-    /// <summary>Runs until it is cancelled.</summary>
+    /// <summary>Keeps asking the witnesses to renew the lease while this is the leader site. Runs until cancelled.</summary>
     public async Task RunAsync(CancellationToken stopping)
     {
         await WorkLoop.RunAsync((next, _) => RenewAsync(next), [leadership.Changed], time, logger, stopping);

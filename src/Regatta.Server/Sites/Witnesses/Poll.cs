@@ -9,8 +9,8 @@ using Regatta.Server.Catalogue;
 namespace Regatta.Server.Sites.Witnesses;
 
 /// <summary>
-/// Repeatedly sends one vote request to a set of nodes until disposed, and counts their votes. Each node is polled independently, so an
-/// unresponsive node does not delay the others. Thread-safe.
+/// Sends the same vote request to the nodes of the witness sites repeatedly until disposed, and counts their votes. Each node is polled
+/// independently, so an unresponsive node does not delay the others. Thread-safe.
 /// </summary>
 internal sealed class Poll : IAsyncDisposable
 {
@@ -42,9 +42,9 @@ internal sealed class Poll : IAsyncDisposable
     public Signal Changed { get; } = new();
 
     /// <summary>
-    /// The timestamps of the current quorum, or null if no quorum has granted the request within the last <see cref="SiteLease.Duration"/>.
-    /// <c>Since</c> is when the quorum was reached; it resets if the quorum lapses. <c>Asked</c> is when the quorum's oldest vote was
-    /// requested.
+    /// Tells when a quorum of witnesses granted the vote request. Null if no quorum has granted it within the last
+    /// <see cref="SiteLease.Duration"/>. The quorum has held without interruption from the timestamp <c>Since</c>. Its oldest vote was
+    /// requested at the timestamp <c>Asked</c>.
     /// </summary>
     public (long Since, long Asked)? Quorum
     {
@@ -90,7 +90,7 @@ internal sealed class Poll : IAsyncDisposable
     /// <summary>A newer witness set than the one in the request, if a voter has reported one. Otherwise null.</summary>
     public WitnessSet? NewerSet => Answers.Select(static one => one.Voter.Set).FirstOrDefault(Request.Set.IsOlderThan);
 
-    /// <summary>Whether a voter has granted the request, and that grant has not expired.</summary>
+    /// <summary>Whether the given witness node has voted for this poll's request, and its vote has not expired.</summary>
     public bool HasGranted(ByteString voter)
     {
         lock (_gate)
@@ -101,8 +101,8 @@ internal sealed class Poll : IAsyncDisposable
         [.. Answers.Where(one => SiteNodeRecord.NameOf(CommandMessages.Id(one.Node.Site), one.Node.SiteName) == site)];
 
     /// <summary>
-    /// Returns the ids under which a site's nodes currently vote, taken from their answers. For a node that has not answered, uses the id
-    /// listed in the request's witness set.
+    /// Returns the current voter id of each node of a witness site. A node gets a new voter id when it loses its voting state, so the ids
+    /// are taken from the nodes' answers. A node that has not answered keeps the id listed in the request.
     /// </summary>
     /// <returns>Null if too few of the site's nodes have answered, or if they disagree about its membership.</returns>
     public Witness? VotersOf(string site)

@@ -32,7 +32,7 @@ internal sealed class Polls(
         Set = set,
     };
 
-    /// <summary>Starts polling all sites of a witness set.</summary>
+    /// <summary>Starts asking the given witnesses for their votes.</summary>
     public Poll Start(Kind kind, WitnessSet set, SiteEpoch? epoch = null) => Start(Request(kind, set, epoch), NodesOf(set.AllNames()));
 
     public Poll Start(VoteRequest request, SiteNodeRecord[] nodes) => new(

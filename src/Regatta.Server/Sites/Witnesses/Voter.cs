@@ -21,7 +21,7 @@ internal sealed class Voter(
     private VoterRecord? _stored = Read(directory.VoterPath);
     private VoterState? _state;
 
-    /// <summary>Grants or refuses a request for this node's vote.</summary>
+    /// <summary>Grants or refuses a request for this node's vote as a witness.</summary>
     /// <exception cref="InvalidDataException">The request is malformed.</exception>
     /// <exception cref="ServerException">The vote could not be written to disk.</exception>
     public VoteResponse Answer(VoteRequest request)

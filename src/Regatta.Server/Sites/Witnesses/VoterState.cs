@@ -15,28 +15,30 @@ namespace Regatta.Server.Sites.Witnesses;
 internal sealed record VoterState(SiteEpoch Promised, WitnessSet Set)
 {
     /// <summary>
-    /// How long a voter honours a lease that it has granted. The leader site stops using the lease slightly earlier, which allows their
-    /// clock rates to differ by up to 8%.
+    /// How long a witness node honours a lease that it has granted to the leader site. The leader site stops using the lease slightly
+    /// earlier, so the lease is safe even if the two clocks differ in speed by up to 8%.
     /// </summary>
     public static readonly TimeSpan Hold = SiteLease.Duration + TimeSpan.FromMilliseconds(500);
 
     private const string Waits = "it is waiting for an earlier lease to end";
 
     /// <summary>
-    /// The site that holds this voter's lease, or null if unknown, and when the lease expires. The time is measured from the node's
-    /// startup.
+    /// The lease that this voter has granted. <c>Site</c> is its holder, or null if unknown. <c>Until</c> is when it expires, measured from
+    /// this node's startup.
     /// </summary>
     private (Guid? Site, TimeSpan Until) Holder { get; init; }
 
     private (Guid? Site, TimeSpan Until) Candidate { get; init; }
 
     /// <summary>
-    /// When the former leader site's lease expires after a handover. Until then, it can still write to tables that it has not handed over.
+    /// The time at which the former leader site's lease expires after a planned promotion. Until then, that site can still write to the
+    /// tables that it has not yet handed over.
     /// </summary>
     private TimeSpan HandoverUntil { get; init; }
 
     /// <summary>
-    /// Returns the state after a restart. The voter has forgotten who holds its lease, so it grants none for one lease period.
+    /// Returns this witness node's state after a restart. The node no longer knows which site it last granted a leadership lease to, so it
+    /// grants none until any such lease must have expired.
     /// </summary>
     public VoterState Restart() => new(Promised, Set) { Holder = (null, Hold) };
 
