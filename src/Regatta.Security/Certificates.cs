@@ -143,7 +143,8 @@ public sealed class Certificates
         {
             X509Certificate2Collection sent = [];
             sent.ImportFromPem(signer);
-            X509Certificate2 certificate = sent.Count > 0 ? sent[0] : throw new CertificateException("the announcement is not signed");
+            X509Certificate2 certificate = sent.Count > 0 ? sent[0] : throw new CertificateException(
+                "the announcement of a new leader site is not signed");
             using X509Chain chain = new() { ChainPolicy = Policy() };
             chain.ChainPolicy.ExtraStore.AddRange(sent);
             SslPolicyErrors errors = chain.Build(certificate) ? SslPolicyErrors.None : SslPolicyErrors.RemoteCertificateChainErrors;
@@ -157,7 +158,8 @@ public sealed class Certificates
         }
         catch (CryptographicException e)
         {
-            throw new CertificateException("the certificate of the node that signed the announcement is damaged", e);
+            throw new CertificateException(
+                "the announcement of a new leader site cannot be verified, because the signer's certificate is damaged", e);
         }
     }
 

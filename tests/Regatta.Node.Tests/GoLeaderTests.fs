@@ -227,7 +227,7 @@ let private writing =
 
                   Expect.stringStarts
                       status.Detail
-                      "leader error: timeout; the write may or may not have been applied"
+                      "the leader site returned an error: timeout; the write may or may not have been applied"
                       "its words"
 
                   Expect.equal table.Applied 2UL "once"

@@ -171,7 +171,7 @@ let private sessions =
           SmallLimits
           "the session has seen an older table of that name, which was deleted"
           StatusCode.FailedPrecondition
-          "the table that the session has seen was deleted and created again; start a new session, or reset the session for this table only: use the new token in this reply's trailer regatta-session"
+          "the table that the session has seen was deleted and created again; start a new session. To reset the session for this table only, continue with the session token from this reply's gRPC trailer regatta-session"
           // It was created after `t`.
           (inSession [ "regatta-session", token "big" 0L 5L ] (RangeRequest(Table = Bytes.text "big", Key = a)))
       row
@@ -179,7 +179,7 @@ let private sessions =
           Plain
           "the session has seen the table at another leader site"
           StatusCode.FailedPrecondition
-          "the session token is from another deployment, or the leader site was created again (the token has deployment id ..., but this site has ...); start a new session, or reset the session for this table only: use the new token in this reply's trailer regatta-session"
+          "the session token is from another deployment, or the leader site was created again (the token has deployment id ..., but this site has ...); start a new session. To reset the session for this table only, continue with the session token from this reply's gRPC trailer regatta-session"
           (inSession
               [ "regatta-session",
                 (fun _ ->

@@ -144,7 +144,7 @@ let private hint =
             do! ca.Root home grant |> succeeds
             do! ca.Root edge $"kv put tea 4 --token={token}" |> succeeds
             let! asRoot = ca.Root edge "kv put tea 5"
-            Expect.stringContains asRoot.Errors "relies on the 'admin' right" "a write in the name of an administrator"
+            Expect.stringContains asRoot.Errors "only as an administrator" "a write in the name of an administrator"
             let! secret = ca.Root edge "kv get -t secret key"
             Expect.stringContains secret.Errors "is not at this site" "another table"
         })

@@ -104,7 +104,7 @@ let private nothingStarted =
 
             do!
                 refused
-                    "you must be authenticated to set a plan with second-person"
+                    "you must be authenticated to set a release plan"
                     (node.Init(ReleasePlan(twoRings (), SecondPerson = true)))
 
             let! _ = node.Put("a", "1")

@@ -167,7 +167,7 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
         if (BrokenCall.Broke(e) || IsClosedHere(e))
             return new ServerException(ErrorKind.Unknown, $"{cause}; {Failures.FateUnknown}");
         return e.StatusCode == StatusCode.Unavailable
-            ? new ServerException(ErrorKind.Unknown, $"leader error: {e.Status.Detail}; {Failures.FateUnknown}")
+            ? new ServerException(ErrorKind.Unknown, $"the leader site returned an error: {e.Status.Detail}; {Failures.FateUnknown}")
             : Refusal(e, route, call);
     }
 

@@ -18,7 +18,8 @@ internal static class KeyDocument
     {
         Dictionary<ByteString, ByteString> values = [];
         ConfigMap map = Parse(path) as ConfigMap ?? throw CommandException.Usage(
-            $"{path} must contain a map of keys to values, in YAML or JSON", "to store the file as one value, name its directory instead");
+            $"{path} must contain a map of keys to values, in YAML or JSON",
+            "to store the file as one value, pass its directory; each file then becomes a key");
         Add(map, "", values);
         return values;
     }

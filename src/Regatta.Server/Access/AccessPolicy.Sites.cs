@@ -74,8 +74,9 @@ internal sealed partial record AccessPolicy
         && sites.FirstOrDefault(site => !Grants(site, AccessRights.Promote)) is { } untrusted
             ? new ServerError(
                 ErrorKind.RightMissing,
-                $"{client} relies on the 'admin' right to {access}, but the node {untrusted} is not trusted to forward administrators' "
-                + "calls, because it lacks the right 'promote'; send the call directly to the leader site")
+                $"{client} is allowed to {access} only as an administrator, but the call came through the node {untrusted}, "
+                    + "which is not trusted to forward administrators' calls, because it lacks the right 'promote'; "
+                    + "send the call directly to the leader site")
             : null;
 
     /// <summary>Whether a rule gives a site this right.</summary>

@@ -62,7 +62,8 @@ internal sealed class ReadOnlyCheck(TableCatalogue catalogue, TableReconciler re
         }
 
         throw new ServerException(ErrorKind.Unknown,
-            $"table '{table.Name}' is being replaced by an import or deleted, which may discard this write; {Failures.FateUnknown}");
+            $"table '{table.Name}' is being deleted, or is being replaced by an import, so this write may be discarded; "
+                + $"{Failures.FateUnknown}");
     }
 
     private static async ValueTask ConfirmStagedAsync(ServedTable table, CallDeadline deadline)

@@ -97,7 +97,7 @@ internal sealed partial class Decisions(
                         $"releases of table '{table.Name}' cannot continue, "
                         + $"because this node cannot read the data of ring '{target.Name}' ({fault.Message}); use another node. "
                         + $"As a last resort, run `regatta table delete {StagedName.RingOf(table.Name, target.Name)}` against this node; "
-                        + "that table is then rebuilt, but may lose a recent abort or hotfix").ToException();
+                        + "the ring table is then rebuilt, but may forget a recent hotfix, or that a release was aborted").ToException();
                 if (staged.FindRing(table, target) is { } ring)
                     rings.Add(target.Name, StagedTables.Open(ring));
             }

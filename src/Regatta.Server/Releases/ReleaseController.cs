@@ -126,7 +126,8 @@ internal sealed partial class ReleaseController(
         Task TakeStepAsync(NextDecision next)
         {
             if (next.Table.ReadDecision()?.Mark != judged.Mark)
-                throw new ServerException(ErrorKind.Aborted, "the release's state changed while its health was being evaluated");
+                throw new ServerException(ErrorKind.Aborted,
+                    "the release's next automatic step was skipped, because the release changed while its health was being evaluated");
             step(next);
             return Task.CompletedTask;
         }

@@ -178,8 +178,8 @@ internal sealed class ReleaseOperations(
     {
         if (plan.SecondPerson && access.NameOf(call).Length == 0)
             throw ServerError.Precondition(
-                "you must be authenticated to set a plan with second-person; "
-                + "set up access rules and use a certificate or token, or remove second-person from the plan").ToException();
+                "you must be authenticated to set a release plan that requires a second person's approval; "
+                + "set up access rules and use a certificate or token, or remove 'second-person' from the plan").ToException();
         await admission.AdmitPlanAsync(table.Name, plan, deadline);
         await checks.ThrowIfUnusableAsync(table.Name, plan, staged.DecisionOf(table)?.Stable ?? 0, deadline.Token);
         // The command that turns on staged releases must choose its revision in advance, and fails if concurrent writes reach that revision

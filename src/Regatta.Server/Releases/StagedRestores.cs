@@ -43,8 +43,9 @@ internal sealed class StagedRestores(
                 ? $". If no node can open it, discard its keys, plan and hotfixes with `regatta table delete {present.Name}`, then restore"
                 : "";
             throw ServerError.Precondition(
-                $"cannot restore staged table '{present.Name}': a restore keeps the table's release plan and hotfixes, "
-                + $"but {cause}; nothing was changed. Try another node{lastResort}").ToException();
+                $"cannot restore staged table '{present.Name}': "
+                    + $"the restore must read the existing table to keep its release plan and hotfixes, but {cause}; "
+                    + $"nothing was changed. Try another node{lastResort}").ToException();
         }
 
         using CallDeadline deadline = deadlines.StartUnlimited(cancellationToken);
@@ -63,8 +64,8 @@ internal sealed class StagedRestores(
             || string.Join(" and ", Losses(current, backup)) is not { Length: > 0 } losses)
             return null;
         return ServerError.Precondition(
-            $"restoring table '{name}' would {losses}; nothing was changed. "
-            + $"To release the backup's data instead, repeat `regatta backup restore` with `--tables {name} --as TEMP_TABLE`, "
+            $"restoring table '{name}' would {losses}; nothing was changed. To roll out the backup's data as a staged release instead, "
+            + $"repeat `regatta backup restore` with `--tables {name} --as TEMP_TABLE`, "
             + $"then run `regatta table revert {StagedName.DraftOf(name)} --like TEMP_TABLE` and `regatta release start {name}`. "
             + $"To replace the table anyway, first turn off staged releases with `regatta release remove {name}`");
     }

@@ -20,9 +20,10 @@ internal sealed partial class HistoryBreaks(
     // The suggested --bump-revision is one more than the value that was last used. With the same value, `regatta site promote` would be
     // taken for a retry and ignored.
     private ServerError NotTrusted => ServerError.Precondition(
-        "the follower site must discard revisions that the leader site does not have, but it lacks the 'promote' right to request "
-            + "the history break that this needs. If you trust that site, cause the break yourself (it ends watches and locks): run "
-            + $"`regatta site promote --force --bump-revision {catalogue.Bump + 1}` at the leader site");
+        "the follower site must discard revisions that the leader site does not have. This needs a history break, "
+            + "which the follower site cannot request without the 'promote' right. If you trust the follower site, "
+            + $"cause the break yourself: run `regatta site promote --force --bump-revision {catalogue.Bump + 1}` at the leader site, "
+            + "even though it already leads. The break ends watches and locks");
 
     /// <summary>Returns the revision to which a history break should jump in order to get past a known revision.</summary>
     /// <param name="bump">An extra number of revisions to skip, from the operator's <c>--bump-revision</c>.</param>
@@ -45,7 +46,8 @@ internal sealed partial class HistoryBreaks(
         if (bump == 0 && time.GetUtcNow() is var now && !RevisionClock.RunsAt(now))
         {
             throw ServerError.Precondition(
-                $"this node's clock shows the year {now.Year}, but a recovery needs the correct time to move revisions past any lost ones; "
+                $"this node's clock shows the year {now.Year}, which must be wrong. "
+                    + "A recovery computes the next revision from the time, so that lost revision numbers are not reused; "
                     + "set the clock, or use --bump-revision COUNT with a count above every revision that clients have seen").ToException();
         }
     }

@@ -15,8 +15,8 @@ internal sealed class SiteLease(TableCatalogue catalogue, TimeProvider time)
 {
     /// <summary>The message that tells the operator what to do when <see cref="HasMissedWitnesses"/> is true.</summary>
     public const string Missed =
-        "witnesses were configured while this site was out of date, so other sites may have writes that it lacks. "
-            + "To keep those writes, promote one of those sites with `--force --bump-revision COUNT`. "
+        "this site is out of date: it missed the configuration of witnesses, and may also have missed writes. To keep those writes, "
+            + "promote a site that has them with `--force --bump-revision COUNT` (COUNT is how many revisions to skip). "
             + "To discard them, promote this site with `regatta site promote --force --without-witnesses`";
 
     /// <summary>

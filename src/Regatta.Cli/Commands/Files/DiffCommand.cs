@@ -116,7 +116,8 @@ internal sealed class DiffCommand
             return other.TokenSource is null || new SignInFile(run.Context).Read().Exists(saved => !nodes.Except(saved.Nodes).Any())
                 ? other
                 : throw CommandException.Usage(
-                    $"you have not signed in at {endpoints}, or the two sites use different sign-ins",
+                    $"you have not signed in at {endpoints} with the same identity provider; "
+                        + "comparing two sites needs one sign-in that is valid at both",
                     $"run `regatta login --endpoints {endpoints}`, or use a token or client certificate that both sites accept");
         }
         catch (FormatException e)

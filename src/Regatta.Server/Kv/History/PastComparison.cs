@@ -127,7 +127,8 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
             : mostBytes is null ? $"the changed keys exceed {MostKeyBytes >> 20} MiB"
             : $"the changes exceed {mostBytes} bytes (this limit depends on limits.max-request-bytes)";
         return ServerError.Precondition(
-            $"the table differs too much from the requested state: {excess}; to return to that state, restore a backup").ToException();
+            "there are too many differences to compare or revert: "
+                + $"{excess}; to get the earlier contents back, restore a backup").ToException();
     }
 
     private async Task<PastDifference> InTurnAsync(Func<Task<PastDifference>> compare, CancellationToken token)

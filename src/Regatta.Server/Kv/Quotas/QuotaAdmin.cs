@@ -33,7 +33,7 @@ internal sealed class QuotaAdmin(
             throw Negative.ToException();
         if (StagedName.IsCompanion(quota.Table))
             throw ServerError.Invalid(
-                "cannot set a quota on a staged table's draft or on a ring's copy (a name with '@'); "
+                "cannot set a quota on a draft or a ring table; "
                 + $"set the quota on '{StagedName.TableOf(quota.Table)}' instead, and it will apply to the draft too").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.BarrierBeforeWriteAsync(deadline);

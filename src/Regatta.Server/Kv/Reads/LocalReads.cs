@@ -24,8 +24,8 @@ internal sealed class LocalReads(
 
     private static readonly ServerError NotKept = new(
         ErrorKind.Compacted,
-        "this revision cannot be read: nodes keep past revisions only for tables listed in the etcd.listen setting, "
-        + "and only until they are compacted; to see a key's earlier values, run `regatta kv history KEY -o json`");
+        "this revision cannot be read: reads at a past revision work only for tables that have an etcd port (etcd.listen), "
+            + "and only until the revision is compacted; to see a key's earlier values, run `regatta kv history KEY -o json`");
 
     private readonly int _pageBytes = (int)options.PageBytes;
 

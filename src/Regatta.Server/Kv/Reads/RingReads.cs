@@ -22,8 +22,9 @@ internal sealed class RingReads(
 
     // This error causes the read to be retried. It is the only read error of kind Aborted, so a follower site can also recognize it in a
     // reply from the leader site.
-    private static readonly ServerError NeedsRing =
-        new(ErrorKind.Aborted, "the table uses staged releases, and this node has not yet caught up with its site's ring; try again");
+    private static readonly ServerError NeedsRing = new(
+        ErrorKind.Aborted,
+        "the table uses staged releases, and this node does not yet have the latest data released to its site's ring; try again");
 
     /// <summary>
     /// Chooses which ring's copy of a staged table serves a read. A read forwarded by another site uses the table named in the request,

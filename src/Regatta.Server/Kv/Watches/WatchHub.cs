@@ -160,7 +160,7 @@ internal sealed class WatchHub(
                 watch.Id,
                 new ServerError(ErrorKind.Compacted,
                     "the watch cannot continue: this site has moved to another ring, "
-                    + $"or the watch's revision is not in the history of this site's ring; {ReadAgain}"),
+                    + $"or the watch's revision does not belong to this ring's copy of the table; {ReadAgain}"),
                 Math.Max(1, alias.Newest(table).Revision)),
         WatchEnd.Compacted { Oldest: var oldest } =>
             new(watch.Id,
@@ -178,7 +178,7 @@ internal sealed class WatchHub(
                 + "watch again from the revision after the last one that you received in full")),
         _ when watch is { IsAhead: true, LastSent: 0 } =>
             new(watch.Id, ServerError.Unavailable(
-                "the table was removed or replaced on this node before it reached the watch's start revision; "
+                "the table was removed or replaced on this node while the watch was waiting for its start revision; "
                 + "if the table still exists, start the watch again")),
         _ => new(watch.Id, ServerError.TableNotFound),
     };

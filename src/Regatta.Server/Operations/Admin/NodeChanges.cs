@@ -31,8 +31,9 @@ internal sealed class NodeChanges(
         // A site that was recovered from one node's disk must not write until it is promoted, and a newly added node would not know that.
         if (leadership.Role == SiteRole.Recovered)
             throw ServerError.Precondition(
-                "cannot add or remove nodes yet: after `regatta site recover`, this site must first become the leader site; "
-                + "this node's /readyz endpoint shows what the site is waiting for").ToException();
+                "cannot add or remove nodes yet: "
+                    + "this site was recovered with `regatta site recover`, and is still becoming the leader site; "
+                    + "this node's /readyz endpoint shows what the site is waiting for").ToException();
         using CallDeadline deadline = deadlines.Start(call);
         if (request.NodeId is 0 or > NodeSet.MaxNodeId)
             throw ServerError.Invalid($"node_id must be from 1 to {NodeSet.MaxNodeId}").ToException();

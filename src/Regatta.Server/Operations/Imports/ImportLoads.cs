@@ -41,8 +41,9 @@ internal sealed partial class ImportLoads(
         if (first.Revision > limit)
         {
             throw ServerError.Precondition(
-                $"revision {first.Revision} is too high to import: the limit, computed from this node's clock, is {limit}. "
-                + "If the clock is wrong, correct it; otherwise copy the keys with ordinary writes").ToException();
+                $"revision {first.Revision} is too high to import: "
+                    + $"a history break jumps to a revision based on the time, so this node's clock allows at most {limit}. "
+                    + "If the clock is wrong, correct it; otherwise copy the keys with ordinary writes").ToException();
         }
 
         if (first is { Revision: 1 } and ({ More: true } or { Keys.Count: > 0 }))

@@ -26,7 +26,7 @@ internal sealed class ReleaseChecks(HttpClient http, TimeProvider time)
             [.. plan.Checks.SelectMany(_ => plan.Rings, (check, ring) => Expand(check, table, ring.Name, release)).Distinct()];
         CheckAnswer[] answers = await Task.WhenAll(checks.Select(check => AskAsync(check, cancellationToken)));
         if (checks.Zip(answers).FirstOrDefault(static one => one.Second.Remedy is not null) is ({ } broken, { } answer))
-            throw ServerError.Precondition($"unusable check: {Describe(broken, answer)}; {answer.Remedy}")
+            throw ServerError.Precondition($"a check in the release plan does not work: {Describe(broken, answer)}; {answer.Remedy}")
                 .AtLine(broken.Line).ToException();
     }
 

@@ -134,7 +134,8 @@ internal sealed class SiteFollowing(
         catch (IOException e)
         {
             return new ServerError(ErrorKind.Unavailable,
-                $"cannot confirm that the table is being adopted: node {puller}, its Raft leader, did not answer: {e.Message}");
+                "`regatta table adopt` may or may not have taken effect (see `regatta status`), "
+                    + $"because the table's Raft leader, node {puller}, did not answer: {e.Message}");
         }
     }
 

@@ -64,8 +64,8 @@ internal sealed partial class SiteAdmin(
     {
         if (after.LimitOf(call) is not null)
             throw ServerError.Precondition(
-                "you are using a site's certificate, and this change would restrict that site's tables, which also takes away "
-                    + "its right to undo the change; repeat the command with an administrator's own certificate").ToException();
+                "cannot limit which tables a site may store while using that site's certificate: a limited site may not change limits, "
+                    + "so you could not undo the change; repeat the command with an administrator's own certificate").ToException();
     }
 
     private async Task<SiteChange> ChangeAsync(

@@ -106,8 +106,8 @@ internal sealed class SiteInviter(
                     + $"To replace the whole site, run `regatta site forget {name}` first");
         return earlier.Length == 0 && ((hasReported && !policy.IsForgotten(name)) || Identities(policy).Contains(name))
             ? new ServerError(ErrorKind.AlreadyExists,
-                $"the name '{name}' is taken by a site, or by an identity or group of identities: choose another name. "
-                    + $"To reuse the name of a site that no longer exists, run `regatta site forget {name}` first")
+                $"the name '{name}' is taken (sites, identities and groups share one namespace): "
+                    + $"choose another name. To reuse the name of a site that no longer exists, run `regatta site forget {name}` first")
             : null;
     }
 

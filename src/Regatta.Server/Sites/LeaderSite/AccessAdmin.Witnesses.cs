@@ -23,8 +23,8 @@ internal sealed partial class AccessAdmin
                 : ("it could no longer take part in the witnesses' vote", "Leave the leader site out of the change");
             throw ServerError.Precondition(
                 $"this change would make the leader site stop accepting writes, because {cause}; nothing was changed. "
-                    + "To vote, a site needs the rights 'follow' and 'promote', and must not be forgotten or limited to certain tables. "
-                    + $"{remedy}, or run `regatta site witnesses --off` first")
+                    + "To vote, a site needs the rights 'follow' and 'promote', must not be limited to certain tables, "
+                    + $"and must not have been removed with `regatta site forget`. {remedy}, or run `regatta site witnesses --off` first")
                 .ToException();
         }
 

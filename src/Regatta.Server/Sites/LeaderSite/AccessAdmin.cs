@@ -156,8 +156,9 @@ internal sealed partial class AccessAdmin(
                 ? "This node cannot open the table to check for those writes: use another node, or delete the table if you do not need it"
                 : "Wait until the promotion has finished, or give up the missing writes with `regatta site promote --force`";
             throw ServerError.Precondition(
-                $"cannot restrict the tables of the former leader site '{former.SiteName}' yet: it would erase the excluded tables, "
-                + $"and its last writes (for example, to table '{awaited.Name}') may not have reached this site; nothing was changed. "
+                $"cannot yet limit which tables the former leader site '{former.SiteName}' may store: "
+                    + "that site would erase its other tables, "
+                    + $"and its last writes (for example, to table '{awaited.Name}') may not have reached this site; nothing was changed. "
                     + remedy).ToException();
         }
 

@@ -110,8 +110,9 @@ internal sealed class FollowerRequests(
         return request.HistoryId == CommandMessages.Id(catalogue.History)
             ? Task.FromResult(inventory.Local(access.TablesOf(call)))
             : throw ServerError.Precondition(
-                $"the request reached a site of another deployment (id {catalogue.History:N}); either its address is wrong "
-                    + "(check replication.leader-address), or a site was recreated with empty data directories").ToException();
+                $"the request reached a site of another deployment (id {catalogue.History:N}); "
+                    + "either the calling site's replication.leader-address is wrong, "
+                    + "or one of the two sites was recreated with empty data directories").ToException();
     }
 
     public Task<VoteResponse> VoteAsync(Call call, VoteRequest request) => ReadableAsync(() =>
@@ -174,8 +175,9 @@ internal sealed class FollowerRequests(
     {
         if (CommandMessages.Id(history) != catalogue.History)
             throw ServerError.Precondition(
-                $"the request reached a site of another deployment (id {catalogue.History:N}); either its address is wrong "
-                    + "(check replication.leader-address), or a site was recreated with empty data directories").ToException();
+                $"the request reached a site of another deployment (id {catalogue.History:N}); "
+                    + "either the calling site's replication.leader-address is wrong, "
+                    + "or one of the two sites was recreated with empty data directories").ToException();
     }
 
     /// <summary>Runs a request handler, and converts malformed ids in the request to an invalid-argument error.</summary>

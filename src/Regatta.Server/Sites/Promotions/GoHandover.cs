@@ -101,8 +101,9 @@ internal sealed class GoHandover(
             if (round == MostRounds)
             {
                 throw ServerError.Precondition(
-                    $"{NotPromoted}: clients still write to table '{written.Name}' at the leader site, and writes there after the "
-                        + "promotion would be lost. Connect its clients and its other follower sites to this site, and try again")
+                    $"{NotPromoted}: clients still write to table '{written.Name}' at the leader site, "
+                        + "and writes there after the promotion would be lost. "
+                        + "Point all clients and the other follower sites at this site, and try again")
                     .ToException();
             }
         }

@@ -151,13 +151,13 @@ internal sealed partial class Promotion(
         if (served.Snapshot.Faults.Values.FirstOrDefault() is { } fault)
             throw ServerError.Precondition(
                 $"the promotion was refused, because a table is unavailable at the current leader site: {fault.Message}").ToException();
-        if (placements.OwnAsFollower is { } limit)
-            throw ServerError.Precondition(
-                "the promotion was refused: the current leader site has a site-tables limit, so as a follower it would erase tables "
-                + $"that the new leader site still needs ({limit}). "
-                + $"First remove the limit with `regatta limit set site-tables '{limit.Sites}' unlimited`").ToException();
         // Refuse if this site would be allowed to keep only some tables as a follower. It would erase the other tables while the new leader
         // site still needs their last writes.
+        if (placements.OwnAsFollower is { } limit)
+            throw ServerError.Precondition(
+                "the promotion was refused: once it became a follower, "
+                    + $"the current leader site would erase tables that the new leader site still needs, because {limit}. "
+                    + $"First remove the limit with `regatta limit set site-tables '{limit.Sites}' unlimited`").ToException();
         // Register the new leader site's address before its epoch begins, so that every site that learns of the promotion can reach it.
         await gossip.RegisterAsync(node, identity, deadline.Token);
         if (successor == leadership.Site || gossip.AddressesOf(successor).IsEmpty)

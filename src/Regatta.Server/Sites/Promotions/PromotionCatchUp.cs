@@ -181,9 +181,10 @@ internal sealed partial class PromotionCatchUp(
                 if (keepsOwn && status.State == PullState.Snapshot)
                 {
                     throw ServerError.Precondition(
-                        $"{NotPromoted}: site {node.Site} is in a later epoch, and catching up from it would overwrite this site's table "
-                        + $"list and access rules. Either add --skip-sites {node.Site} to discard the writes that only {node.Site} has, "
-                        + $"or promote {node.Site} instead, which may lose this site's changes to the list and the rules").ToException();
+                        $"{NotPromoted}: site {node.Site} is in a later epoch, "
+                        + "and catching up from it would overwrite this site's table list and access rules. To promote this site anyway, "
+                        + $"add --skip-sites {node.Site}; writes that only {node.Site} has will be lost. Or promote {node.Site} instead; "
+                        + "this site's changes to the table list and access rules may then be lost").ToException();
                 }
 
                 if (status.State == PullState.Fenced)
@@ -206,7 +207,7 @@ internal sealed partial class PromotionCatchUp(
                         + $"but this site could catch up only to revision {group.Reader.Revision} "
                         + $"({(status.Reason.Length > 0 ? status.Reason : "replication stopped or timed out")}). "
                         + $"Repeat the command to continue catching up, or add --skip-sites {node.Site} "
-                        + "to discard the writes that only that site has").ToException();
+                        + "to discard the remaining writes").ToException();
                 }
 
                 await next.WaitAsync(NextChange.Unsignalled, time, deadline.Token);

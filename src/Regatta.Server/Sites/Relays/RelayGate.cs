@@ -71,8 +71,8 @@ internal sealed class RelayGate(
             $"the relay '{options.ClusterName}' has stopped replicating table '{table}', "
             + "because its copy conflicts with the leader site's (the table is fenced); run `regatta status` at the relay"),
         RelayRefusal.Behind => ServerError.Unavailable(
-            $"the relay '{options.ClusterName}' has an older copy of table '{table}' than this site, or has not verified its copy yet; "
-            + "wait for the relay to catch up"),
+            $"the relay '{options.ClusterName}' has an older copy of table '{table}' than this site, "
+                + "or has not yet confirmed that its copy matches the leader site's; wait for the relay to catch up"),
         _ => ServerError.NotLeaderSite,
     };
 

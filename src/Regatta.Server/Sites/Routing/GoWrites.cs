@@ -55,7 +55,7 @@ internal sealed class GoWrites(
         {
             throw new ServerException(
                 ErrorKind.Unknown,
-                $"{applied}, so do not repeat it; this node could not wait for the write to arrive here, "
+                $"{applied}, so do not repeat it; this node cannot confirm that the write was replicated to this site, "
                 + "because the node is stopping or the table was deleted",
                 WriteOutcome.Applied);
         }

@@ -264,8 +264,8 @@ internal sealed class Sessions(
         SeenTable restart = new(_history, table.Incarnation.Number, source.Group.Reader.Break.Revision);
         call.Session = call.Session!.Instead(name.Span, restart);
         return ServerError.Precondition(
-            $"{why}; start a new session, or reset the session for this table only: "
-            + $"use the new token in this reply's trailer {SessionToken.MetadataName}")
+            $"{why}; start a new session. To reset the session for this table only, "
+                + $"continue with the session token from this reply's gRPC trailer {SessionToken.MetadataName}")
             .ToException();
     }
 }

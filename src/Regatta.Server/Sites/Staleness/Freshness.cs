@@ -20,7 +20,7 @@ internal sealed class Freshness(
 {
     private static readonly ServerError NotKnown = new(
         ErrorKind.Unimplemented,
-        "the leader site runs Go Regatta, which reports no staleness, so max_staleness_ms is not supported here; "
+        "the leader site runs Go Regatta, which does not report staleness, so max_staleness_ms is not supported here; "
         + "use min_revision or consistency GLOBAL");
 
     private bool _isInDemand;
