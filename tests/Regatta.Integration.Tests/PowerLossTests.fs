@@ -81,9 +81,38 @@ let private showsAMissingSync =
             Report.fact "power loss, the control: with syncs that only pretend the loss of acknowledged writes is seen"
         })
 
+let private afterCopy =
+    Case.ofTask "soon after a start from a copied data directory loses nothing" (fun () ->
+        task {
+            Ext4Disk.Needs "power loss"
+            use disk = new Ext4Disk(2048)
+            use scratch = new Scratch()
+            use ports = Ports.Take()
+            let original, copy = scratch.Sub "data", Path.Combine(disk.Path, "data")
+            use! first = Rounds.ready (Launch.leader original ports [])
+            use writer = Rounds.client ports
+            let! _ = writer.Put("before", "1")
+            let! _ = first.Terminate(TimeSpan.FromSeconds 120.0)
+            Machine.must "cp" [ "-a"; original; copy ] |> ignore
+
+            use! second = Rounds.ready (Launch.leader copy ports [])
+            use client = Rounds.client ports
+            let! _ = client.Put("after", "1")
+            let! acknowledged = client.Dump()
+            disk.CutPower()
+            do! second.Kill()
+            disk.Restore()
+
+            use! _third = Rounds.ready (Launch.leader copy ports [])
+            use reader = Rounds.client ports
+            let! found = reader.Dump()
+            Expect.equal found acknowledged "the table"
+        })
+
 let tests =
     testList
         "power loss"
         [ survives "under small writes: every acknowledged write exists, and data and revision match" small (Scale.pick 1 25)
           survives "under large writes: every acknowledged write exists, and data and revision match" large (Scale.pick 1 10)
+          afterCopy
           showsAMissingSync ]
