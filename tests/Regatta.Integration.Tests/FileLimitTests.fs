@@ -35,7 +35,7 @@ let private fill (client: Client) =
                 return! go (name :: names)
             with :? RpcException as refusal ->
                 Expect.equal refusal.StatusCode StatusCode.FailedPrecondition "its code"
-                Expect.stringContains refusal.Status.Detail "Raise the limit (ulimit -n" "what to do"
+                Expect.stringContains refusal.Status.Detail "Raise the limit of open files (ulimit -n" "what to do"
                 return List.rev names
         }
 

@@ -251,8 +251,8 @@ let private ignorantCandidate =
             do! standby.Start()
             do! ca.Root standby force |> succeeds
             [ home; edge ] |> List.iter _.Reconnect()
-            do! untilPrints "it missed the configuration of witnesses" (fun () -> ca.Root standby "kv put tea lost --timeout 1s")
-            do! ca.Root standby force |> fails "it missed the configuration of witnesses"
+            do! untilPrints "this site is out of date" (fun () -> ca.Root standby "kv put tea lost --timeout 1s")
+            do! ca.Root standby force |> fails "this site is out of date"
             do! untilPrints "--bump-revision 1` at the leader site" (fun () -> ca.Root home "status")
             do! runAll (ca.Root home) [ "kv put milk 1"; $"{force} --bump-revision 1" ]
             do! untilPrints "confirmed" (fun () -> ca.Root standby "kv get tea")
@@ -263,7 +263,7 @@ let private ignorantLeader =
         task {
             let! ca, home, standby, _ = withOldCopy fleet true
             do! home.Start()
-            do! ca.Root home "kv put tea lost --timeout 1s" |> fails "it missed the configuration of witnesses"
+            do! ca.Root home "kv put tea lost --timeout 1s" |> fails "this site is out of date"
             do! runAll (ca.Root home) [ $"{force} --without-witnesses --skip-sites standby,edge"; "kv put tea later" ]
             do! untilPrints "later" (fun () -> ca.Root standby "kv get tea")
         })
@@ -301,7 +301,7 @@ let private forgottenCandidate =
             do! lab.Start()
             do! lab.Run force |> succeeds
             [ eu; us; asia ] |> List.iter _.Reconnect()
-            do! untilPrints "it missed the configuration of witnesses" (fun () -> lab.Run "kv put tea lost --timeout 1s")
+            do! untilPrints "this site is out of date" (fun () -> lab.Run "kv put tea lost --timeout 1s")
             do! untilPrints "confirmed" (fun () -> us.Run "kv get tea --consistency global")
             do! eu.Run "kv put milk 1 --wait-for us,asia" |> succeeds
         })

@@ -10,7 +10,7 @@ namespace Regatta.Server.Catalogue;
 /// </summary>
 internal static class ReleaseMessages
 {
-    // The maximum bake time per ring for a rollback. It is long enough for applications to respond.
+    // The maximum bake time per ring for a rollback. It leaves applications time to accept or reject the data.
     private const long LongestRollbackBakeMs = 30_000;
 
     public static ByteString? OldValue(this ValueChange change) => change.HasBefore ? change.Before : null;

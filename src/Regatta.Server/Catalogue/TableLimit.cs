@@ -29,8 +29,9 @@ internal sealed class TableLimit(long nodeId, OpenFileLimit files)
 
     /// <summary>Builds the error message that says a table cannot be created because a node has reached its table limit.</summary>
     public static string TooMany(long nodeId, int most) =>
-        string.Create(CultureInfo.InvariantCulture, $"node {nodeId} can open {most} tables within its limit of open files. {Advice}");
+        string.Create(CultureInfo.InvariantCulture, $"node {nodeId} would exceed its limit of {most} tables. {Advice}");
 
     private const string Advice =
-        "Raise the limit (ulimit -n, or LimitNOFILE of its service) or limits.max-tables and restart the node, or delete tables";
+        "Raise the limit of open files (ulimit -n, or LimitNOFILE of its service), raise limits.max-tables if you have set it, "
+        + "and restart the node; or delete tables";
 }

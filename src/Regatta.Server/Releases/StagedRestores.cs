@@ -92,8 +92,8 @@ internal sealed class StagedRestores(
     private static bool Stages(Decision decision, string name) => decision.Phase != ReleasePhase.Removing && decision.Table == name;
 
     /// <summary>
-    /// Whether a release was rolled back after the backup was taken, so that restoring the backup would undo the rollback. An aborted
-    /// release does not count: the rings' copies of the table record the abort, so a restore cannot undo it.
+    /// Whether a release was rolled back after the backup was taken, so that restoring the backup would undo the rollback. A release that
+    /// was aborted before it completed does not count, because the ring tables record the abort, and that record survives a restore.
     /// </summary>
     private static bool IsRolledBackSince(Decision current, Release old) =>
         old is { IsRolledBack: false, RollbackTo: 0 } && !current.Aborted.Contains(old.Id)

@@ -35,9 +35,9 @@ internal sealed partial class TableEpochs(SiteLeadership leadership, TableCatalo
         await Parallel.ForEachAsync(
             missing, parallel, async (table, token) =>
             {
+                // A BreakCommand applies only if the table's last history break is still `latest`. Read it before calling HasBegun: if
+                // another node writes the break after that call, our command is skipped instead of adding a second break.
                 long latest = table.Group.Reader.Break.Revision;
-                // Read `latest` before this check. If another node writes the history break after the check, our BreakCommand then carries
-                // an outdated `latest` and is skipped, so the table does not get a second break.
                 if (leadership.HasBegun(table))
                     return;
                 ProposalOutcome outcome = BreakOf(table, epoch) is > 0 and var revision

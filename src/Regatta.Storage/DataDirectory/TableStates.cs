@@ -19,7 +19,7 @@ namespace Regatta.Storage.DataDirectory;
 /// <param name="root">The path of <c>tables/GROUP</c>; the directory need not exist.</param>
 public sealed class TableStates(string root)
 {
-    /// <summary>The directory name of a newly created table. Names are numbers, so its data is in <c>tables/GROUP/0</c>.</summary>
+    /// <summary>The number of the directory that holds a new table's first copy: <c>tables/GROUP/0</c>.</summary>
     public static readonly UInt128 First = 0;
 
     /// <summary>The directory names of all copies of the table on this node.</summary>

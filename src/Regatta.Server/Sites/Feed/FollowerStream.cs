@@ -58,9 +58,8 @@ internal sealed class FollowerStream(Call call, Authorizer access, AccessControl
             // stream, because a follower can legitimately know more tables than this node.
             if (_subscriptions.Count > gate.TableCount + SpareSubscriptions)
                 added.Fail(ServerError.Unavailable(
-                    "cannot replicate this table yet: "
-                        + "the follower site has subscribed to more tables than the upstream node allows (limit: "
-                        + $"the upstream node's {gate.TableCount} tables plus a margin of {SpareSubscriptions}); "
+                    $"cannot replicate this table yet: the upstream node has only {gate.TableCount} tables, "
+                        + "and the follower site has asked for many more. The upstream node may still be catching up; "
                         + "if this persists, check `regatta status` at the upstream site for missing tables"));
             else
                 added.Open(call, wanted.From ?? new ReplicateRequest(), gate, feeds);

@@ -69,8 +69,8 @@ internal sealed class Sessions(
     /// <summary>Returns the incarnation of the table that produced a reply, or null if the table has since been deleted.</summary>
     public Incarnation? IncarnationOf(ByteString name, in ReplyHeader header)
     {
-        // The group id normally encodes the incarnation. Go Regatta sends its own shard id in that field, so for its replies use the local
-        // table's incarnation.
+        // header.GroupId normally encodes the table's incarnation. In a reply from Go Regatta it holds a shard id instead, so use the
+        // incarnation of this node's copy of the table.
         ServedTable? table = tables.Find(name);
         bool isOfGo = catalogue.FollowsGoRegatta ? table?.Replaced?.Group.GroupId != header.GroupId : table?.GoShard == header.GroupId;
         long? number = isOfGo ? table?.Incarnation.Number : CatalogueKeys.NumberIn(header.GroupId);
