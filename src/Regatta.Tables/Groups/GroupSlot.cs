@@ -31,10 +31,8 @@ internal sealed class GroupSlot
     /// <summary>Held while a snapshot is fetched from the group's leader.</summary>
     public SemaphoreSlim Fetching { get; } = new(1);
 
-    /// <summary>
-    /// The timestamp at which this node began to replace its diverged copy of the table. Null if no replacement is under way.
-    /// </summary>
-    public long? OtherHistorySince { get; set; }
+    /// <summary>The replacement of this node's diverged copy of the table, or null if none is under way.</summary>
+    public HistoryReplacement? Replacement { get; set; }
 
     /// <summary>Cancelled when the group is deleted, to abort any snapshot fetch in progress.</summary>
     public CancellationTokenSource Dropped { get; } = new();
@@ -58,3 +56,7 @@ internal sealed class GroupSlot
         }
     }
 }
+
+/// <summary>The replacement of a diverged table with one leader's snapshot, which can take several fetches.</summary>
+/// <param name="Since">The timestamp of the first fetch from that leader.</param>
+internal sealed record HistoryReplacement(long LeaderNodeId, long Since);

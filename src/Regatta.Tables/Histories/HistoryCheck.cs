@@ -32,6 +32,7 @@ internal sealed partial class HistoryCheck(
     private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(20);
 
     private readonly ILogger _logger = context.Loggers.CreateLogger<HistoryCheck>();
+    private readonly Lock _gate = new();
     private volatile Comparison? _last;
 
     // An empty group cannot have diverged from the leader, so it is served without a check.
@@ -85,7 +86,7 @@ internal sealed partial class HistoryCheck(
         // After nodes are restored from backups, one term can have two leaders. If our copy matched a different leader in this term,
         // discard that result, because it says nothing about this leader.
         if (last is { IsSame: true } && last.Leader != leader && last.Term == term)
-            _last = null;
+            Interlocked.CompareExchange(ref _last, null, last);
         return last is { IsSame: false } && last.Leader == leader && last.Term == term && last.Connection == Connection(leader);
     }
 
@@ -146,12 +147,21 @@ internal sealed partial class HistoryCheck(
 
         if (leader == 0 || context.Members.Peer(leader) is not { } peer)
             return;
+        // Request the snapshot again, in case its fetch has failed. Nothing else would: the leader of an idle table sends no entries, and
+        // asking it cannot reveal a divergence that is only in the Raft logs.
+        if (Present() is { IsSame: false, Connection: not null } known)
+        {
+            differs(known.Leader, acknowledgedIn(known.Term));
+            return;
+        }
+
         switch (await AskAsync(peer, HistoryPoint.Of(term, applied), cancellationToken).ConfigureAwait(false))
         {
             case HistoryVerdict.Same:
                 OnSame(same);
                 break;
-            case HistoryVerdict.Different:
+            // A late answer from a former leader must not replace a divergence from the current one.
+            case HistoryVerdict.Different when Present() is not { IsSame: false, Connection: not null }:
                 OnDifferent(same with { IsSame = false });
                 break;
         }
@@ -172,22 +182,36 @@ internal sealed partial class HistoryCheck(
 
     private void OnSame(Comparison same)
     {
+        Comparison? before = _last;
         // Once we have diverged from a leader, a later match with that leader proves nothing: the tables can be equal while the Raft logs
         // still differ in entries that carry no command. Only a snapshot or a new leader clears the divergence.
         if (same.Connection is not null && Present() is { IsSame: false })
             return;
-        _last = same;
-        if (Interlocked.Exchange(ref _withheld, null) is not null)
-            agrees();
+        lock (_gate)
+        {
+            // The Raft thread might have found a divergence since the check above.
+            if (_last is { IsSame: false } last && !ReferenceEquals(last, before))
+                return;
+            _last = same;
+            if (_withheld is null)
+                return;
+            _withheld = null;
+        }
+
+        agrees();
     }
 
     private void OnDifferent(Comparison difference)
     {
         if (!DiffersFrom(difference.Leader))
             LogDifferent(spec.Name, spec.GroupId, difference.Leader);
-        _last = difference;
-        _withheld =
-            $"its state on this node differs from that of its leader, node {difference.Leader}; the node is fetching the leader's state";
+        lock (_gate)
+        {
+            _last = difference;
+            _withheld = $"its state on this node differs from that of its leader, node {difference.Leader}; "
+                + "the node is fetching the leader's state";
+        }
+
         differs(difference.Leader, acknowledgedIn(difference.Term));
         // Schedule another divergence check, so that the leader's snapshot is requested again if fetching it fails.
         context.Changed(spec.GroupId);

@@ -244,8 +244,10 @@ public sealed class GroupHost : IGroupHost
 
     private void OnHistoryAgrees(long groupId)
     {
-        if (Groups.TryGetSlot(groupId, out GroupSlot? slot) && slot.State is { } state)
-            DivergedMark.Clear(state.Directory);
+        if (!Groups.TryGetSlot(groupId, out GroupSlot? slot) || slot.State is not { } state)
+            return;
+        slot.Replacement = null;
+        DivergedMark.Clear(state.Directory);
     }
 
     private void OnChanged(long groupId)

@@ -87,8 +87,8 @@ internal sealed partial class SnapshotCatchUp(
         }
         catch (Exception e)
         {
-            // A failed fsync stops the node. Other failures need no retry here: the leader's next message triggers another attempt, which
-            // resumes the snapshot download.
+            // A failed fsync stops the node. Other failures need no retry here: the leader's next message or the next divergence check
+            // triggers another attempt, which resumes the snapshot download.
             fetches.StopIfUnsynced(e);
             LogNotCaughtUp(e, need.GroupId, need.LeaderNodeId);
         }
@@ -107,11 +107,15 @@ internal sealed partial class SnapshotCatchUp(
     /// </remarks>
     private SnapshotNeed BeginOtherHistory(GroupSlot slot, SnapshotNeed need)
     {
-        // Delete the files of an earlier fetch, because they may contain the diverged history.
-        if (slot.OtherHistorySince is null)
+        HistoryReplacement? replacement = slot.Replacement;
+        if (replacement is null || replacement.LeaderNodeId != need.LeaderNodeId)
+        {
+            // Delete the files of an earlier fetch, because they may contain a history that this leader does not share.
             SnapshotPaths.OfLeader(directory, need.GroupId).Remove();
-        long since = slot.OtherHistorySince ??= context.Time.GetTimestamp();
-        return context.Time.GetElapsedTime(since) < context.Options.BarrierTimeout ? need : need with { LeastIndex = 0 };
+            slot.Replacement = replacement = new HistoryReplacement(need.LeaderNodeId, context.Time.GetTimestamp());
+        }
+
+        return context.Time.GetElapsedTime(replacement.Since) < context.Options.BarrierTimeout ? need : need with { LeastIndex = 0 };
     }
 
     /// <summary>Replaces this node's diverged copy with the leader's snapshot, and moves the old copy to quarantine.</summary>
@@ -144,7 +148,7 @@ internal sealed partial class SnapshotCatchUp(
                 slot.State!.Quarantine();
                 return true;
             }).ConfigureAwait(false);
-        slot.OtherHistorySince = null;
+        slot.Replacement = null;
         if (!isReplaced)
             return;
         if (replaced.HasLostRevisions)
