@@ -64,6 +64,8 @@ type GroupWithFakePeers(directory: string, count: int, options: GroupOptions, lo
     let notices = ConcurrentDictionary<int64, TaskCompletionSource<byte array>>()
 
     let compared = ConcurrentQueue<int64>()
+    let needs = Channels.Channel.CreateUnbounded<SnapshotNeed>()
+    let connection = obj ()
     let mutable leaderApplied = 0L
 
     let noticeOf node =
@@ -102,7 +104,7 @@ type GroupWithFakePeers(directory: string, count: int, options: GroupOptions, lo
         { new IPeer with
             member _.NodeId = node
             member _.IsConnected = true
-            member _.Connection = null
+            member _.Connection = connection
             member _.TimeSinceLastMessage = TimeSpan.Zero
 
             member _.CallAsync(_, method, request, token) =
@@ -123,7 +125,8 @@ type GroupWithFakePeers(directory: string, count: int, options: GroupOptions, lo
             DiskSpaceMonitor(0L, (fun () -> Int64.MaxValue)),
             options,
             loggers,
-            TimeProvider.System
+            TimeProvider.System,
+            NeedSnapshot = Action<SnapshotNeed>(needs.Writer.TryWrite >> ignore)
         )
 
     let mutable group: TableGroup option = None
@@ -142,6 +145,8 @@ type GroupWithFakePeers(directory: string, count: int, options: GroupOptions, lo
         with set value = leaderApplied <- value
 
     member _.Gate = gate
+    /// The group's requests for a snapshot. Nobody fetches one.
+    member _.Needs = needs.Reader
 
     /// What a node was told of commits first.
     member _.ToldOf(node: int64) = (noticeOf node).Task

@@ -255,6 +255,24 @@ let private laterEntries =
             Expect.equal fake.Compared [ 0L; 2L ] "what came from the leader is the leader's"
         }
 
+let private failedFetch =
+    taskCase "a node whose log alone has diverged asks for a snapshot again, although its leader is idle"
+    <| fun () ->
+        task {
+            use directory = new TemporaryDirectory()
+            use fake = new Regatta.Tables.Tests.FakePeers.GroupWithFakePeers(directory.Path, 3, Regatta.Tables.Tests.FakePeers.untimed)
+            do! fake.Start()
+            let! _ = fake.Append(2L, 2L, (0L, 0L), 1L, [ 1L, [||] ])
+            do! soon (fake.Applied 1L)
+            // The leader now claims another term for the committed entry.
+            let! append = Task.WhenAny [| fake.Append(2L, 2L, (1L, 2L), 1L, []) |]
+            Expect.isTrue append.IsFaulted "the message is refused"
+            let! first = soonResult (fake.Needs.ReadAsync().AsTask())
+            Expect.isTrue (fake.Group.CheckHistory(TimeProvider.System.GetTimestamp())) "a check is pending"
+            let! second = soonResult (fake.Needs.ReadAsync().AsTask())
+            Expect.equal second first "the request"
+        }
+
 let private needlessFetch =
     taskCase "a node that no longer differs when its fetch ends goes on serving the table"
     <| fun () ->
@@ -284,4 +302,12 @@ let private needlessFetch =
 let tests =
     testList
         "Restored older copies of data directories"
-        [ majority 1; majority 2; minority true; minority false; oneOfThree; differentMoments; laterEntries; needlessFetch ]
+        [ majority 1
+          majority 2
+          minority true
+          minority false
+          oneOfThree
+          differentMoments
+          laterEntries
+          failedFetch
+          needlessFetch ]
