@@ -140,7 +140,11 @@ let private fencing =
                   Expect.isFalse (List.init 1000 (fun _ -> Guid.NewGuid()) |> List.exists GoHistory.Is) "a leader site's"
                   let listing = follower.Clients.Metadata.GetAsync(Regatta.Protocol.Replication.MetadataRequest())
                   let! status = Status.ofCall listing.ResponseAsync
-                  Expect.stringContains status.Detail "cannot replicate from the upstream site, because it still follows Go Regatta" "refused"
+
+                  Expect.stringContains
+                      status.Detail
+                      "cannot replicate from the upstream site, because it still follows Go Regatta"
+                      "refused"
               })) ]
 
 let tests = testList "A follower site of a Go Regatta leader site:" fencing

@@ -102,10 +102,7 @@ let private nothingStarted =
             do! refused "needs 4 more table(s) for its draft and rings" (node.Init(ringsOf 3))
             do! refused "line 1: ring 'r1' matches no known site; start the site first, or use one of: lab" (node.Init(ringsOf 2))
 
-            do!
-                refused
-                    "you must be authenticated to set a release plan"
-                    (node.Init(ReleasePlan(twoRings (), SecondPerson = true)))
+            do! refused "you must be authenticated to set a release plan" (node.Init(ReleasePlan(twoRings (), SecondPerson = true)))
 
             let! _ = node.Put("a", "1")
             do! node.Init(twoRings ())
