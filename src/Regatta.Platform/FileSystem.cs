@@ -20,6 +20,9 @@ public static class FileSystem
     /// </summary>
     public static bool HasWindowsNames => OperatingSystem.IsWindows();
 
+    /// <summary>The access with which a file must be opened for <see cref="Sync"/>.</summary>
+    public static FileAccess SyncAccess => OperatingSystem.IsWindows() ? FileAccess.Write : FileAccess.Read;
+
     /// <summary>Writes a file's data and metadata to the disk. Unlike .NET's flush, this reports every error.</summary>
     /// <param name="path">For the error message.</param>
     public static void Sync(SafeFileHandle file, string path)

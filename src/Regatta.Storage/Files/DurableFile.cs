@@ -36,14 +36,12 @@ public static class DurableFile
     /// <param name="except">The full path of a file that must not be opened.</param>
     internal static void SyncTree(string root, string except)
     {
-        // Windows can sync only a file that is open for writing.
-        FileAccess access = OperatingSystem.IsWindows() ? FileAccess.Write : FileAccess.Read;
         FileInfo[] files = new DirectoryInfo(root).GetFiles("*", new EnumerationOptions { RecurseSubdirectories = true });
         foreach (FileInfo file in files.Where(one => one is { Length: > 0, LinkTarget: null } && one.FullName != except))
         {
             try
             {
-                using SafeFileHandle handle = File.OpenHandle(file.FullName, FileMode.Open, access, FileShare.ReadWrite);
+                using SafeFileHandle handle = File.OpenHandle(file.FullName, FileMode.Open, FileSystem.SyncAccess, FileShare.ReadWrite);
                 Sync(handle, file.FullName);
             }
             catch (UnauthorizedAccessException)
