@@ -134,7 +134,7 @@ let private operations =
               expectError 2 "--limit needs" [ ""; "get a --limit" ]
               expectError 2 "given twice" [ ""; "get a --prefix --prefix" ]
               expectError 2 "would delete every key" [ ""; "del --prefix \"\"" ]
-              expectError 2 "del takes" [ ""; "del a b --prefix" ]
+              expectError 2 "use `del KEY`" [ ""; "del a b --prefix" ]
               expectError 2 "RANGE_END is empty" [ ""; "get a ''" ]
               expectError 2 "unexpected text after the closing quote" [ ""; "put \"a\"b c" ]
               expectError 2 "at column 9 is not closed" [ ""; "    put 'a" ]

@@ -73,7 +73,7 @@ let tests =
                       let! unknown = call node "regatta.v1.KV/Range" """{"tabel": "x"}"""
                       refused HttpStatusCode.BadRequest "invalid_argument" "Unknown field: tabel" unknown
                       let! comma = call node "regatta.v1.KV/Range" """{"key": "",}"""
-                      refused HttpStatusCode.BadRequest "invalid_argument" "RangeRequest: trailing comma at line 1, column 12 (" comma
+                      refused HttpStatusCode.BadRequest "invalid_argument" "RangeRequest: trailing comma at line 1, column 12" comma
                       let! nowhere = call node "regatta.v1.KV/Rnage" "{}"
                       refused HttpStatusCode.NotImplemented "unimplemented" "/regatta.v1.KV/Rnage" nowhere
                   }))
