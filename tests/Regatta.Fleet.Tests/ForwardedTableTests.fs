@@ -99,11 +99,11 @@ let private rights =
             let! relay = fleet.Follower(home, secured.Site "relay")
             let! edge = fleet.Follower(relay, secured.Site "eu-2" @ blindTo [ home ])
             do! refusesBoth "'writer' may not administer" (fun line -> secured.Root relay $"{line} --token={token}")
-            do! refusesBoth "'eu-2' is not trusted" (secured.Root edge)
+            do! refusesBoth "'eu-2', which is not trusted" (secured.Root edge)
             do! grant [ "eu-2 * follow,forward,promote" ]
             do! runAll (secured.Root edge) [ "table create young"; "table delete young --yes" ]
             do! grant [ "relay * follow,forward" ]
-            do! refusesBoth "'relay' is not trusted" (secured.Root edge)
+            do! refusesBoth "'relay', which is not trusted" (secured.Root edge)
         })
 
 let tests = testList "forwarded table changes" (List.map Tier.medium [ usable; lagging; cutOff; options; rights ])

@@ -77,7 +77,7 @@ let private repeated =
             for id in 1..100 do
                 do! stream.Subscribe(uint64 id, "t1", first["t1"], 1000u)
                 let! update = stream.Update()
-                Expect.equal ((string update).Contains "subscribed to more tables") (id > first.Count + 64) $"number {id} is refused"
+                Expect.equal ((string update).Contains "has asked for many more") (id > first.Count + 64) $"number {id} is refused"
         })
 
 let private idle =

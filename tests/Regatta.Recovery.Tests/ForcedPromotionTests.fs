@@ -178,7 +178,7 @@ let private deposed =
             leader.Launch()
             do! says leader "site promote --force --dry-run" "later leader site; the promotion is refused if"
             let! refused = leader.Run "site promote --force --yes"
-            Expect.stringContains refused.Errors "Promote third instead" "the refusal"
+            Expect.stringContains refused.Errors "promote third instead" "the refusal"
             do! leader.Run "site promote --force --yes --skip-sites third" |> succeeds
             do! says third "table list" "own"
         })

@@ -418,7 +418,7 @@ let private mistakes =
             for sites, error in
                 [ "eu,us", "three or five"
                   "eu,us,us", "three or five"
-                  "eu,us,asia --off", "three or five"
+                  "eu,us,asia --off", "cannot be combined"
                   "eu,us,aisa", "no site 'aisa'"
                   "us,asia,lab", "leader site must be one"
                   "eu,us,lab", "nodes of site lab"

@@ -227,7 +227,12 @@ let private checks =
             use ports = Ports.Take()
             let url, plan, status = $"http://127.0.0.1:{ports.Base}/", withApproval (), ref 200
             plan.Checks.Add(ReleaseCheck(Http = url.Replace("//", "//me:s%40fe@") + "$ring", Line = 7u))
-            do! refused $"line 7: unusable check: http://***@127.0.0.1:{ports.Base}/canary cannot be reached" (node.Init plan)
+
+            do!
+                refused
+                    $"line 7: a check in the release plan does not work: http://***@127.0.0.1:{ports.Base}/canary cannot be reached"
+                    (node.Init plan)
+
             do! refused "does not use staged releases" (node.Status())
             use listener = new HttpListener()
             listener.Prefixes.Add url

@@ -99,7 +99,7 @@ let private undo =
 
             for table in [ "default"; "default@draft"; "default@world" ] do
                 let! deletion = node.Run $"table delete {table} --yes"
-                Expect.stringContains deletion.Errors "run `regatta release remove default` first" table
+                Expect.stringContains deletion.Errors "with `regatta release remove default`" table
                 let! dryRun = node.Run $"table delete {table} --dry-run"
                 Expect.stringContains dryRun.Errors "uses staged releases" $"a dry run for {table}"
 
