@@ -109,10 +109,7 @@ internal sealed class FollowerRequests(
         served.ThrowIfClosed();
         return request.HistoryId == CommandMessages.Id(catalogue.History)
             ? Task.FromResult(inventory.Local(access.TablesOf(call)))
-            : throw ServerError.Precondition(
-                $"the request reached a site of another deployment (id {catalogue.History:N}); "
-                    + "either the calling site's replication.leader-address is wrong, "
-                    + "or one of the two sites was recreated with empty data directories").ToException();
+            : throw OtherDeployment();
     }
 
     public Task<VoteResponse> VoteAsync(Call call, VoteRequest request) => ReadableAsync(() =>
@@ -174,11 +171,13 @@ internal sealed class FollowerRequests(
     private void ThrowUnlessOwnHistory(ByteString history)
     {
         if (CommandMessages.Id(history) != catalogue.History)
-            throw ServerError.Precondition(
-                $"the request reached a site of another deployment (id {catalogue.History:N}); "
-                    + "either the calling site's replication.leader-address is wrong, "
-                    + "or one of the two sites was recreated with empty data directories").ToException();
+            throw OtherDeployment();
     }
+
+    private ServerException OtherDeployment() => ServerError.Precondition(
+        $"the request reached a site of another deployment (id {catalogue.History:N}); "
+            + "either the calling site's replication.leader-address is wrong, "
+            + "or one of the two sites was recreated with empty data directories").ToException();
 
     /// <summary>Runs a request handler, and converts malformed ids in the request to an invalid-argument error.</summary>
     private static async Task<TReply> ReadableAsync<TReply>(Func<Task<TReply>> answer)
