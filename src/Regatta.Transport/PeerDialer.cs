@@ -9,6 +9,8 @@ namespace Regatta.Transport;
 /// </summary>
 internal sealed class PeerDialer(long nodeId, PeerNetworkOptions options, PeerSessions sessions, ConnectionLog journal, TimeProvider time)
 {
+    private readonly Dialer _dialer = new(options.HandshakeTimeout, time) { Mtu = new() };
+
     public async Task RunAsync(CancellationToken stopping)
     {
         Backoff backoff = new(options.FirstBackoff, options.MaxBackoff, Random.Shared);
@@ -50,6 +52,6 @@ internal sealed class PeerDialer(long nodeId, PeerNetworkOptions options, PeerSe
         }
     }
 
-    private Task<Socket> ConnectAsync(EndPoint endPoint, CancellationToken stopping) => new Dialer(options.HandshakeTimeout, time)
-        .ConnectAsync(endPoint is IPEndPoint ip ? new DnsEndPoint(ip.Address.ToString(), ip.Port) : (DnsEndPoint)endPoint, stopping);
+    private Task<Socket> ConnectAsync(EndPoint endPoint, CancellationToken stopping) =>
+        _dialer.ConnectAsync(endPoint is IPEndPoint ip ? new DnsEndPoint(ip.Address.ToString(), ip.Port) : (DnsEndPoint)endPoint, stopping);
 }

@@ -54,9 +54,8 @@ module ExpectedAlerts =
             "dns-unknown" ]
           // It depends on whether one of the disconnected nodes leads a table.
           Fires [ "RegattaNodesDisconnected"; "RegattaNodeNotReady"; "RegattaNodeStalled" ],
-          [ "partition-bridge"; "node-down"; "node-reset"; "node-timeout"; "drop-partial"; "drop-large" ]
-          FiresAll [ "RegattaSiteIsStale"; "RegattaNodeStalled" ],
-          [ "isolate-site"; "left-behind"; "slow-follower"; "wan-drop-all"; "wan-drop-large" ]
+          [ "partition-bridge"; "node-down"; "node-reset"; "node-timeout"; "drop-partial" ]
+          FiresAll [ "RegattaSiteIsStale"; "RegattaNodeStalled" ], [ "isolate-site"; "left-behind"; "slow-follower"; "wan-drop-all" ]
           Fires [ "RegattaDiskLow" ], [ "disk-nearly-full" ]
           // A node that finds no space for its log stops, perhaps before it has told the others.
           Fires [ "RegattaDiskLow"; "RegattaNodeNotReady" ], [ "disk-full" ]
@@ -74,6 +73,7 @@ module ExpectedAlerts =
           Silent "The nodes stay connected. Writes take longer.",
           [ "node-latency"; "node-slicer"; "site-latency"; "site-slicer"; "drop-random"; "wan-drop-random" ]
           Silent "The node connects to the name's other address, so clients notice nothing.", [ "dns-dead-address" ]
+          Silent "The nodes connect again, with smaller packets.", [ "drop-large"; "wan-drop-large" ]
           MayFire(
               [ "RegattaNodeNotReady"; "RegattaNodeStalled" ],
               "Some data still passes. If that is too little, the node falls behind or is cut off, and says so."

@@ -11,6 +11,8 @@ namespace Regatta.Protocol.Channels;
 /// <summary>Creates the gRPC channel to one node, and opens its connections. Thread-safe.</summary>
 internal sealed class TcpChannel(Uri address, ChannelSettings settings, ReadActivity activity)
 {
+    private readonly Dialer _dialer = new(settings.ConnectTimeout, settings.Clock) { Mtu = new() };
+
     public GrpcChannel Open()
     {
         UnsentRequests handler = new(address.Scheme == Uri.UriSchemeHttps
@@ -40,7 +42,7 @@ internal sealed class TcpChannel(Uri address, ChannelSettings settings, ReadActi
 
     private Task<Stream> ConnectAsync(DnsEndPoint target, Certificates? certificates, CancellationToken token)
     {
-        Dialer dialer = new(settings.ConnectTimeout, settings.Clock) { Proxy = certificates is null ? null : settings.ProxyFor(address) };
+        Dialer dialer = _dialer with { Proxy = certificates is null ? null : settings.ProxyFor(address) };
         return dialer.ConnectAsync(
             settings.ConnectTo.GetValueOrDefault(target, target),
             (socket, attempt) => ShakeHandsAsync(dialer, socket, certificates, attempt), token);

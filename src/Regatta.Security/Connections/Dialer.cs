@@ -19,6 +19,9 @@ internal sealed record Dialer(TimeSpan PhaseTimeout, TimeProvider Time)
 
     public NameLookup Names { get; init; } = NameLookup.OfSystem;
 
+    /// <summary>What earlier connections to the same server have shown. Null to always use the system's segment size.</summary>
+    public MtuFallback? Mtu { get; init; }
+
     public Task<Socket> ConnectAsync(DnsEndPoint target, CancellationToken token) =>
         ConnectAsync(target, static (socket, _) => Task.FromResult(socket), token);
 
@@ -114,7 +117,7 @@ internal sealed record Dialer(TimeSpan PhaseTimeout, TimeProvider Time)
             Task OpenAsync(CancellationToken limit)
             {
                 socket = new Socket(address.AddressFamily, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
-                return socket.ConnectAsync(address, target.Port, limit).AsTask();
+                return Mtu?.ConnectAsync(socket, address, target.Port, limit) ?? socket.ConnectAsync(address, target.Port, limit).AsTask();
             }
         };
     }
