@@ -129,4 +129,41 @@ let private whileStarting =
                     $"EIO during the start: from each of the first {depth} syncs of a thread on, stopped with a reason and started again"
             })
 
-let tests = testList "a disk that fails" [ underLoad; whileStarting ]
+let private untilStalled (ports: Ports) (value: int) =
+    task {
+        use http = new Net.Http.HttpClient()
+
+        do!
+            Sites.Commands.eventually
+                $"regatta_stalled is {value}"
+                (fun (metrics: string) -> metrics.Contains $"regatta_stalled{{cause=\"disk\"}} {value}")
+                (fun () -> http.GetStringAsync $"http://127.0.0.1:{ports.Rest}/metrics")
+    }
+
+let private reported (name: string) (fault: SyncFault) (writes: int) =
+    Case.ofTask name (fun () ->
+        task {
+            FaultySyncs.Needs "delaying fsync and fdatasync"
+            use scratch = new Scratch()
+            use ports = Ports.Take()
+            use! node = Rounds.ready (Launch.leader (scratch.Sub "data") ports [])
+            use client = Rounds.client ports
+            use syncs = FaultySyncs.Attach(fault, node.Id, scratch.Sub "strace")
+            do! syncs.Attached
+
+            for write in 1..writes do
+                let! _ = client.Put("key", string write)
+                ()
+
+            do! untilStalled ports 1
+            do! syncs.Detach()
+            do! untilStalled ports 0
+        })
+
+let tests =
+    testList
+        "a disk that fails"
+        [ underLoad
+          whileStarting
+          reported "a disk that hangs is reported, although nobody writes" Hangs 0
+          reported "a disk whose syncs take seconds is reported, until it recovers" (TakesLonger 1600) 2 ]

@@ -267,6 +267,30 @@ let private transfer engine =
                   Expect.equal (site.Node(1L).Group 7L).Term (site.Node(2L).Group 7L).Term "one term"
               }
 
+          taskCase "a leader whose table hangs in a write still transfers its leadership"
+          <| fun () ->
+              task {
+                  use directory = new TemporaryDirectory()
+                  let hung, released = ref 0L, TaskCompletionSource()
+                  let hang node _ (applied: AppliedState) = if node = hung.Value && applied.Revision > 0L then released.Task.Wait()
+                  let watch = { nobodyWatches with Applied = hang }
+                  use site = new Site(directory.Path, 3, [ 7L ], quickOn engine (TimeSpan.FromSeconds 10.), watch)
+                  do! site.Start()
+                  let! leader = site.Leader(7L, site.Ids)
+                  let group, next = site.Node(leader).Group 7L, site.Node((others site leader).Head)
+                  hung.Value <- leader
+                  let pending = put group "key" "first"
+
+                  try
+                      do! soon (next.Group(7L).WaitForRevisionAsync(1L, CancellationToken.None).AsTask())
+                      let! obstacle = soonResult (group.MoveLeaderAsync(next.Id, CancellationToken.None).AsTask())
+                      Expect.isNull obstacle "the obstacle"
+                      let! _ = put (next.Group 7L) "key" "second"
+                      Expect.isFalse pending.IsCompletedSuccessfully "the former leader has applied its write"
+                  finally
+                      released.SetResult()
+              }
+
           taskCase "leadership is not transferred to an unreachable node, and the leader continues"
           <| fun () ->
               task {

@@ -99,6 +99,17 @@ public sealed class Node
         }
     }
 
+    /// <inheritdoc cref="Groups.Disk.AreTablesHung"/>
+    public bool AreTablesHung
+    {
+        get => Site.Cluster.Disks[Id].AreTablesHung;
+        set
+        {
+            Site.Cluster.Disks[Id].AreTablesHung = value;
+            Site.Cluster.Review();
+        }
+    }
+
     /// <summary>Its link to the Raft leader of some group is cut.</summary>
     public bool IsCutFromLeader =>
         Site.Cluster.Logs.Values.Any(log => log.Leader is { } leader && Site.Cluster.IsCut(Id, leader.LeaderNodeId));

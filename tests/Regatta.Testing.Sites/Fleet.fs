@@ -94,6 +94,9 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
 
     member _.HangDisk(isHung: bool) = machine.Simulated.IsDiskHung <- isHung
 
+    /// Only the tables' files hang. The node still takes part in Raft.
+    member _.HangTables() = machine.Simulated.AreTablesHung <- true
+
     /// As by SIGSTOP.
     member _.Freeze() = machine.Simulated.IsPaused <- true
 

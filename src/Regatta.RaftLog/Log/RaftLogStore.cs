@@ -60,6 +60,9 @@ internal sealed class RaftLogStore : IDisposable
     /// <inheritdoc cref="RaftLogWriter.BusyTime"/>
     public TimeSpan BusyTime => _writer.BusyTime;
 
+    /// <inheritdoc cref="RaftLogWriter.IsSlow"/>
+    public bool IsSlow => _writer.IsSlow;
+
     /// <summary>Opens or creates the Raft log's database in the given directory, and starts its writer thread.</summary>
     /// <param name="trace">An optional trace of Raft events. The caller keeps ownership of it.</param>
     /// <exception cref="InvalidDataException">A file is damaged: a checksum does not match, or a write-ahead log is truncated.</exception>

@@ -16,6 +16,12 @@ internal sealed class RaftLogWriter(
     LogDatabase database, string directory, SyncCounter syncCounter, ByteBudget budget, FailStop failStop, Action? beforeWrite,
     GroupTrace? trace) : IDisposable
 {
+    // How often an idle writer checks that the disk answers. G13 allows 30 s until a stall is reported.
+    private static readonly TimeSpan ProbeInterval = TimeSpan.FromSeconds(15);
+
+    // A write can wait for three syncs, so with longer ones it misses the default deadline.
+    private static readonly TimeSpan SlowSync = TimeSpan.FromSeconds(1.5);
+
     /// <summary>
     /// The writer thread sleeps on this monitor. SemaphoreSlim is avoided because it spins before it blocks (decision 0008).
     /// </summary>
@@ -33,9 +39,14 @@ internal sealed class RaftLogWriter(
 
     // When the thread began its current pass, or 0 while it waits for work.
     private long _busySince;
+    private long _syncedAt = Stopwatch.GetTimestamp();
+    private bool _wasSlow;
 
     /// <summary>How long the current pass of the consensus loop and its sync have taken. Zero if idle. Never blocks.</summary>
     public TimeSpan BusyTime => Volatile.Read(ref _busySince) is not 0 and var since ? Stopwatch.GetElapsedTime(since) : TimeSpan.Zero;
+
+    /// <summary>Whether the last two syncs each took so long that writes time out. Never blocks.</summary>
+    public bool IsSlow { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
     /// <summary>Starts the writer thread.</summary>
     /// <param name="groupCommits">The number of group commits (synced write batches) that are already on disk.</param>
@@ -132,7 +143,12 @@ internal sealed class RaftLogWriter(
                 ConsensusLoop? loop = Volatile.Read(ref _loop);
                 loop?.Step();
                 if (TakeGroupCommit() is not (List<LogOp> ops, TaskCompletionSource groupCommit))
+                {
+                    if (Stopwatch.GetElapsedTime(_syncedAt) >= (IsSlow ? SlowSync : ProbeInterval) && !TryProbe())
+                        return;
                     continue;
+                }
+
                 if (!TryWrite(ops, groupCommit))
                     return;
                 ops.Clear();
@@ -155,7 +171,7 @@ internal sealed class RaftLogWriter(
     private bool WaitForWork()
     {
         // Round the timeout up, because a wait of 0 ms returns at once and the thread would spin until the next tick.
-        int milliseconds = Volatile.Read(ref _loop) is { } loop ? (int)Math.Ceiling(loop.UntilTick.TotalMilliseconds) : Timeout.Infinite;
+        int milliseconds = (int)Math.Ceiling((Volatile.Read(ref _loop)?.UntilTick ?? ProbeInterval / 3).TotalMilliseconds);
         lock (_gate)
         {
             while (_ops.Count == 0 && !_stopping && !_isWoken)
@@ -199,7 +215,7 @@ internal sealed class RaftLogWriter(
             database.Write();
             syncCounter.Advance(++_groupCommits);
             trace?.Synced(_groupCommits);
-            RaftMetrics.SyncSeconds.Record(Stopwatch.GetElapsedTime(started).TotalSeconds);
+            RaftMetrics.SyncSeconds.Record(RecordSync(started).TotalSeconds);
             RaftMetrics.Syncs.Add(1);
             RaftMetrics.LogEntries.Add(entries);
             RaftMetrics.LogBytes.Add(bytes);
@@ -215,6 +231,32 @@ internal sealed class RaftLogWriter(
         budget.Release(bytes);
         groupCommit.SetResult();
         return true;
+    }
+
+    /// <summary>Makes a hung disk show in <see cref="BusyTime"/>. Syncing an unchanged file does not wear out flash.</summary>
+    private bool TryProbe()
+    {
+        try
+        {
+            long started = Stopwatch.GetTimestamp();
+            syncCounter.Sync();
+            RecordSync(started);
+            return true;
+        }
+        catch (IOException e)
+        {
+            Fail(e, NewGroupCommit());
+            return false;
+        }
+    }
+
+    /// <returns>How long the sync took.</returns>
+    private TimeSpan RecordSync(long started)
+    {
+        _syncedAt = Stopwatch.GetTimestamp();
+        TimeSpan took = Stopwatch.GetElapsedTime(started, _syncedAt);
+        (IsSlow, _wasSlow) = (_wasSlow && took >= SlowSync, took >= SlowSync);
+        return took;
     }
 
     private void Fail(Exception cause, TaskCompletionSource groupCommit)

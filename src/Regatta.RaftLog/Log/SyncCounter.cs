@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using System.IO.Hashing;
 using Microsoft.Win32.SafeHandles;
+using Regatta.Storage.Files;
 
 namespace Regatta.RaftLog.Log;
 
@@ -11,7 +12,7 @@ namespace Regatta.RaftLog.Log;
 /// <remarks>
 /// RocksDB mistakes a damaged length field in its write-ahead log for an interrupted write, and silently drops all later records. To detect
 /// this, each batch also stores its sequence number in the database. If that number is below the file's count, records were lost. The file
-/// is updated after each sync, but is never synced itself. A power loss can therefore only make its count too low, which is safe.
+/// is updated after each sync, and synced only when the log is idle. A power loss can only make its count too low, which is safe.
 /// </remarks>
 internal sealed class SyncCounter : IDisposable
 {
@@ -19,12 +20,14 @@ internal sealed class SyncCounter : IDisposable
     private const int Bytes = 2 * sizeof(ulong);
 
     private readonly SafeFileHandle _file;
+    private readonly string _path;
 
     private long _count;
 
-    private SyncCounter(SafeFileHandle file, long count)
+    private SyncCounter(SafeFileHandle file, string path, long count)
     {
         _file = file;
+        _path = path;
         _count = count;
     }
 
@@ -42,9 +45,9 @@ internal sealed class SyncCounter : IDisposable
         int read = RandomAccess.Read(file, content, 0);
         // Treat an empty or all-zero file as new. A power loss just after the file was created can leave it in that state.
         if (!content.ContainsAnyExcept((byte)0))
-            return new SyncCounter(file, 0);
+            return new SyncCounter(file, path, 0);
         if (read == Bytes && BinaryPrimitives.ReadUInt64LittleEndian(content) == XxHash3.HashToUInt64(content[sizeof(ulong)..]))
-            return new SyncCounter(file, BinaryPrimitives.ReadInt64LittleEndian(content[sizeof(ulong)..]));
+            return new SyncCounter(file, path, BinaryPrimitives.ReadInt64LittleEndian(content[sizeof(ulong)..]));
         file.Dispose();
         throw new InvalidDataException(
             $"The file '{path}' is damaged: its checksum does not match. It records how much of the Raft log was synced. "
@@ -59,6 +62,8 @@ internal sealed class SyncCounter : IDisposable
         RandomAccess.Write(_file, content, 0);
         Volatile.Write(ref _count, count);
     }
+
+    public void Sync() => DurableFile.Sync(_file, _path);
 
     public void Dispose() => _file.Dispose();
 }

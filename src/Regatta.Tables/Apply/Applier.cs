@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using System.Runtime.InteropServices;
 using Regatta.Core;
 using Regatta.Core.Apply;
@@ -39,6 +40,9 @@ internal sealed class Applier : IThreadPoolWorkItem
     private bool _hasPaused;
     private Task? _pause;
 
+    // When the current batch began, or 0 between batches.
+    private long _busySince;
+
     /// <param name="site">The id of this site, which is passed to <see cref="TableMachine"/>.</param>
     /// <param name="needState">
     /// Called with an entry's index if the entry installs a snapshot that this node must fetch first. Must be cheap, and can be called
@@ -74,6 +78,9 @@ internal sealed class Applier : IThreadPoolWorkItem
     /// The applier does not know the table's history before this index. Thread-safe.
     /// </summary>
     public long Installed => Volatile.Read(ref _installed);
+
+    /// <summary>How long the current batch has taken. Zero if there is none. Thread-safe, and never blocks.</summary>
+    public TimeSpan BusyTime => Volatile.Read(ref _busySince) is not 0 and var since ? Stopwatch.GetElapsedTime(since) : TimeSpan.Zero;
 
     /// <summary>Schedules the applier on the thread pool. Call this whenever new entries may have been committed.</summary>
     public void Schedule()
@@ -147,6 +154,7 @@ internal sealed class Applier : IThreadPoolWorkItem
         {
             if (_stopped || _failStop.Cause is not null)
                 return false;
+            Volatile.Write(ref _busySince, Stopwatch.GetTimestamp());
             try
             {
                 List<StoredEntry> entries = _log.ReadCommitted(_progress.Index + 1, _maxBytes);
@@ -168,6 +176,10 @@ internal sealed class Applier : IThreadPoolWorkItem
                 _failStop.Trigger(
                     $"Applying the log to table '{_table}' (group {_log.Group}) after entry {_progress.Index} failed: {e.Message}");
                 return false;
+            }
+            finally
+            {
+                Volatile.Write(ref _busySince, 0);
             }
         }
     }

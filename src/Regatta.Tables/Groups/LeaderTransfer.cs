@@ -1,4 +1,5 @@
 using Regatta.RaftLog.Engines;
+using Regatta.Tables.Apply;
 using Regatta.Tables.Proposals;
 using Regatta.Transport;
 
@@ -12,7 +13,7 @@ namespace Regatta.Tables.Groups;
 /// The other nodes vote in this election even though their leader is alive. If the target's log is incomplete, it gets no votes and the
 /// term does not change. See the Raft dissertation, section 3.10.
 /// </remarks>
-internal sealed class LeaderTransfer(GroupContext context, IConsensus consensus, long groupId, Batcher batcher)
+internal sealed class LeaderTransfer(GroupContext context, IConsensus consensus, long groupId, Batcher batcher, Applier applier)
 {
     private static readonly TimeSpan AskAgain = TimeSpan.FromMilliseconds(20);
 
@@ -60,7 +61,10 @@ internal sealed class LeaderTransfer(GroupContext context, IConsensus consensus,
         try
         {
             batcher.Hold();
-            await batcher.DrainAsync().WaitAsync(context.Options.CampaignTimeout, context.Time, cancellationToken).ConfigureAwait(false);
+            // Pending entries finish only when they are applied, so do not wait for them if the table's files hang.
+            TimeSpan timeout = context.Options.CampaignTimeout;
+            if (applier.BusyTime < timeout)
+                await batcher.DrainAsync().WaitAsync(timeout, context.Time, cancellationToken).ConfigureAwait(false);
             return await consensus.HandOverAsync(peer, cancellationToken).ConfigureAwait(false);
         }
         catch (Exception e) when (e is TimeoutException or PeerUnavailableException or PeerCallException or InvalidDataException)

@@ -89,7 +89,7 @@ internal sealed partial class TableGroup : ITableGroup
         _consensus.LeaderChanged += leadership.Begin;
         _consensus.LeaderChanged += _ => context.LeaderChanged(spec.GroupId);
         _leader = new LeaderCalls(spec.GroupId, context, () => LeaderNodeId, leadership, _progress, _stopToken);
-        _transfer = new LeaderTransfer(context, _consensus, spec.GroupId, _batcher);
+        _transfer = new LeaderTransfer(context, _consensus, spec.GroupId, _batcher, _applier);
         HistoryVerifier judge = new(
             state.Store, term => LeaderNodeId == context.NodeId && entries.Term == term, _leaderBarrier, () => _applier.Installed);
         Endpoint = new GroupEndpoint(_consensus, entries, _progress, _transfer, judge, ProposeAsLeaderAsync, _leaderBarrier.WaitAsync);
@@ -129,6 +129,9 @@ internal sealed partial class TableGroup : ITableGroup
 
     /// <summary>Age of the oldest unflushed write.</summary>
     public TimeSpan UnflushedFor => _flusher.UnflushedFor;
+
+    /// <inheritdoc cref="Applier.BusyTime"/>
+    public TimeSpan ApplyBusyTime => _applier.BusyTime;
 
     /// <summary>Handles the RPCs that other nodes send to this group.</summary>
     internal GroupEndpoint Endpoint { get; }

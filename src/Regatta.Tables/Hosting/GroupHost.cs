@@ -103,6 +103,8 @@ public sealed class GroupHost : IGroupHost
 
     public TimeSpan LogBusyTime => Context.Log.BusyTime;
 
+    public bool IsLogSlow => Context.Log.IsSlow;
+
     public IReadOnlyList<ReplacedState> Replaced => ReplacedHistory.All(_directory);
 
     /// <summary>The dependencies that all groups share. Exposed so that tests can simulate a crash of the node.</summary>
@@ -111,6 +113,8 @@ public sealed class GroupHost : IGroupHost
     internal GroupSet Groups { get; } = new();
 
     internal GroupMaintenance Maintenance { get; }
+
+    public TimeSpan ApplyBusyTime(long groupId) => Groups.Find(groupId)?.ApplyBusyTime ?? TimeSpan.Zero;
 
     /// <summary>
     /// Opens the Raft log and connects to the site's other nodes, if there are any. Completes once this node has joined its site. The

@@ -56,6 +56,15 @@ public interface IGroupHost : IAsyncDisposable
     /// </summary>
     TimeSpan LogBusyTime { get; }
 
+    /// <summary>Whether the syncs of the Raft log finish, but take so long that writes time out. Never blocks.</summary>
+    bool IsLogSlow { get; }
+
+    /// <summary>
+    /// How long a group has been applying its current batch of entries. Zero if it is idle or does not run. It keeps growing if the table's
+    /// files hang. Never blocks.
+    /// </summary>
+    TimeSpan ApplyBusyTime(long groupId);
+
     /// <summary>
     /// Former copies of tables that were replaced because their history had diverged. They may hold revisions that the site no longer has.
     /// Each is listed until its directory is deleted.

@@ -28,6 +28,8 @@ type NodeFault =
     /// Its links to other sites carry less than it needs.
     | Trickles of bitsPerSecond: int
     | HungDisk
+    /// It applies no entries, but takes part in Raft.
+    | HungTables
     | Paused
     | Dead
     | NoPower
@@ -41,7 +43,7 @@ type NodeFault =
               Drops(Peers, direction)
               oneOf [ Drops(OtherSites, direction); Rejects OtherSites ]
               oneOf [ Drops(NextPeer, direction); Drops(SomeRemoteNodes, direction); Trickles(oneOf [ 300; 4000 ]) ]
-              oneOf [ Paused; Dead; NoPower ] ]
+              oneOf [ Paused; Dead; NoPower; HungTables ] ]
 
 /// The present faults of single nodes.
 type NodeFaults(sites: Site list) =
@@ -67,6 +69,7 @@ type NodeFaults(sites: Site list) =
         | Rejects scope -> setPaths scope BothWays LinkState.Refusing None
         | Trickles rate -> setPaths OtherSites BothWays LinkState.Up (Some rate)
         | HungDisk -> node.IsDiskHung <- isOn
+        | HungTables -> node.AreTablesHung <- isOn
         | Paused -> node.IsPaused <- isOn && node.IsServing
         | Dead
         | NoPower -> ()

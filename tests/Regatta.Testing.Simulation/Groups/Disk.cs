@@ -21,6 +21,9 @@ internal sealed class Disk
     /// <summary>The virtual time since which no sync has returned; null: the disk works.</summary>
     public TimeSpan? HungSince { get; set; }
 
+    /// <summary>Whether the tables' files hang, while the Raft log works.</summary>
+    public bool AreTablesHung { get; set; }
+
     /// <summary>It was restored from a copy, and no node has started from it since.</summary>
     public bool IsCopy { get; set; }
 

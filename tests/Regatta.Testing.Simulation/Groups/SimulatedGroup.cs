@@ -50,6 +50,9 @@ internal sealed class SimulatedGroup : ITableGroup
 
     public string? Withheld { get; private set; }
 
+    /// <summary>The virtual time since which it has waited for its hung files; null: it does not wait.</summary>
+    public TimeSpan? StalledSince { get; private set; }
+
     public GroupStatus Status => new(
         GroupId, LeaderNodeId, Term, 1, _commit, _commit, Replica.Applied, 0, 0, 0, Reader.ReadChain(0).Oldest,
         _isStopped ? Stopped : Withheld);
@@ -211,7 +214,8 @@ internal sealed class SimulatedGroup : ITableGroup
         _host.Machine.After(_host.Disk.ApplyDelay + _host.Scheduler.Milliseconds(0.05, 1), () =>
         {
             _isApplying = false;
-            if (!_isStopped)
+            StalledSince = _host.Disk.AreTablesHung && Replica.Applied.Index < _commit ? StalledSince ?? _host.Scheduler.Now : null;
+            if (!_isStopped && StalledSince is null)
                 ApplyUpTo(_commit);
         });
     }

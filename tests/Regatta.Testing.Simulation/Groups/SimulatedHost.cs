@@ -59,7 +59,11 @@ internal sealed partial class SimulatedHost(
 
     public TimeSpan LogBusyTime => (Scheduler.Now - Disk.HungSince) ?? TimeSpan.Zero;
 
+    public bool IsLogSlow => false;
+
     public IReadOnlyList<ReplacedState> Replaced => [.. Disk.Quarantined.Keys];
+
+    public TimeSpan ApplyBusyTime(long groupId) => (Scheduler.Now - _groups.GetValueOrDefault(groupId)?.StalledSince) ?? TimeSpan.Zero;
 
     public void OnLeaderChanged(long groupId) => LeaderChanged?.Invoke(groupId);
 
@@ -182,7 +186,7 @@ internal sealed partial class SimulatedHost(
     {
         do
             await Task.Delay(Scheduler.Milliseconds(2, 40) + Disk.ApplyDelay, machine, cancellationToken);
-        while (IsHung && !_stopped.IsCancellationRequested);
+        while ((IsHung || Disk.AreTablesHung) && !_stopped.IsCancellationRequested);
         if (_stopped.IsCancellationRequested)
             throw new TableClosedException("The node is stopping.");
     }

@@ -64,7 +64,7 @@ internal sealed class NodeCheck(
         ProgressRank rank = progress.CurrentRank;
         return new PeerProgress
         {
-            IsServing = !rank.HasStalledLog && readiness.LocalReasons(withDisk: false).Count == 0,
+            IsServing = !rank.HasStalledDisk && readiness.LocalReasons(withDisk: false).Count == 0,
             StaleTables = (uint)rank.StaleTables,
             IsCutOff = rank.IsCutOff,
         };

@@ -39,7 +39,7 @@ internal sealed partial class ProgressMonitor(
         ProgressRank own = progress.LastingRank;
         long[] better = [.. peers.Where(peer => Outranks(peer.Answer.Health?.Progress, own)).Select(static peer => peer.Node)];
         // A node that reaches no peer has no Raft leader, and so is not ready. While its Raft thread hangs, it cannot notice that itself.
-        bool isOutranked = better.Length > 0 || (own.HasStalledLog && peers.Length == 0 && rpc.Others.Any());
+        bool isOutranked = better.Length > 0 || (progress.HasStalledLog && peers.Length == 0 && rpc.Others.Any());
 
         // Change only after two equal results. When a whole site recovers, some node is always first, and a busy peer can miss a request.
         if (isOutranked != progress.Yields && (isOutranked == _wasOutranked || own == default))
@@ -47,12 +47,12 @@ internal sealed partial class ProgressMonitor(
         _wasOutranked = isOutranked;
         if (own == default)
             _pullTransfers.RecordSuccess();
-        if (progress.Yields && better.Length > 0 && !own.HasStalledLog && progress.Impairments().Any(HindersLeading))
+        if (progress.Yields && better.Length > 0 && !progress.HasStalledLog && progress.Impairments().Any(HindersLeading))
             await TransferLeadershipAsync(better, stopping);
     }
 
     private static bool Outranks(PeerProgress? peer, ProgressRank own) =>
-        peer is { IsServing: true } && own.IsWorseThan(new ProgressRank(HasStalledLog: false, (int)peer.StaleTables, peer.IsCutOff));
+        peer is { IsServing: true } && own.IsWorseThan(new ProgressRank(HasStalledDisk: false, (int)peer.StaleTables, peer.IsCutOff));
 
     private void SetYields(bool yields)
     {
@@ -67,9 +67,10 @@ internal sealed partial class ProgressMonitor(
     /// A Raft leader without the witnesses' lease renews no watermarks and expires no leases, which affects all sites. One that is cut off
     /// from another group's leader keeps that node from its own tables, and pulls nothing without the catalogue.
     /// At a follower site, one whose link is too slow or whose upstream is stale makes the whole site lag.
+    /// One that cannot apply entries answers no writes.
     /// </summary>
     private bool HindersLeading(Impairment impairment) =>
-        impairment.Cause == StallCause.NoLeader
+        impairment.Cause is StallCause.Disk or StallCause.NoLeader
         || (leadership.Leads
             ? impairment.Cause == StallCause.CutOff
             : impairment.Cause is StallCause.CutOff or StallCause.Stale && _pullTransfers.IsOpen(time));

@@ -3,7 +3,7 @@ namespace Regatta.Server.Sites.Staleness;
 /// <summary>What keeps a running node from serving current data or from taking writes. The names are values of a metric's label.</summary>
 internal enum StallCause
 {
-    /// <summary>The Raft log's disk or thread hangs.</summary>
+    /// <summary>The Raft log's disk or thread hangs or is very slow, or a table's files hang.</summary>
     Disk,
 
     /// <summary>The node has no Raft leader for a table, or for the catalogue.</summary>
@@ -21,8 +21,8 @@ internal enum StallCause
 internal sealed record Impairment(StallCause Cause, string Message);
 
 /// <summary>How badly a node is impaired. Ranks are totally ordered, so the nodes of a site never all yield to each other.</summary>
-internal readonly record struct ProgressRank(bool HasStalledLog, int StaleTables, bool IsCutOff)
+internal readonly record struct ProgressRank(bool HasStalledDisk, int StaleTables, bool IsCutOff)
 {
     public bool IsWorseThan(ProgressRank other) =>
-        (HasStalledLog, StaleTables, IsCutOff).CompareTo((other.HasStalledLog, other.StaleTables, other.IsCutOff)) > 0;
+        (HasStalledDisk, StaleTables, IsCutOff).CompareTo((other.HasStalledDisk, other.StaleTables, other.IsCutOff)) > 0;
 }

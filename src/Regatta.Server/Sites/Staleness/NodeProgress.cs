@@ -18,6 +18,7 @@ internal sealed class NodeProgress(
     LeaderSiteProbe upstream, ServerOptions options, TimeSpan electionTimeout, TimeProvider time)
 {
     private const string StalledLog = "the disk has stalled: a write to the Raft log does not finish";
+    private const string SlowLog = "the disk is too slow: each write to the Raft log takes seconds";
 
     private static readonly TimeSpan StallTimeout = TimeSpan.FromSeconds(5);
 
@@ -31,23 +32,29 @@ internal sealed class NodeProgress(
     // The timestamp at which Observe first saw each current problem, by cause and Raft group id.
     private volatile ImmutableDictionary<(StallCause, long), long> _since = ImmutableDictionary<(StallCause, long), long>.Empty;
 
+    // Names a table whose files hang. A very large change looks the same, but on all nodes, so it refuses calls only if the node yields.
+    private volatile string? _stalledApply;
+
     /// <summary>Whether a peer does better, so that this node's problems are its own. <c>ProgressMonitor</c> sets it.</summary>
     public bool Yields { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     /// <summary>The rank by all current problems. Peers compare their <see cref="LastingRank"/> with it.</summary>
     public ProgressRank CurrentRank => new(
-        HasStalledLog,
+        DiskStall is not null,
         served.Snapshot.Tables.Count(table => table.Group.LeaderNodeId == 0 || IsStaleNow(table))
             + (catalogue.Group.LeaderNodeId == 0 ? 1 : 0),
         leadership.Leads ? leadership.Held is not null : upstream.Outage is not null);
 
     /// <summary>The rank by the problems that have outlasted the grace period. Never worse than <see cref="CurrentRank"/>.</summary>
     public ProgressRank LastingRank => new(
-        HasStalledLog,
+        DiskStall is not null,
         Suspects.Count(table => IsLeaderless(table.Group) || IsStale(table)) + (IsLeaderless(catalogue.Group) ? 1 : 0),
         CutOffReason is not null);
 
-    private bool HasStalledLog => groups.LogBusyTime >= StallTimeout;
+    /// <summary>Whether the thread that runs Raft and syncs its log hangs.</summary>
+    public bool HasStalledLog => groups.LogBusyTime >= StallTimeout;
+
+    private string? DiskStall => HasStalledLog ? StalledLog : groups.IsLogSlow ? SlowLog : _stalledApply;
 
     private IEnumerable<ServedTable> Suspects => _since.IsEmpty ? [] : served.Snapshot.Tables;
 
@@ -61,13 +68,16 @@ internal sealed class NodeProgress(
         ImmutableDictionary<(StallCause, long), long> next = _since.Clear();
         Track(StallCause.CutOff, 0, leadership.Held is not null);
         Track(StallCause.NoLeader, catalogue.Group.GroupId, catalogue.Group.LeaderNodeId == 0);
+        string? stalled = groups.ApplyBusyTime(catalogue.Group.GroupId) >= StallTimeout ? "the catalogue" : null;
         foreach (ServedTable table in served.Snapshot.Tables)
         {
+            stalled ??= groups.ApplyBusyTime(table.Group.GroupId) >= StallTimeout ? $"table '{table.Name}'" : null;
             Track(StallCause.NoLeader, table.Group.GroupId, table.Group.LeaderNodeId == 0);
             Track(StallCause.Stale, table.Group.GroupId, IsStaleNow(table));
         }
 
         _since = next;
+        _stalledApply = stalled is null ? null : $"the disk has stalled or is too slow: applying a change to {stalled} does not finish";
 
         void Track(StallCause cause, long group, bool isPresent)
         {
@@ -79,8 +89,8 @@ internal sealed class NodeProgress(
     /// <summary>Returns at most one problem of each cause. A problem comes before those that it could have caused.</summary>
     public IEnumerable<Impairment> Impairments()
     {
-        if (HasStalledLog)
-            yield return new(StallCause.Disk, StalledLog);
+        if (DiskStall is { } stall)
+            yield return new(StallCause.Disk, stall);
         if (IsLeaderless(catalogue.Group))
             yield return new(StallCause.NoLeader, "no Raft leader of the catalogue can be reached");
         else if (Suspects.FirstOrDefault(table => IsLeaderless(table.Group)) is { } leaderless)
@@ -103,7 +113,7 @@ internal sealed class NodeProgress(
 
     /// <summary>Returns why this node applies no more changes of a Raft group, or null if it does.</summary>
     public ServerError? Obstacle(ITableGroup group) =>
-        HasStalledLog ? Refusal(ErrorKind.NoLeader, StalledLog)
+        DiskStall is { } stall && (HasStalledLog || Yields) ? Refusal(ErrorKind.NoLeader, stall)
         : group.Fault is null && IsLeaderless(group) ? Refusal(ErrorKind.NoLeader, "the table has no leader that this node can reach")
         : null;
 
