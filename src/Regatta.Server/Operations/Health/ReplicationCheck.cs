@@ -49,7 +49,7 @@ internal sealed class ReplicationCheck(IReadOnlyList<FollowedTable> tables, Time
         {
             State.Following or State.CatchingUp => (Kind.Lagging, "is lagging"),
             State.Snapshot => (Kind.Lagging, "is waiting for a snapshot"),
-            State.Elsewhere => (Kind.Lagging, "is not running on any node"),
+            State.Elsewhere => (Kind.Lagging, "is not running on any node that answers"),
             State.LeaderUnreachable => (Kind.LeaderSiteUnreachable, "is interrupted"),
             State.Fenced or State.LeaderBehind => (Kind.Diverged, "has stopped"),
             _ => (Kind.Lagging, "has stopped"),

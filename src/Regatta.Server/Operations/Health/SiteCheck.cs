@@ -1,5 +1,6 @@
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.V1Ext;
+using Regatta.RaftLog;
 using Regatta.Replication;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Quotas;
@@ -32,7 +33,7 @@ internal sealed record CheckedSite(
 /// <summary>Checks the health of this site by asking all its nodes. Waits at most a second, and needs no majority. Thread-safe.</summary>
 internal sealed class SiteCheck(
     NodeCheck self, NodeChanges members, SiteFollowing following, SiteLeadership leadership, TableCatalogue catalogue, ServedTables served,
-    Readiness readiness, SiteRpc rpc, TableSizes sizes, ServerOptions options, ReleaseHealth releases)
+    Readiness readiness, SiteRpc rpc, TableSizes sizes, ServerOptions options, ReleaseHealth releases, TimeProvider time)
 {
     private static readonly TimeSpan PeerTimeout = TimeSpan.FromSeconds(1);
 
@@ -42,15 +43,18 @@ internal sealed class SiteCheck(
     public async Task<CheckedSite> RunAsync(bool withDetails, CancellationToken cancellationToken)
     {
         Task<FollowingResponse> replication = following.AllAsync(cancellationToken);
-        Task<Dictionary<long, NodeHealth>> asking = AskNodesAsync(cancellationToken);
+        Task<NodeReply[]> asking = Task.WhenAll(rpc.Others.Select(node => AskAsync(node, cancellationToken)));
         await Task.WhenAll(replication, asking);
-        (FollowingResponse tables, Dictionary<long, NodeHealth> answers) = (await replication, await asking);
+        (FollowingResponse tables, NodeReply[] replies) = (await replication, await asking);
+        Dictionary<long, NodeHealth> answers = replies.Where(static reply => reply.Health is not null)
+            .Select(static reply => (reply.Node, reply.Health!)).Prepend((options.RaftNodeId, self.Run())).ToDictionary();
         SiteNode[] nodes = [.. members.List()];
         foreach (SiteNode node in nodes)
             node.Details = withDetails ? answers.GetValueOrDefault((long)node.NodeId)?.Details : null;
 
         SiteReport report = Summarize(answers);
-        List<HealthFinding> found = [.. OfSite(nodes, answers), .. OfNodes(answers), .. Findings.Of(Kind.DiskLow, readiness.LowDisks())];
+        List<HealthFinding> found =
+            [.. OfSite(nodes, answers, replies), .. OfNodes(answers), .. Findings.Of(Kind.DiskLow, readiness.LowDisks())];
         found.AddRange(releases.StuckReleases());
         found.AddRange(QuotaFindings.Of(sizes));
         if (tables.IsFollower)
@@ -80,11 +84,18 @@ internal sealed class SiteCheck(
     private static IEnumerable<SiteNode> Unanswered(SiteNode[] nodes, Dictionary<long, NodeHealth> answers) =>
         nodes.Where(node => node.IsConnected && !answers.ContainsKey((long)node.NodeId));
 
-    private async Task<Dictionary<long, NodeHealth>> AskNodesAsync(CancellationToken cancellationToken)
+    private async Task<NodeReply> AskAsync(long node, CancellationToken cancellationToken)
     {
-        var others = await rpc.AskOthersAsync(new NodeRequest { Health = new HealthRequest() }, PeerTimeout, cancellationToken);
-        return others.Where(static one => one.Answer.Health is not null).Select(static one => (one.Node, one.Answer.Health))
-            .Prepend((options.RaftNodeId, self.Run())).ToDictionary();
+        using TimeLimit limit = new(PeerTimeout, time, cancellationToken);
+        try
+        {
+            return new NodeReply(node, (await rpc.AskAsync(node, new NodeRequest { Health = new HealthRequest() }, limit.Token)).Health);
+        }
+        catch (Exception e) when (e is IOException or OperationCanceledException)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            return new NodeReply(node, Health: null, IsRefused: e is IOException);
+        }
     }
 
     private SiteReport Summarize(Dictionary<long, NodeHealth> answers)
@@ -112,7 +123,7 @@ internal sealed class SiteCheck(
         return report;
     }
 
-    private IEnumerable<HealthFinding> OfSite(SiteNode[] nodes, Dictionary<long, NodeHealth> answers)
+    private IEnumerable<HealthFinding> OfSite(SiteNode[] nodes, Dictionary<long, NodeHealth> answers, NodeReply[] replies)
     {
         SiteNode[] voters = [.. nodes.Where(static node => node.Votes > 0)];
         int connected = voters.Count(static node => node.IsConnected);
@@ -123,7 +134,12 @@ internal sealed class SiteCheck(
             yield return Findings.Of(Kind.NotReady, "the catalogue of tables has no leader");
 
         foreach (SiteNode node in Unanswered(nodes, answers))
-            yield return Findings.Of(Kind.Unchecked, $"node {node.NodeId} did not answer: it is busy or starting");
+        {
+            // A start can hang for ever, for example on a stalled disk, so it is a problem and not just a missed check.
+            yield return replies.Any(reply => reply.Node == (long)node.NodeId && reply.IsRefused)
+                ? Findings.Of(Kind.NodeUnreachable, $"node {node.NodeId} does not answer: it is starting or stopping (see its /readyz)")
+                : Findings.Of(Kind.Unchecked, $"node {node.NodeId} did not answer in time");
+        }
 
         // Warn only if all nodes consider the backup overdue. Nodes take turns, and a node sees the others' backups only when its own turn
         // comes.
@@ -147,4 +163,7 @@ internal sealed class SiteCheck(
                 Endpoint = first == options.RaftNodeId ? "" : answers[first].Endpoint,
             };
         });
+
+    /// <param name="IsRefused">Whether the request failed, as opposed to timing out.</param>
+    private sealed record NodeReply(long Node, NodeHealth? Health, bool IsRefused = false);
 }

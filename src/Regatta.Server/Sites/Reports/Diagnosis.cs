@@ -47,7 +47,7 @@ internal static class Diagnosis
             SiteReport judged = site.Clone();
             judged.Findings.Clear();
             bool isNear = site.Leads ? !nearest.Any(silentRelays.Contains) : !site.Id.IsEmpty && nearest.Contains(site.Id);
-            string? obstacle = lacksMajority ? "this site has no majority"
+            string? obstacle = lacksMajority ? "this node reaches no majority of its own site"
                 : isRefused ? "this site's upstream refuses it"
                 : lacksLeaderSite && !isNear ? "this site is cut off from the leader site" : null;
             SiteReport? relay = isNear ? null : silentRelays[site.Upstream].FirstOrDefault();
