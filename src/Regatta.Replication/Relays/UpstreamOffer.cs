@@ -23,6 +23,9 @@ public sealed record UpstreamOffer(IReadOnlyDictionary<long, TimeSpan> Staleness
     /// </summary>
     public IReadOnlySet<long> Fetching { get; init; } = ImmutableHashSet<long>.Empty;
 
+    /// <summary>The node that has made the offer, or null.</summary>
+    public Uri? Node { get; init; }
+
     /// <summary>Returns a table's staleness at the upstream. A table that is not offered counts as staler than any offered table.</summary>
     public TimeSpan Of(long table) => Staleness.GetValueOrDefault(table, 2 * Unknown);
 }

@@ -9,12 +9,13 @@ namespace Regatta.Server.Sites.FollowerSite;
 
 /// <summary>
 /// Transfers a table's Raft leadership within a follower site if the current leader has been unable to reach the leader site for a while,
-/// and another node can. This resumes replication, because only the Raft leader pulls a table's changes.
+/// or falls further and further behind, and another node reaches it. Only the Raft leader pulls a table's changes.
 /// </summary>
 /// <param name="targets">Returns the tables that are replicated from the leader site.</param>
 /// <param name="status">Returns a table's replication status by Raft group id, or null if this node does not pull that table.</param>
 internal sealed partial class PullHandover(
-    SiteRpc rpc, Func<IEnumerable<PullTarget>> targets, Func<long, PullStatus?> status, TimeProvider time, ILogger<PullHandover> logger)
+    SiteRpc rpc, Func<IEnumerable<PullTarget>> targets, Func<long, PullStatus?> status, BacklogTrend backlogs, TimeProvider time,
+    ILogger<PullHandover> logger)
 {
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
 
@@ -33,7 +34,8 @@ internal sealed partial class PullHandover(
 
     private async Task LookAsync(CancellationToken cancellationToken)
     {
-        List<PullTarget> due = Due();
+        List<long> slow = backlogs.Observe(group => status(group)?.State is PullState.Following or PullState.CatchingUp);
+        List<PullTarget> due = Due(slow);
         if (due.Count == 0)
             return;
         // Checking one table is enough: the connection to the leader site is what matters.
@@ -42,7 +44,7 @@ internal sealed partial class PullHandover(
         {
             // Check again, because this node might have reconnected to the leader site in the meantime. A needless transfer could lose a
             // pending `regatta table adopt` command, which is kept only in the Raft leader's memory.
-            if (IsCutOff(due[i]))
+            if (IsCutOff(due[i]) || slow.Contains(due[i].Group.GroupId))
                 await MoveAsync(due[i], reaching[i % reaching.Length], cancellationToken);
         }
     }
@@ -53,17 +55,18 @@ internal sealed partial class PullHandover(
     /// Returns the tables whose Raft leadership should move, because their replication has been unable to reach the leader site for at
     /// least <c>Patience</c>. The waiting period then starts over for those tables.
     /// </summary>
-    private List<PullTarget> Due()
+    /// <param name="slow">The group ids of tables that are due at once.</param>
+    private List<PullTarget> Due(List<long> slow)
     {
         List<PullTarget> due = [];
         Dictionary<long, long> waiting = [];
         foreach (PullTarget target in targets())
         {
             long group = target.Group.GroupId;
-            if (!IsCutOff(target))
+            if (!IsCutOff(target) && !slow.Contains(group))
                 continue;
             long since = _unreachableSince.GetValueOrDefault(group, time.GetTimestamp());
-            if (time.GetElapsedTime(since) >= Patience)
+            if (time.GetElapsedTime(since) >= Patience || slow.Contains(group))
                 due.Add(target);
             else
                 waiting.Add(group, since);
@@ -98,7 +101,8 @@ internal sealed partial class PullHandover(
     }
 
     [LoggerMessage(LogLevel.Warning,
-        "Leadership of table {Table} (group {GroupId}) moved to node {Node}, because this node cannot reach the leader site")]
+        "Leadership of table {Table} (group {GroupId}) moved to node {Node}, because this node cannot reach the leader site "
+        + "or keep up with it")]
     private partial void LogMoved(string table, long groupId, long node);
 
     [LoggerMessage(LogLevel.Warning,

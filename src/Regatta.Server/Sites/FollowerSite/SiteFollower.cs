@@ -64,7 +64,7 @@ internal sealed class SiteFollower
         _goPuller = new SitePuller(
             () => catalogue.FollowsGoRegatta ? Targets().Where(static target => target.Name != LeaderSiteTables.Catalogue) : [],
             options.RaftNodeId, comparesHistory: false, go, pulling, Random.Shared, time, logger, go);
-        _handover = new PullHandover(rpc, Targets, Status, time, loggers.CreateLogger<PullHandover>());
+        _handover = new PullHandover(rpc, Targets, Status, new BacklogTrend(served, time), time, loggers.CreateLogger<PullHandover>());
         Gate = new CatalogueGate(
             () => Status(CatalogueKeys.CatalogueGroup), catalogue, leadership, rpc, options, time, loggers.CreateLogger<CatalogueGate>());
     }

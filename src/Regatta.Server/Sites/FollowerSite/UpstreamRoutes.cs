@@ -127,18 +127,22 @@ internal sealed class UpstreamRoutes(
 
     /// <summary>Sets this node's upstream, and redirects its connections there.</summary>
     /// <param name="route">The route to pull from, or null to pull directly from the leader site.</param>
-    public void Use(UpstreamRoute? route)
+    /// <param name="leaderNode">The node of the leader site to try first, or null for any.</param>
+    public void Use(UpstreamRoute? route, Uri? leaderNode = null)
     {
         lock (_gate)
         {
+            // List only the chosen node at first. That ends the streams to the relay's other nodes, which would otherwise stay in use.
+            if (route is { Relay: not null })
+                sites.RedirectUpstream(route.Addresses, first: 0);
             Point(route);
-            Connect();
+            Connect(leaderNode);
         }
     }
 
     /// <summary>Redirects this node's connections after the epoch or a site's addresses have changed.</summary>
     /// <returns>The epoch that this node can now follow, or null if it has no upstream.</returns>
-    public SiteEpoch? Connect()
+    public SiteEpoch? Connect(Uri? leaderNode = null)
     {
         lock (_gate)
         {
@@ -164,7 +168,11 @@ internal sealed class UpstreamRoutes(
             if (MustChoose)
                 return null;
             if (leadership.Upstream.Relay is null && !leader.SequenceEqual(sites.UpstreamAddresses))
-                sites.RedirectUpstream(leader, (int)options.RaftNodeId);
+            {
+                int preferred = leaderNode is null ? -1 : leader.IndexOf(leaderNode);
+                sites.RedirectUpstream(leader, preferred < 0 ? (int)options.RaftNodeId : preferred);
+            }
+
             return latest;
         }
     }

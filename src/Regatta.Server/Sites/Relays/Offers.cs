@@ -21,7 +21,7 @@ namespace Regatta.Server.Sites.Relays;
 internal sealed class Offers(
     Authorizer access, RelayGate gate, UpstreamRoutes routes, ServedTables served, Freshness freshness, SiteLeadership leadership,
     SiteFollower follower, TableCatalogue catalogue, EpochGossip gossip, IRemoteSites sites, RoundTrips trips, ServerOptions options,
-    NodeProgress progress, TimeProvider time)
+    NodeProgress progress, LeaderSiteProbe upstream, TimeProvider time)
 {
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(1);
 
@@ -82,25 +82,30 @@ internal sealed class Offers(
         await AskAsync(node, new OfferRequest(), timeout, cancellationToken) is not null;
 
     /// <summary>
-    /// Asks each node of a possible upstream which tables it can supply and how stale they are. Returns the freshest offer.
+    /// Asks each node of a possible upstream which tables it can supply and how stale they are. Returns one of the best offers.
+    /// To spread the load, the nodes of a site prefer different ones.
     /// </summary>
     public async Task<UpstreamOffer> AskAsync(UpstreamRoute route, CancellationToken cancellationToken)
     {
         UpstreamOffer?[] answers = await Task.WhenAll(route.Addresses.Select(node =>
             AskAsync(node, new OfferRequest { FollowedEpoch = CommandMessages.Of(leadership.Latest) }, AskTimeout, cancellationToken)));
-        return answers.OfType<UpstreamOffer>().MinBy(static offer => offer.Of(CatalogueKeys.CatalogueGroup)) ?? UpstreamOffer.None;
+        int first = (int)(options.RaftNodeId % Math.Max(1, answers.Length));
+        UpstreamOffer[] offers = [.. answers[first..].Concat(answers[..first]).OfType<UpstreamOffer>()];
+        long[] tables = [.. offers.SelectMany(static offer => offer.Staleness.Keys).Distinct()];
+        return offers.MinBy(offer => tables.Count(table => offers.Any(other => other.Of(table) + (Margin / 4) < offer.Of(table))))
+            ?? UpstreamOffer.None;
     }
 
     /// <summary>
-    /// If a table is stale although its stream is open, looks for a node of the upstream that has newer data. Does nothing during a
-    /// snapshot transfer, which would have to start again at another node.
+    /// Looks for a better node of the upstream if a table is stale although its stream is open, or if the node in use answers slowly. Does
+    /// nothing during a snapshot transfer, which would have to start again at another node.
     /// </summary>
     public Task ReviewUpstreamAsync(CancellationToken cancellationToken)
     {
         if (leadership.Leads || !freshness.IsKnown || sites.UpstreamAddresses.Length < 2)
             return Task.CompletedTask;
         long[] stale = [.. served.Snapshot.Tables
-            .Where(table => Staleness(table) > EndpointChoice.MaxLag)
+            .Where(table => upstream.IsSlow || Staleness(table) > EndpointChoice.MaxLag)
             .Where(table => StateOf(table) is null or PullState.Following or PullState.CatchingUp)
             .Select(static table => table.Group.GroupId)];
         return stale.Length == 0 || All.Any(table => StateOf(table) == PullState.Snapshot)
@@ -146,7 +151,7 @@ internal sealed class Offers(
             routes.Learn(
                 node, reply.IsFounder ? null : new NamedSite(CommandMessages.Id(other.Site), other.SiteName),
                 reply.Founder.IsEmpty ? null : CommandMessages.Id(reply.Founder));
-            return Read(reply);
+            return Read(reply) with { Node = node };
         }
     }
 

@@ -128,7 +128,7 @@ internal sealed partial class UpstreamSelector(
             // Keep a working upstream until the relay is connected. That takes four round trips, in which no change would arrive.
             if (suffices && all[next].Relay is not null)
                 await sites.PrepareUpstreamAsync(all[next].Addresses[0], cancellationToken);
-            if (await TryMoveAsync(all[next], cancellationToken))
+            if (await TryMoveAsync(all[next], candidates[next].Offer.Node!, cancellationToken))
                 return;
             candidates[next] = candidates[next] with { Offer = UpstreamOffer.None };
         }
@@ -145,11 +145,11 @@ internal sealed partial class UpstreamSelector(
         }
     }
 
-    private async Task<bool> TryMoveAsync(UpstreamRoute route, CancellationToken cancellationToken)
+    private async Task<bool> TryMoveAsync(UpstreamRoute route, Uri node, CancellationToken cancellationToken)
     {
         if (route.Relay is null)
         {
-            routes.Use(route);
+            routes.Use(route, node);
         }
         else if (await cycles.TryMoveAsync(route.Addresses[0], () => routes.Use(route), cancellationToken) is { } cycle)
         {
@@ -158,7 +158,7 @@ internal sealed partial class UpstreamSelector(
         }
 
         _choice.Reset();
-        LogMoved(route.Relay?.Name ?? "the leader site", route.Addresses[0].Authority);
+        LogMoved(route.Relay?.Name ?? "the leader site", node.Authority);
         return true;
     }
 

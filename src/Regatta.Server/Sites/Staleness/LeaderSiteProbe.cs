@@ -1,5 +1,6 @@
 using System.Collections.Immutable;
 using Google.Protobuf;
+using Regatta.Protocol.Channels;
 using Regatta.Protocol.Replication;
 using Regatta.RaftLog;
 using Regatta.Replication;
@@ -30,6 +31,9 @@ internal sealed class LeaderSiteProbe(
     /// <summary>The failures since the current upstream last answered a probe in time, or null if there are none.</summary>
     public UpstreamOutage? Outage => _outage is { } outage && outage.Upstream == sites.UpstreamAddresses ? outage : null;
 
+    /// <summary>Whether the last probe of the upstream took longer than any supported round trip.</summary>
+    public bool IsSlow { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+
     /// <summary>Probes the upstream once more, and returns whether it answers within a second, even if only with an error.</summary>
     public async Task<bool> AnswersAsync(CancellationToken deadline)
     {
@@ -40,13 +44,23 @@ internal sealed class LeaderSiteProbe(
     }
 
     /// <summary>
-    /// Fetches new freshness watermarks for all tables from the upstream site or, if that fails, from this site's other nodes.
+    /// Fetches new watermarks for all tables from the upstream and, while that fails or is slow, from this site's other nodes.
     /// </summary>
     public async Task ProbeAllAsync(CancellationToken cancellationToken)
     {
         Uri? node = sites.UpstreamAddresses.IsEmpty ? null : sites.UpstreamNode;
-        if (node is null || await trips.AskAsync(node, trips.Patience(node, AskTimeout), AnsweredAsync, cancellationToken) is null)
+        Task<Uri?> asking = node is null
+            ? Task.FromResult<Uri?>(null)
+            : trips.AskAsync(node, trips.Patience(node, AskTimeout), AnsweredAsync, cancellationToken);
+        do
+        {
+            await ((Task)asking).WaitAsync(AskTimeout, time, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (asking.IsCompleted && await asking is not null)
+                return;
             await peers.ProbeAllAsync(static _ => true, AskTimeout, cancellationToken);
+        }
+        while (!asking.IsCompleted);
+        await asking;
 
         async Task<Uri?> AnsweredAsync(CancellationToken token) =>
             await ProbeAsync(new ProbeRequest(), Timeout.InfiniteTimeSpan, token) is null ? node : null;
@@ -97,6 +111,7 @@ internal sealed class LeaderSiteProbe(
             // The probe of one table goes to the leader site, which need not be the upstream.
             if (!request.Table.IsEmpty)
                 return;
+            IsSlow = time.GetElapsedTime(asked) > EndpointChoice.Margin;
             long since = Outage?.Since ?? time.GetTimestamp();
             _outage = failure is null ? null : new UpstreamOutage(upstream, since, time.GetElapsedTime(since), failure);
         }
