@@ -90,6 +90,8 @@ internal sealed partial class CallRunner
         }
         catch (RpcException e)
         {
+            if (mayFailOver && await Reviews.AfterRefusalAsync(attempt.Node, e, token))
+                return Step.TryNext;
             Note(attempt, e.Trailers);
             return !hasStarted && RestartsSession(attempt, e) ? Step.TryNext : throw FailureOf(attempt, e, isWrite: false);
         }

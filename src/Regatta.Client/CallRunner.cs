@@ -171,6 +171,15 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
             }
             catch (RpcException e)
             {
+                // A node that lacks a table catches up before it refuses a write, so only a denial can be out of date.
+                bool mayRepeat = !isWrite || (e.StatusCode is StatusCode.Unauthenticated or StatusCode.PermissionDenied
+                    && !BrokenCall.Broke(e) && WriteOutcomes.Of(e) != WriteOutcome.Applied);
+                if (mayRepeat && failures + 1 < _endpoints.Count && await Reviews.AfterRefusalAsync(attempt.Node, e, token))
+                {
+                    failures++;
+                    continue;
+                }
+
                 // If the endpoint timed out or is unavailable, send future calls to another one. This call does not fail over.
                 if (e.StatusCode == StatusCode.DeadlineExceeded || Failure.IsUnavailable(e))
                     Leave(attempt, e);

@@ -16,14 +16,18 @@ namespace Regatta.Client;
 /// </remarks>
 internal sealed class EndpointReviews(ChannelSet endpoints, Func<Metadata?> headers, TimeProvider time)
 {
+    private const int Serving = 1;
+
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(2);
 
     // How long a client's first read of a table waits for the review.
     private static readonly TimeSpan FirstReadTimeout = TimeSpan.FromSeconds(1);
 
-    // The request of grpc.health.v1 has the same encoding as BytesValue, and only the response's trailers are needed.
-    private static readonly Method<BytesValue, Empty> Check = new(
-        MethodType.Unary, "grpc.health.v1.Health", "Check", MarshallerOf(BytesValue.Parser), MarshallerOf(Empty.Parser));
+    private static readonly TimeSpan UnreadyLag = TimeSpan.FromDays(1);
+
+    // The messages of grpc.health.v1 have the same encodings as these.
+    private static readonly Method<BytesValue, Int32Value> Check = new(
+        MethodType.Unary, "grpc.health.v1.Health", "Check", MarshallerOf(BytesValue.Parser), MarshallerOf(Int32Value.Parser));
 
     private readonly EndpointChoice _choice = new(endpoints, time);
     private readonly Dictionary<(Uri, ByteString), (Task<bool> Result, long Began)> _reviews = [];
@@ -62,6 +66,17 @@ internal sealed class EndpointReviews(ChannelSet endpoints, Func<Metadata?> head
         return HasMovedAsync(ReviewAsync(node, table, out _), token);
     }
 
+    /// <summary>
+    /// Reviews a node that has refused a call. One that is not ready may lack a new table, token or rule, so its word is not final.
+    /// </summary>
+    /// <returns>True if the call should be repeated, because another endpoint is ready and this one is not.</returns>
+    public async ValueTask<bool> AfterRefusalAsync(ChannelRoute node, RpcException refusal, CancellationToken token) =>
+        endpoints.Count > 1
+        && refusal.StatusCode
+            is StatusCode.NotFound or StatusCode.Unauthenticated or StatusCode.PermissionDenied or StatusCode.FailedPrecondition
+        && await HasMovedAsync(ReviewAsync(node, table: ByteString.Empty, out _), token)
+        && endpoints.Current.Address != node.Address;
+
     private static Marshaller<T> MarshallerOf<T>(MessageParser<T> parser)
         where T : IMessage<T> => Marshallers.Create(static message => message.ToByteArray(), parser.ParseFrom);
 
@@ -71,6 +86,7 @@ internal sealed class EndpointReviews(ChannelSet endpoints, Func<Metadata?> head
         return review.IsCompletedSuccessfully && await review;
     }
 
+    /// <param name="table">Empty to compare the nodes by their readiness.</param>
     private Task<bool> ReviewAsync(ChannelRoute node, ByteString table, out bool isFirst)
     {
         lock (_reviews)
@@ -99,7 +115,7 @@ internal sealed class EndpointReviews(ChannelSet endpoints, Func<Metadata?> head
     {
         ReadActivity activity = endpoints.ActivityOf(node.Address);
         long reads = activity.Reads;
-        using AsyncUnaryCall<Empty> call =
+        using AsyncUnaryCall<Int32Value> call =
             node.Invoker.AsyncUnaryCall(Check, host: null, new CallOptions(headers(), cancellationToken: token), new() { Value = table });
         Task response = call.ResponseAsync;
         await response.WaitAsync(EndpointChoice.Margin, time, token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -116,6 +132,8 @@ internal sealed class EndpointReviews(ChannelSet endpoints, Func<Metadata?> head
             return null;
         }
 
+        if (table.IsEmpty)
+            return (await call.ResponseAsync).Value == Serving ? TimeSpan.Zero : UnreadyLag;
         return long.TryParse(call.GetTrailers().GetValue(EndpointChoice.LagTrailer), CultureInfo.InvariantCulture, out long lag)
             ? TimeSpan.FromMilliseconds(lag)
             : null;

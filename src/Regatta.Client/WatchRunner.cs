@@ -128,6 +128,8 @@ internal sealed class WatchRunner(
         }
         catch (RpcException e)
         {
+            if (await reviews.AfterRefusalAsync(route, e, token))
+                return default;
             throw Failure.Of(e, options.Endpoints[route.Index], isWrite: false);
         }
     }

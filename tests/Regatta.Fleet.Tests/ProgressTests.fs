@@ -63,16 +63,20 @@ let private expectValue (expected: string) (nodes: Node list) =
     }
 
 /// Runs `kv watch` during the steps, and returns the values and the warnings that it printed.
-let private watching (nodes: Node list) (steps: unit -> Task<unit>) =
+let private watchingWith (options: string list) (nodes: Node list) (steps: unit -> Task<unit>) =
     task {
         use printed = new MemoryStream()
         use warnings = new Printed()
         use interrupt = new CancellationTokenSource()
 
         let watch =
-            start [ "kv"; "watch"; "k"; "--from-revision"; "1"; "--endpoints"; endpoints nodes ] printed warnings interrupt.Token
+            start
+                ([ "kv"; "watch"; "k"; "--from-revision"; "1"; "--endpoints"; endpoints nodes ] @ options)
+                printed
+                warnings
+                interrupt.Token
 
-        do! until "the watch has begun" (fun () -> Task.FromResult(printed.Length > 0L))
+        do! until "the watch has begun" (fun () -> Task.FromResult(printed.Length > 0L || watch.IsCompleted))
         do! steps ()
         do! interrupt.CancelAsync()
         let! code = watch
@@ -81,8 +85,13 @@ let private watching (nodes: Node list) (steps: unit -> Task<unit>) =
         return [ for line in lines -> line.TrimEnd().Split('\t')[3] ], string warnings
     }
 
+let private watching = watchingWith []
+
 let private faults: (string * (Node -> unit)) list =
-    [ "is cut off from its peers", _.Isolate(); "has a hung disk", _.HangDisk(true); "is paused", _.Freeze() ]
+    [ "is cut off from its peers", _.Isolate()
+      "has a hung disk", _.HangDisk(true)
+      "has hung table files", _.HangTables()
+      "is paused", _.Freeze() ]
 
 /// Writes at a healthy node. A disk that hangs shows only now, so the first write can fail.
 let private writeNew (node: Node) =
@@ -118,6 +127,38 @@ let private failovers =
                   let! listed = runAt eu "kv get --prefix k" |> output
                   Expect.stringContains listed "new" "the listing"
                   do! runAll (runAt eu) [ "kv put k 1"; "kv get k --consistency site"; "table create more"; "lease list" ]
+              })
+
+          onlySimulated $"commands find a new table and a new token if their first endpoint {name}" (fun fleet ->
+              task {
+                  let! eu = leaderSite fleet
+                  let! root = eu[0].Run "access token create root" |> output
+                  let asRoot (nodes: Node list) (line: string) = runAt nodes $"{line} --token {root.Trim()}"
+                  do! asRoot eu "access grant root * admin" |> succeeds
+                  inject eu[0]
+
+                  do!
+                      eventually "the majority changes a rule" (fun run -> run.Code = 0) (fun () ->
+                          asRoot eu.Tail "access grant app * admin")
+
+                  do! passes 15
+                  do! runAll (asRoot eu.Tail) [ "table create new"; "kv put -t new k 1" ]
+                  let! app = asRoot eu.Tail "access token create app" |> output
+                  do! runAll (asRoot eu) [ "kv get -t new k"; "kv get -t new --prefix k" ]
+                  do! runAt eu $"kv put k 2 --token {app.Trim()}" |> succeeds
+                  let! values, _ = watchingWith [ "-t"; "new"; "--token"; root.Trim() ] eu (fun () -> Task.FromResult())
+                  Expect.equal values [ "1" ] "the watch"
+              })
+
+          onlySimulated $"a site is promoted if the command's first endpoint {name}" (fun fleet ->
+              task {
+                  let! eu = fleet.Leader(named "eu")
+                  let us = fleet.FollowerSite([ eu ], 3, named "us")
+                  do! Fleet.Start us
+                  inject us[0]
+                  do! eu.Run "table create more" |> succeeds
+                  do! passes 15
+                  do! runAll (runAt us) [ "site promote --yes"; "kv put k 1" ]
               })
 
           onlySimulated $"a client that waits for a lock gets it if its node {name}" (fun fleet ->

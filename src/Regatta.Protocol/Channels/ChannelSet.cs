@@ -9,7 +9,7 @@ namespace Regatta.Protocol.Channels;
 
 /// <summary>
 /// Provides client-side failover between several nodes, opening a gRPC channel to each on demand. All callers use the same node. When one
-/// of them reports that the node has failed, they all switch to the next. Thread-safe.
+/// of them reports that the node has failed, they all switch to the one whose last failure is oldest. Thread-safe.
 /// </summary>
 public sealed class ChannelSet : IDisposable
 {
@@ -55,14 +55,12 @@ public sealed class ChannelSet : IDisposable
         _nodes = New(addresses, first);
     }
 
-    /// <summary>
-    /// Returns the node after the given one in the address list, wrapping around. Unlike <see cref="Leave"/>, this does not switch to it.
-    /// </summary>
+    /// <summary>Returns the node to try after the given one. Unlike <see cref="Leave"/>, this does not switch to it.</summary>
     public ChannelRoute After(ChannelRoute route)
     {
         ArgumentNullException.ThrowIfNull(route);
         Nodes nodes = _nodes;
-        return nodes.Route((route.Index + 1) % nodes.Addresses.Length);
+        return nodes.Route(nodes.After(route.Index));
     }
 
     /// <summary>Fails over from the given node to the next one. Does nothing if another caller has already switched away from it.</summary>
@@ -71,7 +69,7 @@ public sealed class ChannelSet : IDisposable
         ArgumentNullException.ThrowIfNull(route);
         Nodes nodes = _nodes;
         if (route.Index < nodes.Addresses.Length && nodes.Addresses[route.Index] == route.Address)
-            Interlocked.CompareExchange(ref nodes.Current, (route.Index + 1) % nodes.Addresses.Length, route.Index);
+            nodes.Switch(route.Index, nodes.After(route.Index));
     }
 
     public void Dispose()
@@ -97,7 +95,7 @@ public sealed class ChannelSet : IDisposable
         Nodes nodes = _nodes;
         int current = Volatile.Read(ref nodes.Current);
         if (nodes.Addresses[current] == from.Address && nodes.Addresses.IndexOf(to.Address) is >= 0 and var next)
-            Interlocked.CompareExchange(ref nodes.Current, next, current);
+            nodes.Switch(current, next);
     }
 
     /// <summary>Calls a node that need not be listed yet. After a <see cref="Redirect"/> to it, calls use the same connection.</summary>
@@ -121,9 +119,23 @@ public sealed class ChannelSet : IDisposable
         /// <summary>Index of the node in use.</summary>
         public int Current;
 
+        // For each node, the value of _failures at its last failure.
+        private readonly long[] _failedAt = new long[addresses.Length];
+        private long _failures;
+
         public ImmutableArray<Uri> Addresses => addresses;
 
         public ChannelRoute Route(int index) => new(index, addresses[index], channels[index].Value.CreateCallInvoker());
+
+        /// <summary>Returns the other node whose last failure is oldest. Among equals, it is the next in the list.</summary>
+        public int After(int index) => Enumerable.Range(index + 1, Math.Max(1, addresses.Length - 1))
+            .Select(next => next % addresses.Length).MinBy(next => Volatile.Read(ref _failedAt[next]));
+
+        public void Switch(int from, int to)
+        {
+            if (Interlocked.CompareExchange(ref Current, to, from) == from)
+                Volatile.Write(ref _failedAt[from], Interlocked.Increment(ref _failures));
+        }
     }
 }
 

@@ -12,6 +12,7 @@ using Regatta.Server.Catalogue;
 using Regatta.Server.Sites.FollowerSite;
 using Regatta.Server.Sites.Gossip;
 using Regatta.Server.Sites.Lifecycle;
+using Regatta.Server.Sites.Staleness;
 using Regatta.Server.Sites.Witnesses;
 using Regatta.Tables;
 using SiteEpoch = Regatta.Core.SiteEpoch;
@@ -37,7 +38,7 @@ internal sealed partial class Promotion(
     SiteLeadership leadership, TableCatalogue catalogue, TableReconciler reconciler, ServedTables served,
     SiteFollowing following, EpochGossip gossip, IRemoteSites sites, Authorizer access, CallDeadlines deadlines, TimeProvider time,
     HistoryBreaks breaks, PromotionCatchUp catchUp, GoHandover fromGo, SitePlacements placements, GossipRounds rounds,
-    Candidacy candidacy, SuccessorCheck successorCheck, ILogger<Promotion> logger)
+    Candidacy candidacy, SuccessorCheck successorCheck, NodeProgress progress, ILogger<Promotion> logger)
 {
     // Delay before other nodes are asked again.
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(10);
@@ -201,6 +202,8 @@ internal sealed partial class Promotion(
         access.Authorize(call, RequiredAccess.SiteAdmin);
         access.CheckTablesToken(call);
         served.ThrowIfClosed();
+        if (progress.Obstacle(table: null) is not null)
+            throw PromotionCatchUp.NoMajority.ToException();
     }
 
     /// <summary>Checks that this site is ready for a planned promotion, then asks the leader site to hand over its role.</summary>

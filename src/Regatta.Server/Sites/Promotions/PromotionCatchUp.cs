@@ -37,6 +37,11 @@ internal sealed partial class PromotionCatchUp(
     // The promotion fails if the site that we are copying from stays unreachable for this long.
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(10);
 
+    /// <summary>The refusal of a node that cannot commit entries. The rest of its site may be healthy.</summary>
+    public static ServerError NoMajority { get; } = ServerError.Precondition(
+        $"{NotPromoted}, because this node could not reach a majority of the site's nodes in time, or its disk has stalled. "
+        + "Use another node, and see `regatta status`. If no node reaches a majority, start the missing nodes or promote another site");
+
     /// <summary>
     /// Runs a read barrier, and throws if the group has no quorum. A site that is promoted without a quorum could believe that it leads,
     /// yet be unable to commit writes.
@@ -47,10 +52,7 @@ internal sealed partial class PromotionCatchUp(
         {
             if (failed.Failure is GroupFailure.Stopped or GroupFailure.Overloaded)
                 throw ServerError.Precondition($"{NotPromoted}: {failed.Reason}").ToException();
-            throw ServerError.Precondition(
-                $"{NotPromoted}, because this node could not reach a majority of the site's nodes in time. "
-                + "Start the missing nodes, or promote another site. If the nodes are lost for good, "
-                + "stop this node and run `regatta site recover` on its data directory").ToException();
+            throw NoMajority.ToException();
         }
     }
 

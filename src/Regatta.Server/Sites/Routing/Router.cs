@@ -55,6 +55,8 @@ internal sealed class Router(
             }
             catch (ServerException e) when (e.Error.Kind == ErrorKind.NotLeaderSite && !call.IsFromSite)
             {
+                // A stalled node would wait in vain for the new epoch.
+                ThrowIfStalled(table);
                 await PauseAsync(table, deadline);
                 if (deadline.Token.IsCancellationRequested)
                     throw;
