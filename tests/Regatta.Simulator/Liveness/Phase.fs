@@ -9,23 +9,29 @@ open Regatta.Testing.Simulation
 let private progressBound, healthBound = 15.0, 30.0
 
 /// Every call that began after the bound must have succeeded, with current data.
-let private checkProgress (journal: Journal) (core: HealthyCore) (healthy: Node list) (probes: Probes) (since: float) =
-    let check (name: string) (place: string) (attempts: Attempt seq) =
+let private checkProgress (fleet: Fleet) (core: HealthyCore) (healthy: Node list) (probes: Probes) (since: float) =
+    let journal = fleet.Journal
+
+    let check (name: string) (place: string) (excused: int) (attempts: Attempt seq) =
         let due = attempts |> Seq.filter (fun attempt -> attempt.Began > since + progressBound) |> List.ofSeq
 
         match due |> List.filter _.Problem.IsSome with
         | [] -> if due.IsEmpty then journal.Finds(name, $"a call at {place} never ends")
+        | failed when failed.Length <= excused -> journal.Reaches "late failure at a thin link"
         | first :: _ as failed ->
             let count = $"{failed.Length} of {due.Length} calls at {place} fail"
             journal.Finds(name, $"{count}, the first %.1f{first.Began - since} s after the core was healed: {first.Problem.Value}")
 
     for node in healthy do
-        check "G12 changes" node.Name (probes.Reads node)
-        check "G12 writes" node.Name (probes.Writes node)
+        check "G12 changes" node.Name 0 (probes.Reads node)
+        check "G12 writes" node.Name 0 (probes.Writes node)
 
     for site in core.Sites do
+        // A thin link works until a burst fills it. For the call that meets this the fault is new, and its client must leave the node then.
+        let thin = site.Nodes |> Seq.filter (fleet.Faults.Of >> List.exists _.IsTrickles) |> Seq.length
+
         for name, attempts in probes.Clients site do
-            check name site.Name attempts
+            check name site.Name (if name.EndsWith "writes" || name.EndsWith "global reads" then thin else 0) attempts
 
 let run (fleet: Fleet) (oracle: Oracle) (plan: Plan) (probes: Probes) =
     task {
@@ -45,8 +51,10 @@ let run (fleet: Fleet) (oracle: Oracle) (plan: Plan) (probes: Probes) =
 
         let health () = HealthChecks(fleet, core, List.ofSeq healthy, probes, since)
         do! observe healthBound ignore
-        do! health().CheckStatus()
+        let atBound = health ()
+        do! atBound.CheckStatus()
         do! observe 10.0 (fun () -> health().CheckReadiness())
-        checkProgress fleet.Journal core (List.ofSeq healthy) probes since
+        atBound.ReportOmissions()
+        checkProgress fleet core (List.ofSeq healthy) probes since
         do! probes.Stop()
     }

@@ -10,9 +10,10 @@ internal sealed class Pipe(Network network, Machine from, Machine to, Proxy? pro
     private readonly Link _path = network.Between(from, to);
     private int _held;
 
-    // Messages that wait for bandwidth. They leave at once when the limit ends, which begins a new generation.
+    // Messages that wait for bandwidth. They are queued again when a limit changes, which begins a new generation.
     private int _queued;
     private int _generation;
+    private (int? Path, int? Link) _limits;
 
     /// <summary>The machine of the process that reads. On loopback, all processes share the links of the client's machine.</summary>
     public Machine Receiver { get => field ?? to; set; }
@@ -25,20 +26,35 @@ internal sealed class Pipe(Network network, Machine from, Machine to, Proxy? pro
     public void Send(Action arrive)
     {
         _underWay.Enqueue(arrive);
+        ReviewLimits();
+        Queue();
+    }
+
+    public void Retransmit()
+    {
+        ReviewLimits();
+        for (; _held > 0 && !IsBlocked; _held--)
+            Transmit();
+    }
+
+    private void ReviewLimits()
+    {
+        if (_limits == (_path.BitsPerSecond, _link.BitsPerSecond))
+            return;
+        int waiting = _queued;
+        (_limits, _queued, _generation) = ((_path.BitsPerSecond, _link.BitsPerSecond), 0, _generation + 1);
+        for (; waiting > 0; waiting--)
+            Queue();
+    }
+
+    private void Queue()
+    {
         TimeSpan now = network.Scheduler.Now;
         TimeSpan wait = _path.Enqueue(now) + _link.Enqueue(now);
         if (wait == TimeSpan.Zero)
             Transmit();
         else
             TransmitAfter(wait);
-    }
-
-    public void Retransmit()
-    {
-        if (_path.BitsPerSecond is null && _link.BitsPerSecond is null)
-            (_held, _queued, _generation) = (_held + _queued, 0, _generation + 1);
-        for (; _held > 0 && !IsBlocked; _held--)
-            Transmit();
     }
 
     private void TransmitAfter(TimeSpan wait)
