@@ -29,7 +29,7 @@ internal sealed class EndpointReviews(ChannelSet endpoints, Func<Metadata?> head
     private static readonly Method<BytesValue, Int32Value> Check = new(
         MethodType.Unary, "grpc.health.v1.Health", "Check", MarshallerOf(BytesValue.Parser), MarshallerOf(Int32Value.Parser));
 
-    private readonly EndpointChoice _choice = new(endpoints, time);
+    private readonly EndpointChoice _choice = new(endpoints, EndpointChoice.MaxLag, time);
     private readonly Dictionary<(Uri, ByteString), (Task<bool> Result, long Began)> _reviews = [];
 
     /// <summary>Completes when a waiting call should move to another endpoint. Sends nothing if there is only one.</summary>

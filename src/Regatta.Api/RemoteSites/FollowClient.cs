@@ -47,7 +47,7 @@ internal sealed class FollowClient(ChannelSet upstream, TimeProvider time, long 
             open = _calls.FindAll(static call => !call.HasEnded);
         return Task.WhenAll(open.Select(async call =>
         {
-            if (await new EndpointChoice(upstream, time).ReviewAsync(call.Route, probe, cancellationToken))
+            if (await new EndpointChoice(upstream, EndpointChoice.Margin, time).ReviewAsync(call.Route, probe, cancellationToken))
                 call.Dispose();
         }));
     }

@@ -8,12 +8,13 @@ internal delegate Task<TimeSpan?> LagProbe(ChannelRoute node, CancellationToken 
 /// Chooses between the nodes of a <see cref="ChannelSet"/> by their progress, for sites and clients alike. A stale or silent node is left
 /// only for one that has proved to be better. See docs/design/decisions/0076. Thread-safe.
 /// </summary>
-internal sealed class EndpointChoice(ChannelSet nodes, TimeProvider time)
+/// <param name="tolerance">A node that lags by no more than this is not compared with others.</param>
+internal sealed class EndpointChoice(ChannelSet nodes, TimeSpan tolerance, TimeProvider time)
 {
     /// <summary>The trailer of a table's gRPC health check in which a node states its lag, in milliseconds.</summary>
     public const string LagTrailer = "regatta-lag-ms";
 
-    /// <summary>A node that lags by no more than this is not compared with others.</summary>
+    /// <summary>A node that lags by more than this is stale.</summary>
     public static readonly TimeSpan MaxLag = TimeSpan.FromSeconds(5);
 
     /// <summary>How much better another node must be. It exceeds the longest supported round trip.</summary>
@@ -29,7 +30,7 @@ internal sealed class EndpointChoice(ChannelSet nodes, TimeProvider time)
         using CancellationTokenSource timeout = new(Timeout, time);
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, timeout.Token);
         Task<Response?> own = AskAsync(node, probe, ending.Token);
-        if (await WithinAsync(own, Margin).ConfigureAwait(false) && await own.ConfigureAwait(false) is { IsStale: false })
+        if (await WithinAsync(own, Margin).ConfigureAwait(false) && await own.ConfigureAwait(false) is { } answer && !Lags(answer))
             return false;
 
         List<Task<Response?>> others = [.. nodes.Except(node).Select(other => AskAsync(other, probe, ending.Token))];
@@ -63,7 +64,9 @@ internal sealed class EndpointChoice(ChannelSet nodes, TimeProvider time)
     private async Task<bool> IsBetterAsync(Response other, Task<Response?> own) =>
         !await WithinAsync(own, other.IsStale ? Timeout : Margin).ConfigureAwait(false)
         || await own.ConfigureAwait(false) is not { } current
-        || (current.IsStale && other.Lag + Margin < current.Lag);
+        || (Lags(current) && other.Lag + Margin < current.Lag);
+
+    private bool Lags(Response response) => response.Lag > tolerance;
 
     private async Task<bool> WithinAsync(Task task, TimeSpan timeout)
     {

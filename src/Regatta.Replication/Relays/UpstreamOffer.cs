@@ -26,6 +26,9 @@ public sealed record UpstreamOffer(IReadOnlyDictionary<long, TimeSpan> Staleness
     /// <summary>The node that has made the offer, or null.</summary>
     public Uri? Node { get; init; }
 
+    /// <summary>How long the node took to answer.</summary>
+    public TimeSpan Delay { get; init; }
+
     /// <summary>Returns a table's staleness at the upstream. A table that is not offered counts as staler than any offered table.</summary>
     public TimeSpan Of(long table) => Staleness.GetValueOrDefault(table, 2 * Unknown);
 }

@@ -20,9 +20,6 @@ type HealthChecks(fleet: Fleet, core: HealthyCore, healthy: Node list, probes: P
         [ for site in fleet.Sites do
               yield! Seq.filter isBroken site.Nodes ]
 
-    /// What `status` has left out about a broken node.
-    let omissions = ResizeArray<Node * (unit -> unit)>()
-
     let answers (node: Node) = node.IsServing && not node.IsPaused
     let isReady (node: Node) = answers node && node.NotReadyReasons.Count = 0
     let describe (node: Node) = $"{node.Name} %0A{fleet.Faults.Of node}"
@@ -31,7 +28,7 @@ type HealthChecks(fleet: Fleet, core: HealthyCore, healthy: Node list, probes: P
     let causeOf (node: Node) =
         match List.ofSeq (Seq.collect fleet.Faults.Of node.Site.Nodes) with
         | _ when not (answers node) -> "answer"
-        | [ HungDisk | HungTables ] -> "disk"
+        | [ HungDisk ] -> "disk"
         | [ Drops(Peers, _) ] -> "answer|majority"
         | [ Drops(OtherSites, _) | Rejects OtherSites ] -> "cut off|leader site|witness"
         | _ -> ""
@@ -58,15 +55,13 @@ type HealthChecks(fleet: Fleet, core: HealthyCore, healthy: Node list, probes: P
                     let messages = problems |> List.filter (_.Site >> (=) node.Site.Name) |> List.map _.Message
                     let naming = messages |> List.filter (fun message -> Regex.IsMatch(message, $@"\bnodes? (\d+, )*{node.Id}\b"))
 
-                    let omits check text = omissions.Add((node, fun () -> finds check text))
-
                     if outcome.Code = 0 then
-                        omits "G13 status" $"says healthy, but {describe node} is broken"
+                        finds "G13 status" $"says healthy, but {describe node} is broken"
                     elif List.contains node.Site core.Sites then
                         if naming.IsEmpty then
-                            omits "G13 node" $"does not name {describe node}: %0A{messages}"
+                            finds "G13 node" $"does not name {describe node}: %0A{messages}"
                         elif not (naming |> List.exists (fun message -> Regex.IsMatch(message, causeOf node))) then
-                            omits "G13 cause" $"gives no cause for {describe node}: %0A{naming}"
+                            finds "G13 cause" $"gives no cause for {describe node}: %0A{naming}"
 
                 for problem in problems do
                     if List.contains asked.Site core.Sites && destructive.IsMatch(problem.Message + problem.Command) then
@@ -102,11 +97,6 @@ type HealthChecks(fleet: Fleet, core: HealthyCore, healthy: Node list, probes: P
                 journal.Finds("G13 last node", $"no node of {site.Name} is ready: {Seq.head readers.Head.NotReadyReasons}")
 
     member _.CheckReadiness() = List.iter checkReadiness fleet.Sites
-
-    /// Call it some probes after `CheckStatus`: a node with a thin link can recover between its last probe and the command.
-    member _.ReportOmissions() =
-        for node, report in omissions do
-            if isBroken node || not (List.exists (fun (fault: NodeFault) -> fault.IsTrickles) (fleet.Faults.Of node)) then report ()
 
     /// Asks each broken node, and a healthy node of each site.
     member _.CheckStatus() =

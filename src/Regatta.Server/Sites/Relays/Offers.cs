@@ -92,23 +92,23 @@ internal sealed class Offers(
         int first = (int)(options.RaftNodeId % Math.Max(1, answers.Length));
         UpstreamOffer[] offers = [.. answers[first..].Concat(answers[..first]).OfType<UpstreamOffer>()];
         long[] tables = [.. offers.SelectMany(static offer => offer.Staleness.Keys).Distinct()];
-        return offers.MinBy(offer => tables.Count(table => offers.Any(other => other.Of(table) + (Margin / 4) < offer.Of(table))))
+        return offers.MinBy(offer => tables.Count(table => offers.Any(other => Lag(other, table) + (Margin / 4) < Lag(offer, table))))
             ?? UpstreamOffer.None;
     }
 
     /// <summary>
-    /// Looks for a better node of the upstream if a table is stale although its stream is open, or if the node in use answers slowly. Does
-    /// nothing during a snapshot transfer, which would have to start again at another node.
+    /// Looks for a better node of the upstream if a table is stale although its stream is open, or if the node in use answers slowly.
+    /// During a snapshot transfer only slowness counts, because the table is stale at any node.
     /// </summary>
     public Task ReviewUpstreamAsync(CancellationToken cancellationToken)
     {
         if (leadership.Leads || !freshness.IsKnown || sites.UpstreamAddresses.Length < 2)
             return Task.CompletedTask;
         long[] stale = [.. served.Snapshot.Tables
-            .Where(table => upstream.IsSlow || Staleness(table) > EndpointChoice.MaxLag)
-            .Where(table => StateOf(table) is null or PullState.Following or PullState.CatchingUp)
+            .Where(table => upstream.IsSlow
+                || (Staleness(table) > EndpointChoice.MaxLag && StateOf(table) is null or PullState.Following or PullState.CatchingUp))
             .Select(static table => table.Group.GroupId)];
-        return stale.Length == 0 || All.Any(table => StateOf(table) == PullState.Snapshot)
+        return stale.Length == 0 || (!upstream.IsSlow && All.Any(table => StateOf(table) == PullState.Snapshot))
             ? Task.CompletedTask
             : sites.ReviewUpstreamAsync(LagAsync, cancellationToken);
 
@@ -117,21 +117,24 @@ internal sealed class Offers(
             OfferRequest request =
                 new() { HistoryId = CommandMessages.Id(catalogue.History), FollowedEpoch = CommandMessages.Of(leadership.Latest) };
             long asked = time.GetTimestamp();
-            UpstreamOffer offer = Read(await sites.OfferAsync(node, request, token));
-            // A watermark is one round trip old when it arrives, and two when the next one does.
-            TimeSpan delay = 2 * time.GetElapsedTime(asked);
+            UpstreamOffer offer = Read(await sites.OfferAsync(node, request, token), node, asked);
             // Unlike the maximum, the mean still tells the nodes apart if one table is stale on all of them.
-            return delay + TimeSpan.FromSeconds(stale.Average(table => offer.Of(table).TotalSeconds));
+            return TimeSpan.FromSeconds(stale.Average(table => Lag(offer, table).TotalSeconds));
         }
     }
 
     private PullState? StateOf(ServedTable table) => follower.Status(table.Group.GroupId)?.State;
 
-    private static UpstreamOffer Read(OfferResponse reply) => new(reply.StalenessMs.ToDictionary(
+    // A watermark is one round trip old when it arrives, and two when the next one does.
+    private static TimeSpan Lag(UpstreamOffer offer, long table) => offer.Of(table) + (2 * offer.Delay);
+
+    private UpstreamOffer Read(OfferResponse reply, Uri node, long asked) => new(reply.StalenessMs.ToDictionary(
         static table => table.Key,
         static table => TimeSpan.FromMilliseconds(Math.Min(table.Value, UpstreamOffer.Unknown.TotalMilliseconds))))
     {
         Fetching = reply.Fetching.ToHashSet(),
+        Node = node,
+        Delay = time.GetElapsedTime(asked),
     };
 
     private Task<UpstreamOffer?> AskAsync(Uri node, OfferRequest request, TimeSpan least, CancellationToken cancellationToken)
@@ -141,9 +144,11 @@ internal sealed class Offers(
 
         async Task<UpstreamOffer?> CallAsync(CancellationToken token)
         {
+            long asked = time.GetTimestamp();
             if (await sites.OfferAsync(node, request, token) is not { Node: { } other } reply)
                 return null;
 
+            UpstreamOffer offer = Read(reply, node, asked);
             // The epoch in the reply is not signed, so we cannot trust it. If it differs from ours, exchange signed epoch announcements
             // with the node.
             if (CommandMessages.Read(reply.Epoch) != leadership.Latest)
@@ -151,7 +156,7 @@ internal sealed class Offers(
             routes.Learn(
                 node, reply.IsFounder ? null : new NamedSite(CommandMessages.Id(other.Site), other.SiteName),
                 reply.Founder.IsEmpty ? null : CommandMessages.Id(reply.Founder));
-            return Read(reply) with { Node = node };
+            return offer;
         }
     }
 

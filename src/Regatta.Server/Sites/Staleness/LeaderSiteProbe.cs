@@ -26,12 +26,17 @@ internal sealed class LeaderSiteProbe(
 
     private static readonly LeaderSiteException TooSlow = new(LeaderSiteFailure.Unreachable, "the upstream's answers take too long");
 
+    private static readonly TimeSpan DelayDrift = TimeSpan.FromMilliseconds(10);
+
     private volatile UpstreamOutage? _outage;
+
+    // The shortest recent round trip. It drifts upwards with each probe, to follow a longer route. A lost update does no harm.
+    private TimeSpan _usualDelay = AskTimeout;
 
     /// <summary>The failures since the current upstream last answered a probe in time, or null if there are none.</summary>
     public UpstreamOutage? Outage => _outage is { } outage && outage.Upstream == sites.UpstreamAddresses ? outage : null;
 
-    /// <summary>Whether the last probe of the upstream took longer than any supported round trip.</summary>
+    /// <summary>Whether the last probe of the upstream took a second longer than usual, so that it has waited in a queue.</summary>
     public bool IsSlow { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
     /// <summary>Probes the upstream once more, and returns whether it answers within a second, even if only with an error.</summary>
@@ -104,14 +109,18 @@ internal sealed class LeaderSiteProbe(
             throw;
         }
 
-        bool IsLate() => time.GetElapsedTime(asked) > MaxDelay;
+        // The limit is lower once it was exceeded, so that a link near it does not flap.
+        bool IsLate() => time.GetElapsedTime(asked) > (Outage?.Last == TooSlow ? EndpointChoice.Margin : MaxDelay);
 
         void Record(LeaderSiteException? failure)
         {
             // The probe of one table goes to the leader site, which need not be the upstream.
             if (!request.Table.IsEmpty)
                 return;
-            IsSlow = time.GetElapsedTime(asked) > EndpointChoice.Margin;
+            TimeSpan took = time.GetElapsedTime(asked);
+            IsSlow = took > _usualDelay + AskTimeout;
+            if (failure is null)
+                _usualDelay = took < _usualDelay + DelayDrift ? took : _usualDelay + DelayDrift;
             long since = Outage?.Since ?? time.GetTimestamp();
             _outage = failure is null ? null : new UpstreamOutage(upstream, since, time.GetElapsedTime(since), failure);
         }
