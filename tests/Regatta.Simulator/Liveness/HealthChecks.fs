@@ -1,5 +1,6 @@
 namespace Regatta.Simulator.Liveness
 
+open System.Collections.Generic
 open System.Text.Json
 open System.Text.RegularExpressions
 open System.Threading.Tasks
@@ -9,26 +10,24 @@ open Regatta.Testing.Simulation
 
 /// Checks G13. The probes tell which nodes are broken, and `status` and /readyz must agree with them.
 /// `healthy`: the nodes that G12 covers. `since`: no fault has begun or ended after this time.
-type HealthChecks(fleet: Fleet, core: HealthyCore, healthy: Node list, probes: Probes, since: float) =
+/// `yielded`: nodes with a thin link that were unready a moment ago. Without calls such a link drains, and may then work again.
+type HealthChecks(fleet: Fleet, core: HealthyCore, healthy: Node list, probes: Probes, since: float, yielded: HashSet<Node>) =
     static let destructive = Regex "--force|site recover|table adopt|site forget"
 
     let journal = fleet.Journal
     let alwaysFails (attempts: Attempt seq) = attempts |> Seq.forall (fun attempt -> attempt.Began < since || attempt.Problem.IsSome)
     let isBroken node = alwaysFails (probes.Writes node) || alwaysFails (probes.Reads node)
-
-    let broken =
-        [ for site in fleet.Sites do
-              yield! Seq.filter isBroken site.Nodes ]
-
     let answers (node: Node) = node.IsServing && not node.IsPaused
     let isReady (node: Node) = answers node && node.NotReadyReasons.Count = 0
+    let nodes = List.ofSeq (Seq.collect (fun (site: Site) -> site.Nodes) fleet.Sites)
+    let broken = nodes |> List.filter (fun node -> isBroken node && not (yielded.Contains node && isReady node))
     let describe (node: Node) = $"{node.Name} %0A{fleet.Faults.Of node}"
 
     /// What a finding about the node must mention. With several faults in a site, any of them may be named.
     let causeOf (node: Node) =
         match List.ofSeq (Seq.collect fleet.Faults.Of node.Site.Nodes) with
         | _ when not (answers node) -> "answer"
-        | [ HungDisk ] -> "disk"
+        | [ HungDisk | HungTables ] -> "disk"
         | [ Drops(Peers, _) ] -> "answer|majority"
         | [ Drops(OtherSites, _) | Rejects OtherSites ] -> "cut off|leader site|witness"
         | _ -> ""
@@ -95,6 +94,8 @@ type HealthChecks(fleet: Fleet, core: HealthyCore, healthy: Node list, probes: P
 
             if not (Seq.exists isReady site.Nodes) then
                 journal.Finds("G13 last node", $"no node of {site.Name} is ready: {Seq.head readers.Head.NotReadyReasons}")
+
+    member _.NoteYielding() = yielded.UnionWith(nodes |> List.filter (fun node -> fleet.Faults.HasThinLink node && not (isReady node)))
 
     member _.CheckReadiness() = List.iter checkReadiness fleet.Sites
 

@@ -76,6 +76,9 @@ type NodeFaults(sites: Site list) =
 
     member _.Of(node: Node) = faults |> Seq.filter (fst >> (=) node) |> Seq.map snd |> List.ofSeq
 
+    /// Whether its link carries a few calls. The thinner one carries none in time.
+    member all.HasThinLink(node: Node) = List.contains (Trickles 4000) (all.Of node)
+
     member _.Add(node: Node, fault: NodeFault) : Task =
         faults.Add((node, fault))
 

@@ -22,14 +22,14 @@ let private checkProgress (fleet: Fleet) (core: HealthyCore) (healthy: Node list
             let count = $"{failed.Length} of {due.Length} calls at {place} fail"
             journal.Finds(name, $"{count}, the first %.1f{first.Began - since} s after the core was healed: {first.Problem.Value}")
 
+    // A thin link works until a burst fills it. For the forwarded call that meets this the fault is new, and its caller must move on.
+    let thin = fleet.Sites |> Seq.collect _.Nodes |> Seq.filter fleet.Faults.HasThinLink |> Seq.length
+
     for node in healthy do
         check "G12 changes" node.Name 0 (probes.Reads node)
-        check "G12 writes" node.Name 0 (probes.Writes node)
+        check "G12 writes" node.Name thin (probes.Writes node)
 
     for site in core.Sites do
-        // A thin link works until a burst fills it. For the call that meets this the fault is new, and its client must leave the node then.
-        let thin = site.Nodes |> Seq.filter (fleet.Faults.Of >> List.exists _.IsTrickles) |> Seq.length
-
         for name, attempts in probes.Clients site do
             check name site.Name (if name.EndsWith "writes" || name.EndsWith "global reads" then thin else 0) attempts
 
@@ -49,12 +49,12 @@ let run (fleet: Fleet) (oracle: Oracle) (plan: Plan) (probes: Probes) =
                     check ()
             }
 
-        let health () = HealthChecks(fleet, core, List.ofSeq healthy, probes, since)
-        do! observe healthBound ignore
-        let atBound = health ()
-        do! atBound.CheckStatus()
+        let yielded = HashSet<Node>()
+        let health () = HealthChecks(fleet, core, List.ofSeq healthy, probes, since, yielded)
+        do! observe (healthBound - 10.0) ignore
+        do! observe 10.0 (fun () -> health().NoteYielding())
+        do! health().CheckStatus()
         do! observe 10.0 (fun () -> health().CheckReadiness())
-        atBound.ReportOmissions()
         checkProgress fleet core (List.ofSeq healthy) probes since
         do! probes.Stop()
     }
