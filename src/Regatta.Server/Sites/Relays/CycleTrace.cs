@@ -1,5 +1,6 @@
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.Replication;
+using Regatta.Security.Connections;
 using Regatta.Server.Sites.Members;
 
 namespace Regatta.Server.Sites.Relays;
@@ -16,7 +17,15 @@ internal sealed class CycleTrace(
     // The round-trip times of trace requests. They are kept apart from those of other calls, because a trace crosses several sites and
     // would inflate the latency measured for the first hop.
     private readonly RoundTrips _traces = new(time);
+    private readonly RetryGate _repeats = new(new Backoff(TimeSpan.FromSeconds(2), TimeSpan.FromSeconds(10), Random.Shared));
     private volatile Uri? _intent;
+    private volatile bool _wasIncomplete;
+
+    /// <summary>
+    /// Whether to trace the upstream again, because a node did not answer the last trace. Staleness would not reveal a cycle that carries
+    /// only the catalogue and the reports.
+    /// </summary>
+    public bool IsRepeatDue => _wasIncomplete && _repeats.IsOpen(time);
 
     /// <summary>Switches the upstream to a relay's node, unless that would create a replication cycle. Calls must not overlap.</summary>
     /// <returns>Null if the upstream was switched, otherwise a description of the cycle.</returns>
@@ -37,12 +46,23 @@ internal sealed class CycleTrace(
     }
 
     /// <returns>A description of the cycle that following the given relay node would create, or null if there is no cycle.</returns>
-    public async Task<string?> FindAsync(Uri node, CancellationToken cancellationToken) =>
-        await AskAsync(node, new TraceRequest { Path = { gossip.Self } }, cancellationToken) is { Cycle: { Count: > 0 } cycle }
-            ? $"the upstream at {node.Authority} is not used, because it would close a cycle: "
+    public async Task<string?> FindAsync(Uri node, CancellationToken cancellationToken)
+    {
+        TraceResponse trace = await AskAsync(node, new TraceRequest { Path = { gossip.Self } }, cancellationToken);
+        if (trace.Cycle is { Count: > 0 } cycle)
+        {
+            return $"the upstream at {node.Authority} is not used, because it would close a cycle: "
                 + $"{string.Join(" follows ", cycle.Append(cycle[0]).Select(static one => $"'{one.SiteName}'"))}; "
-                + "change replication.leader-address at one of these sites"
-            : null;
+                + "change replication.leader-address at one of these sites";
+        }
+
+        _wasIncomplete = trace.IsIncomplete;
+        if (trace.IsIncomplete)
+            _repeats.RecordFailure(time);
+        else
+            _repeats.RecordSuccess();
+        return null;
+    }
 
     /// <summary>
     /// Answers a site that asks whether this site gets its data from it, directly or indirectly. Each node of this site passes the question
@@ -83,9 +103,13 @@ internal sealed class CycleTrace(
         TraceResponse result = new();
         await foreach (Task<TraceResponse> branch in Task.WhenEach(start(found.Token)))
         {
-            if (branch.IsCanceled || await branch is not { Cycle.Count: > 0 } cycle)
+            if (branch.IsCanceled)
                 continue;
-            result = cycle;
+            TraceResponse answer = await branch;
+            result.IsIncomplete |= answer.IsIncomplete;
+            if (answer.Cycle.Count == 0)
+                continue;
+            result = answer;
             await found.CancelAsync();
         }
 
@@ -98,7 +122,7 @@ internal sealed class CycleTrace(
     private async Task<TraceResponse> AskAsync(Uri node, TraceRequest request, CancellationToken cancellationToken)
     {
         TimeSpan patience = _traces.Patience(node, links.Patience(node, AskTimeout));
-        return await _traces.AskAsync(node, patience, CallAsync, cancellationToken) ?? new TraceResponse();
+        return await _traces.AskAsync(node, patience, CallAsync, cancellationToken) ?? new TraceResponse { IsIncomplete = true };
 
         async Task<TraceResponse?> CallAsync(CancellationToken token) => await sites.TraceAsync(node, request, token);
     }

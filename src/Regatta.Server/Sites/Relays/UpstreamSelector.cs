@@ -66,6 +66,8 @@ internal sealed partial class UpstreamSelector(
             return Rest(AskInterval);
         }
 
+        if (cycles.IsRepeatDue && leadership.Upstream.Relay is not null && upstream.Outage is null && !_choice.IsPending)
+            await LeaveCycleAsync(sites.UpstreamNode, cancellationToken);
         UpstreamRoute[] all = [.. relays, new UpstreamRoute(Relay: null, Addresses: [], routes.LeaderSiteRank)];
         int current = routes.MustChoose ? -1
             : leadership.Upstream.Relay is null ? relays.Length
@@ -134,15 +136,17 @@ internal sealed partial class UpstreamSelector(
         }
 
         if (current < 0)
-        {
             routes.Use(route: null);
-        }
-        else if (!_choice.IsPending && Worst(own, own) > 2 * offers.Margin && all[current] is { Relay: not null } relay && !suffices
-            && await cycles.FindAsync(relay.Addresses[0], cancellationToken) is { } cycle)
-        {
-            Report(cycle);
-            routes.Abandon();
-        }
+        else if (!_choice.IsPending && Worst(own, own) > 2 * offers.Margin && all[current] is { Relay: not null } relay && !suffices)
+            await LeaveCycleAsync(relay.Addresses[0], cancellationToken);
+    }
+
+    private async Task LeaveCycleAsync(Uri relay, CancellationToken cancellationToken)
+    {
+        if (await cycles.FindAsync(relay, cancellationToken) is not { } cycle)
+            return;
+        Report(cycle);
+        routes.Abandon();
     }
 
     private async Task<bool> TryMoveAsync(UpstreamRoute route, Uri node, CancellationToken cancellationToken)
