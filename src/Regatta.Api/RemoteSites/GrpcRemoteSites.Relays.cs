@@ -48,7 +48,7 @@ internal sealed partial class GrpcRemoteSites
         Func<CallInvoker, AsyncUnaryCall<TReply>> call, Func<RpcException, bool> isUnreachable, CancellationToken cancellationToken)
     {
         RelayOrder order = new(Relays: 0, IsRepeatable: true, Leadership?.Upstream.Epoch ?? default);
-        LeaderSiteAttempts attempts = new(endpoints, leaderSite, Leadership, order);
+        LeaderSiteAttempts attempts = new(endpoints, leaderSite, Leadership, order, time);
         while (true)
         {
             ChannelRoute route = attempts.Next();

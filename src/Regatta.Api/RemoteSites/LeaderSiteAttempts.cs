@@ -13,8 +13,10 @@ namespace Regatta.Api.RemoteSites;
 /// if none answers. The caller decides whether a retry is safe. Not thread-safe.
 /// </summary>
 /// <param name="leadership">If null, the call never goes through a relay.</param>
-internal sealed class LeaderSiteAttempts(ChannelSet relay, ChannelSet leaderSite, SiteLeadership? leadership, RelayOrder order)
+internal sealed class LeaderSiteAttempts(
+    ChannelSet relay, ChannelSet leaderSite, SiteLeadership? leadership, RelayOrder order, TimeProvider time)
 {
+    private readonly long _began = time.GetTimestamp();
     private readonly bool _hadRelay = leadership?.Upstream.Relay is not null;
     private bool _isRelayed = leadership?.Upstream is { Relay: not null, Detours: true };
 
@@ -40,6 +42,18 @@ internal sealed class LeaderSiteAttempts(ChannelSet relay, ChannelSet leaderSite
     /// next node answered first.
     /// </summary>
     public void Skip(ChannelRoute route) => Nodes.Leave(route);
+
+    /// <summary>
+    /// Records that the call has ended without an answer. If it had time enough, later calls go to another node. The channels of
+    /// replication are exempt, because its reviews choose their node.
+    /// </summary>
+    public void RecordSilence(ChannelRoute route)
+    {
+        if (Nodes == relay || time.GetElapsedTime(_began) < EndpointChoice.Margin)
+            return;
+        Skip(route);
+        leadership?.ReachDoubted.Raise();
+    }
 
     /// <summary>Records that the route's node is unreachable or not serving, and moves on to the next route.</summary>
     /// <returns>True if there is another route to try.</returns>

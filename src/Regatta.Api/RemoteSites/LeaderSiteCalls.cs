@@ -209,8 +209,12 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
 
     /// <summary>Fails over to the next route if the error shows that the node is unavailable.</summary>
     /// <returns>True if the node is unavailable and there is another route to try.</returns>
-    private static bool LeaveIfGone(RpcException e, ChannelRoute route, LeaderSiteAttempts attempts) =>
-        (e.StatusCode == StatusCode.Unavailable || BrokenCall.NeverSent(e) || BrokenCall.Broke(e)) && attempts.Leave(route, e);
+    private static bool LeaveIfGone(RpcException e, ChannelRoute route, LeaderSiteAttempts attempts)
+    {
+        if (e.StatusCode is StatusCode.DeadlineExceeded or StatusCode.Cancelled && !IsAnswer(e.Trailers))
+            attempts.RecordSilence(route);
+        return (e.StatusCode == StatusCode.Unavailable || BrokenCall.NeverSent(e) || BrokenCall.Broke(e)) && attempts.Leave(route, e);
+    }
 
-    private LeaderSiteAttempts Attempts(RelayOrder order) => new(channels.Upstream, channels.LeaderSite, leadership, order);
+    private LeaderSiteAttempts Attempts(RelayOrder order) => new(channels.Upstream, channels.LeaderSite, leadership, order, time);
 }
