@@ -30,7 +30,9 @@ internal sealed class KeepAlive : IDisposable
     {
         (_socket, _settings) = (socket, settings);
         TimeSpan period = settings.PingDelay < TimeSpan.Zero || settings.PingTimeout < TimeSpan.Zero ? Timeout.InfiniteTimeSpan : Tick;
-        _timer = time.CreateTimer(_ => Check(), null, period, period);
+        // All connections tick together, so that an idle process wakes up once for them.
+        TimeSpan phase = period > TimeSpan.Zero ? TimeSpan.FromTicks(time.GetElapsedTime(0).Ticks % period.Ticks) : TimeSpan.Zero;
+        _timer = time.CreateTimer(_ => Check(), null, period - phase, period);
     }
 
     private TimeSpan Tick => (_settings.PingDelay < _settings.PingTimeout ? _settings.PingDelay : _settings.PingTimeout) / 4;
