@@ -32,8 +32,8 @@ internal sealed class BacklogTrend(ServedTables served, TimeProvider time)
             Sample? last = _lagging.GetValueOrDefault(group);
             long? backlog = isPulled(group) ? latest.Revision - revision : null;
             RetryGate transfers = last?.Transfers ?? new(new Backoff(TimeSpan.FromSeconds(10), TimeSpan.FromMinutes(30), Random.Shared));
-            lagging[group] = new Sample(revision, backlog is null ? null : last?.FirstBacklog ?? backlog, transfers);
-            if (revision > last?.Revision && backlog > last.FirstBacklog && transfers.IsOpen(time))
+            lagging[group] = new Sample(revision, last?.MinBacklog < backlog ? last.MinBacklog : backlog, transfers);
+            if (revision > last?.Revision && backlog > last.MinBacklog && transfers.IsOpen(time))
             {
                 transfers.RecordFailure(time);
                 growing.Add(group);
@@ -44,6 +44,6 @@ internal sealed class BacklogTrend(ServedTables served, TimeProvider time)
         return growing;
     }
 
-    /// <param name="FirstBacklog">The missing revisions when the table first lagged while this node pulled it. Null if it does not.</param>
-    private sealed record Sample(long Revision, long? FirstBacklog, RetryGate Transfers);
+    /// <param name="MinBacklog">The fewest missing revisions while this node has pulled the lagging table. Null if it does not.</param>
+    private sealed record Sample(long Revision, long? MinBacklog, RetryGate Transfers);
 }
