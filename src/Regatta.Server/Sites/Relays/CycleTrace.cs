@@ -34,7 +34,7 @@ internal sealed class CycleTrace(
         _intent = node;
         try
         {
-            string? cycle = await FindAsync(node, cancellationToken);
+            string? cycle = await FindAsync(node, isRecheck: false, cancellationToken);
             if (cycle is null)
                 move();
             return cycle;
@@ -45,10 +45,11 @@ internal sealed class CycleTrace(
         }
     }
 
+    /// <param name="isRecheck">Whether this node already follows the relay.</param>
     /// <returns>A description of the cycle that following the given relay node would create, or null if there is no cycle.</returns>
-    public async Task<string?> FindAsync(Uri node, CancellationToken cancellationToken)
+    public async Task<string?> FindAsync(Uri node, bool isRecheck, CancellationToken cancellationToken)
     {
-        TraceResponse trace = await AskAsync(node, new TraceRequest { Path = { gossip.Self } }, cancellationToken);
+        TraceResponse trace = await AskAsync(node, new TraceRequest { Path = { gossip.Self }, IsRecheck = isRecheck }, cancellationToken);
         if (trace.Cycle is { Count: > 0 } cycle)
         {
             return $"the upstream at {node.Authority} is not used, because it would close a cycle: "
@@ -88,7 +89,7 @@ internal sealed class CycleTrace(
     {
         // Read _intent (the relay that we are switching to) before the current upstream. In the opposite order, a switch could complete and
         // clear _intent between the two reads, and we would miss the new relay.
-        Uri?[] next = [_intent, leadership.Upstream.Relay is null ? null : sites.UpstreamNode];
+        Uri?[] next = [request.IsRecheck ? null : _intent, leadership.Upstream.Relay is null ? null : sites.UpstreamNode];
         return FirstCycleAsync(token => next.OfType<Uri>().Distinct().Select(node => AskAsync(node, request, token)), cancellationToken);
     }
 

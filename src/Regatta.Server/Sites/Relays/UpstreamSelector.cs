@@ -143,7 +143,7 @@ internal sealed partial class UpstreamSelector(
 
     private async Task LeaveCycleAsync(Uri relay, CancellationToken cancellationToken)
     {
-        if (await cycles.FindAsync(relay, cancellationToken) is not { } cycle)
+        if (await cycles.FindAsync(relay, isRecheck: true, cancellationToken) is not { } cycle)
             return;
         Report(cycle);
         routes.Abandon();
