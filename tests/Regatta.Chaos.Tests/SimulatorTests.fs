@@ -38,7 +38,7 @@ let private staysLive () =
 /// 56: the disk of a relay's node hangs. 106: the node that pulls a table is stale.
 /// 116: a distant site returns to its relay. 122: a table's Raft leader is cut off from that of the catalogue.
 let private staysLiveInRareCases () =
-    for seed in [ 29; 51; 56; 106; 116; 122; 225; 436; 751; 838; 952; 1082; 1086; 1176; 1864 ] do
+    for seed in [ 29; 51; 56; 106; 116; 122; 225; 271; 311; 436; 751; 838; 952; 1082; 1086; 1176; 1864 ] do
         seeds seed 2 [ "--liveness"; "--plan"; string seed ] |> ignore
 
 let private followsSpecification () =

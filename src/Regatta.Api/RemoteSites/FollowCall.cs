@@ -23,6 +23,7 @@ internal sealed partial class FollowCall : IDisposable
     private readonly TaskCompletionSource<RpcException> _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly ReceivedWatermarks _watermarks = new();
     private readonly Lock _probeOrder = new();
+    private readonly RpcException _closed = Broken("this node has closed the stream");
     private ulong _lastSubscription;
     private ulong _lastProbe;
 
@@ -91,7 +92,7 @@ internal sealed partial class FollowCall : IDisposable
             // catalogue as missing, which makes the caller stop replicating.
             throw end.StatusCode == StatusCode.Unimplemented && from.Table.ToStringUtf8() == LeaderSiteTables.Catalogue
                 ? new LeaderSiteException(LeaderSiteFailure.NoTable, LeaderSiteEndpoints.Describe(end, Address), end)
-                : LeaderSiteEndpoints.Failure(end, Address);
+                : LeaderSiteEndpoints.Failure(end, Address, isSwitch: end == _closed);
         }
         finally
         {
@@ -116,7 +117,7 @@ internal sealed partial class FollowCall : IDisposable
         }
     }
 
-    public void Dispose() => End(Broken("this node has closed the stream"));
+    public void Dispose() => End(_closed);
 
     private static RpcException Broken(string cause) => new(new Status(StatusCode.Unavailable, cause, new IOException(cause)));
 

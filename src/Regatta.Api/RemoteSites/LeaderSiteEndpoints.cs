@@ -47,8 +47,8 @@ internal static class LeaderSiteEndpoints
             first);
 
     /// <summary>Wraps the gRPC error of a replication request in the exception type that the replication loop handles.</summary>
-    public static LeaderSiteException Failure(RpcException e, Uri address) =>
-        new(KindOf(e), Describe(e, address), e) { IsUnanswered = BrokenCall.Broke(e) };
+    public static LeaderSiteException Failure(RpcException e, Uri address, bool isSwitch = false) =>
+        new(KindOf(e), Describe(e, address), e) { IsUnanswered = BrokenCall.Broke(e), IsSwitch = isSwitch };
 
     /// <summary>
     /// Whether the next request should go to another node, because this one is unreachable, has damaged data or denies access.

@@ -82,4 +82,7 @@ public sealed class LeaderSiteException(LeaderSiteFailure failure, string messag
 
     /// <summary>True if the connection failed, as opposed to the other node answering with an error.</summary>
     public bool IsUnanswered { get; init; }
+
+    /// <summary>Whether this node has ended the stream itself, to continue at another node.</summary>
+    public bool IsSwitch { get; init; }
 }

@@ -91,7 +91,9 @@ public sealed partial class TablePuller(
             }
             catch (LeaderSiteException e)
             {
-                SetState(StateOf(e.Failure), e.Message);
+                // Leaving a node that works says nothing about the leader site, so it must not suggest a promotion.
+                bool worked = e.IsSwitch && _current.State is PullState.Following or PullState.CatchingUp;
+                SetState(worked ? PullState.CatchingUp : StateOf(e.Failure), e.Message);
                 wait = backoff.Next();
             }
             catch (Exception e) when (e is InvalidDataException or StorageException)

@@ -7,12 +7,13 @@ namespace Regatta.Server.Sites.FollowerSite;
 /// <summary>Finds the tables whose changes arrive at this node, but more slowly than they are written. Not thread-safe.</summary>
 /// <remarks>
 /// A node cannot tell whether its own link is thin or the whole site's, so it lets another node try, less and less often. A table counts
-/// only just after it has applied a revision. A transfer therefore never discards most of a large value or a snapshot.
+/// only shortly after it has applied a revision or begun to lag. A transfer therefore discards only seconds of a large value.
 /// </remarks>
 internal sealed class BacklogTrend(ServedTables served, TimeProvider time)
 {
     // How much older a table may be than the newest watermark that this node knows.
     private static readonly TimeSpan MaxLag = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan MaxLostWork = TimeSpan.FromSeconds(2.5);
 
     // By Raft group id. An entry outlives this node's leadership, and ends when the table has caught up.
     private Dictionary<long, Sample> _lagging = [];
@@ -32,8 +33,9 @@ internal sealed class BacklogTrend(ServedTables served, TimeProvider time)
             Sample? last = _lagging.GetValueOrDefault(group);
             long? backlog = isPulled(group) ? latest.Revision - revision : null;
             RetryGate transfers = last?.Transfers ?? new(new Backoff(TimeSpan.FromSeconds(10), TimeSpan.FromMinutes(30), Random.Shared));
-            lagging[group] = new Sample(revision, last?.MinBacklog < backlog ? last.MinBacklog : backlog, transfers);
-            if (revision > last?.Revision && backlog > last.MinBacklog && transfers.IsOpen(time))
+            long advancedAt = revision == last?.Revision ? last.AdvancedAt : time.GetTimestamp();
+            lagging[group] = new Sample(revision, advancedAt, last?.MinBacklog < backlog ? last.MinBacklog : backlog, transfers);
+            if (backlog > last?.MinBacklog && time.GetElapsedTime(advancedAt) <= MaxLostWork && transfers.IsOpen(time))
             {
                 transfers.RecordFailure(time);
                 growing.Add(group);
@@ -45,5 +47,5 @@ internal sealed class BacklogTrend(ServedTables served, TimeProvider time)
     }
 
     /// <param name="MinBacklog">The fewest missing revisions while this node has pulled the lagging table. Null if it does not.</param>
-    private sealed record Sample(long Revision, long? MinBacklog, RetryGate Transfers);
+    private sealed record Sample(long Revision, long AdvancedAt, long? MinBacklog, RetryGate Transfers);
 }
