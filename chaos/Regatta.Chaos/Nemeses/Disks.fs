@@ -121,32 +121,45 @@ let private newestLog (host: Host) =
     else
         None
 
-let private flip (draw: Random) (file: FileInfo) =
+/// The log of a running node, and a length up to which it is synced. A node that catches up can have most of the file in one unsynced
+/// batch, and may start without that. None if the log is short, or no sync ends within two seconds.
+let private syncedLog (host: Host) =
+    task {
+        match newestLog host with
+        | None -> return None
+        | Some file ->
+            let length, counter = file.Length, Path.Combine(host.DataDirectory, "log", "SYNCED")
+            let before = File.ReadAllBytes counter
+            let! hasSynced = Task.Run(fun () -> Threading.SpinWait.SpinUntil((fun () -> File.ReadAllBytes counter <> before), 2000))
+            return if hasSynced then Some(file, length) else None
+    }
+
+let private flip (draw: Random) (file: FileInfo) (synced: int64) =
     use stream = file.Open(FileMode.Open, FileAccess.ReadWrite)
-    let at = draw.NextInt64(file.Length / 2L)
+    let at = draw.NextInt64(synced / 2L)
     stream.Position <- at
     let old = stream.ReadByte()
     stream.Position <- at
     stream.WriteByte(byte old ^^^ byte (1 <<< draw.Next 8))
 
-/// Truncate to less than half, which removes more than the unsynced part.
-let private cutShort (draw: Random) (file: FileInfo) =
+let private cutShort (draw: Random) (file: FileInfo) (synced: int64) =
     use stream = file.Open(FileMode.Open, FileAccess.ReadWrite)
-    stream.SetLength(draw.NextInt64(file.Length / 2L))
+    stream.SetLength(draw.NextInt64(synced / 2L))
 
-let private damage (change: Random -> FileInfo -> unit) (context: FaultContext) =
+let private damage (change: Random -> FileInfo -> int64 -> unit) (context: FaultContext) =
     task {
         let site = Nemesis.anySite context
         let! _ = context.Fleet.Site site |> List.map _.Ready() |> Task.WhenAll
         let host = Nemesis.one context.Draw (context.Fleet.Site site)
+        let! log = syncedLog host
         do! host.Kill()
 
-        match newestLog host with
+        match log |> Option.filter (fun (file, _) -> File.Exists file.FullName) with
         | None ->
             host.Start()
-            return nothing host "its log was too short to be damaged"
-        | Some file ->
-            change context.Draw file
+            return nothing host "too little of its log was synced to be damaged"
+        | Some(file, synced) ->
+            change context.Draw file synced
             let name = Path.GetRelativePath(host.DataDirectory, file.FullName)
             host.Start()
             // The error must name the log, and the file if possible.
