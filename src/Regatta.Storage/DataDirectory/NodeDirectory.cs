@@ -21,6 +21,7 @@ namespace Regatta.Storage.DataDirectory;
 /// refusals               nodes of other sites that object to this site's lead
 /// voter.json             what the node has promised as a witness
 /// join/                  key and certificate of a node that has joined with a token
+/// repairs                RepairHistory
 /// lock                   one process per directory
 /// log/                   RaftLogStore
 /// tables/GROUP/NAME/     TableStore; see TableStates
@@ -43,7 +44,11 @@ public sealed class NodeDirectory : IDisposable
         _lock = @lock;
         IsCopy = CopyDetector.IsCopy(path);
         IsInPlace = !IsCopy;
+        Repairs = new RepairHistory(Path.Combine(path, "repairs"));
     }
+
+    /// <summary>The node's recent repairs of damaged files.</summary>
+    public RepairHistory Repairs { get; }
 
     /// <summary>Full path of the directory.</summary>
     public string Root { get; }

@@ -1,0 +1,69 @@
+using System.Collections.Concurrent;
+
+namespace Regatta.Storage.Files;
+
+/// <summary>Keeps a small file twice: as <c>NAME</c>, and with a checksum as <c>NAME.mirror</c>. Thread-safe.</summary>
+/// <remarks>
+/// The mirror is written first, so an intact mirror is never older than the file, and wins. Without one, the file wins. A write returns
+/// when both are durable. See docs/design/decisions/0078.
+/// </remarks>
+public static class MirroredFile
+{
+    internal const string Suffix = ".mirror";
+
+    // A repair must not undo a concurrent write.
+    private static readonly ConcurrentDictionary<string, Lock> Gates = new();
+
+    public static bool Exists(string path) => File.Exists(path) || File.Exists(path + Suffix);
+
+    /// <summary>Returns the content, or null if there is none. Changes nothing.</summary>
+    public static byte[]? Read(string path) => SealedFile.TryRead(path + Suffix) ?? (File.Exists(path) ? File.ReadAllBytes(path) : null);
+
+    /// <inheritdoc cref="DurableFile.Replace"/>
+    public static void Write(string path, ReadOnlySpan<byte> content)
+    {
+        lock (GateOf(path))
+        {
+            SealedFile.Write(path + Suffix, content);
+            DurableFile.Replace(path, content);
+        }
+    }
+
+    /// <summary>Deletes the file and its mirror. Does not sync their directory.</summary>
+    public static void Delete(string path)
+    {
+        lock (GateOf(path))
+        {
+            File.Delete(path + Suffix);
+            File.Delete(path);
+        }
+    }
+
+    /// <summary>Rewrites the file from its mirror, or the mirror from the file, unless they agree.</summary>
+    /// <returns>The path that was damaged, or null. A missing mirror does not count, because 1.0.0-rc.1 wrote none.</returns>
+    /// <exception cref="StorageCorruptionException">Both are lost.</exception>
+    internal static string? Repair(string path)
+    {
+        string mirror = path + Suffix;
+        lock (GateOf(path))
+        {
+            byte[]? plain = SealedFile.TryReadBytes(path);
+            if (SealedFile.TryRead(mirror) is { } content)
+            {
+                if (plain is not null && plain.AsSpan().SequenceEqual(content))
+                    return null;
+                DurableFile.Replace(path, content);
+                return path;
+            }
+
+            string? damaged = File.Exists(mirror) ? mirror : null;
+            if (plain is not null)
+                SealedFile.Write(mirror, plain);
+            else if (Exists(path))
+                throw new StorageCorruptionException($"Neither {path} nor its mirror can be read. Check the disk, and replace the node.");
+            return damaged;
+        }
+    }
+
+    private static Lock GateOf(string path) => Gates.GetOrAdd(Path.GetFullPath(path), static _ => new Lock());
+}
