@@ -69,14 +69,17 @@ internal sealed class ReadScheduler(int atOnce)
     public async ValueTask RunAsync(Func<long, bool> advance, bool isLarge, CancellationToken cancellationToken)
     {
         bool isDone = !isLarge && advance(FirstTurn);
+        Task? turn = null;
         while (!isDone)
         {
-            await Turns.WaitAsync(cancellationToken);
+            await (turn ?? Turns.WaitAsync(cancellationToken));
             try
             {
                 // Yield explicitly, so that other work gets the thread even if the wait above completed immediately.
                 await Task.Yield();
                 isDone = advance(Turn);
+                // Join the queue before giving up the turn. Otherwise the others overtake this read whenever its thread is preempted.
+                turn = isDone ? null : Turns.WaitAsync(cancellationToken);
             }
             finally
             {
