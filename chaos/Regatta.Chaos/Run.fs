@@ -41,8 +41,18 @@ type RunOptions =
     }
 
 module Run =
-    /// With fewer answers per second a run proves nothing. In a short run one slow fault has a large effect.
-    let private leastOf (length: TimeSpan) = if length < TimeSpan.FromMinutes 5.0 then 50.0 else 200.0
+    /// With fewer answers a run proves nothing. In a short run one slow fault has a large effect.
+    let private minAnswers (length: TimeSpan) = int64 (length.TotalSeconds * (if length < TimeSpan.FromMinutes 5.0 then 50.0 else 200.0))
+
+    /// A slow machine gets this many more tables, with new faults and all checks, to collect the answers that a run needs.
+    let private maxExtraTables = 3
+
+    /// The answers that the run still needs.
+    let private missingAnswers (options: RunOptions) (recorder: Recorder) =
+        [ if recorder.Answered < minAnswers options.Length then
+              $"only {recorder.Answered} of the {minAnswers options.Length} answers that it needs"
+          for workload in options.Workloads do
+              if not (recorder.AnsweredKinds.Contains workload.Name) then $"no answer to {workload.Name}" ]
 
     let private decks (options: RunOptions) (fleet: Fleet) =
         let possible, impossible = options.Nemeses |> List.partition (fun nemesis -> (nemesis.Obstacle fleet).IsNone)
@@ -160,10 +170,9 @@ module Run =
             Found = unmatched } ]
 
     /// Conditions for a valid run without findings.
-    let private missing (workloads: Workload list) (recorder: Recorder) (tableRuns: Checked list) (journal: Journal) traced =
+    let private missing (options: RunOptions) (recorder: Recorder) (tableRuns: Checked list) (journal: Journal) traced =
         [ if tableRuns.IsEmpty then "no table that was checked"
-          for workload in workloads do
-              if not (recorder.AnsweredKinds.Contains workload.Name) then $"no answer to {workload.Name}"
+          yield! missingAnswers options recorder
           if tableRuns |> List.forall (fun tableRun -> tableRun.Events = 0) then "no event that a watcher saw"
           if journal.Inflicted = 0 then "no fault"
           if events traced = 0L then "no trace of what the nodes did" ]
@@ -180,7 +189,6 @@ module Run =
         (missing: string list)
         : RunRecord =
         let rate = float recorder.Answered / max 1.0 recorder.Working.Elapsed.TotalSeconds
-        let least = leastOf options.Length
         let failed = checks |> List.filter (fun check -> check.Verdict = Failed)
 
         let verdict, why =
@@ -190,8 +198,6 @@ module Run =
             elif not missing.IsEmpty then
                 let names = String.concat ", " missing
                 Void, $"the run had {names}"
-            elif rate < least then
-                Void, $"{rate:F0} operations a second were answered, and {least:F0} are needed to say anything"
             else
                 Passed,
                 $"{numbers recorder.Answered} answers, {rate:F0} a second, and {journal.Inflicted} faults, and nothing that must not be"
@@ -223,10 +229,11 @@ module Run =
             let count = max 1 (int (ceil (options.Length / options.TableRun)))
             let mutable goesOn = true
             let mutable number = 0
+            let needsMore (played: int) = played < count + maxExtraTables && not (missingAnswers options plan.Recorder).IsEmpty
 
-            while goesOn && number < count && not options.Stop.IsCancellationRequested do
+            while goesOn && (number < count || needsMore number) && not options.Stop.IsCancellationRequested do
                 number <- number + 1
-                options.Say $"table {number} of {count}"
+                options.Say $"table {number} of {max number count}"
                 let! result = TableRun.play plan number (options.Length / float count) options.Stop lags
                 result |> Option.iter results.Add
 
@@ -288,7 +295,7 @@ module Run =
             Directory.CreateDirectory options.Output |> ignore
             let traced = traces options.Output fleet
             let all = checks results findings journal traced
-            let missing = missing options.Workloads recorder results journal traced
+            let missing = missing options recorder results journal traced
             let record = record options started clock recorder journal (List.ofSeq lags) findings all missing
             RunRecord.write (Path.Combine(options.Output, "run.json")) record
             Page.write (Path.Combine(options.Output, "report.html")) record
