@@ -46,6 +46,15 @@ public static class FileSystem
         return true;
     }
 
+    /// <summary>Advises Linux to drop a file from the page cache, so that the next read reaches the disk. Does nothing elsewhere.</summary>
+    public static void DropCache(string path)
+    {
+        if (!OperatingSystem.IsLinux())
+            return;
+        using SafeFileHandle handle = LibC.OpenToRead(path);
+        _ = LibC.LinuxAdvise(handle, 0, 0, LibC.LinuxDontNeed);
+    }
+
     /// <summary>Opens a directory for <see cref="Sync"/>.</summary>
     /// <returns>The handle, or null on Windows. Like RocksDB, we do not sync directories there.</returns>
     public static SafeFileHandle? OpenDirectory(string path) => OperatingSystem.IsWindows() ? null : LibC.OpenToRead(path);

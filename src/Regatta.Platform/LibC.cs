@@ -15,6 +15,7 @@ internal static partial class LibC
     internal const int LockExclusiveNow = 2 | 4;
     internal const short Writable = 4;
 
+    internal const int LinuxDontNeed = 4;
     internal const int MacFullSync = 51;
     internal const int MacNotSupported = 45;
 
@@ -40,6 +41,9 @@ internal static partial class LibC
 
     [LibraryImport("libc", EntryPoint = "syncfs", SetLastError = true)]
     internal static partial int LinuxSyncFileSystem(SafeFileHandle file);
+
+    [LibraryImport("libc", EntryPoint = "posix_fadvise")]
+    internal static partial int LinuxAdvise(SafeFileHandle file, long offset, long length, int advice);
 
     [LibraryImport("libc", EntryPoint = "fcntl", SetLastError = true)]
     internal static partial int Control(SafeFileHandle file, int command);

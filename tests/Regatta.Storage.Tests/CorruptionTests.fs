@@ -69,16 +69,23 @@ let private readAll directory environment =
       Oldest = store.OldestRevision
       Changelog = changelog store }
 
-let private verifies directory environment =
-    use store = Store.openAt directory environment
-
+let private passes (check: unit -> unit) =
     try
-        store.Verify()
+        check ()
         true
     with :? StorageCorruptionException ->
         false
 
+let private verifies directory environment =
+    use store = Store.openAt directory environment
+    let byFile = passes (fun () -> store.VerifyMetadata() |> Array.iter (fun file -> store.VerifyFile(file, directory + ".scrub") |> ignore))
+    Expect.equal (isNull store.Damage) byFile "the store remembers damage"
+    Expect.equal byFile (passes store.Verify) "a scrub finds what a check of the whole table finds"
+    byFile
+
 let private read expected directory environment =
+    let isIntact = passes (fun () -> TableChecksums.Verify directory |> ignore)
+
     try
         let found = readAll directory environment
 
@@ -86,6 +93,7 @@ let private read expected directory environment =
         elif found.Applied <> expected.Applied then Wrong $"applied {found.Applied} instead of {expected.Applied}"
         else Wrong "records differ"
     with
+    | :? StorageCorruptionException as e when isIntact -> Wrong $"the check of the closed table has missed this: {e.Message}"
     | :? StorageCorruptionException as e -> Refused e.Message
     | e -> Wrong(string e)
 

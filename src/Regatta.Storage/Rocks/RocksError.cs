@@ -1,4 +1,3 @@
-using System.Diagnostics.CodeAnalysis;
 using System.Runtime.InteropServices;
 using static Regatta.Storage.Rocks.LibRocksDb;
 
@@ -7,9 +6,7 @@ namespace Regatta.Storage.Rocks;
 /// <summary>Converts RocksDB's error strings to the matching <c>StorageException</c>, with advice for the operator.</summary>
 internal static class RocksError
 {
-    private const string Damaged =
-        "The files of this table are damaged; nothing was changed. Check the disk. If other nodes of the site have the table, "
-        + "start this node with an empty data directory; otherwise restore the table from a backup.";
+    private const string Damaged = "The files of this table are damaged; nothing was changed. Check the disk.";
 
     /// <summary>Converts a native string returned by RocksDB to a managed string, and frees the native one.</summary>
     internal static string Text(nint error)
@@ -36,18 +33,14 @@ internal static class RocksError
             return new StorageRefusedException(
                 $"{directory} is open already, here or in another process ({text}). "
                     + "Close it there (a view that is still open keeps it open).");
-        bool damaged = IsCorruption(text)
-            || text.Contains("No such file", StringComparison.Ordinal)
-            || text.StartsWith("Invalid argument", StringComparison.Ordinal)
-            || text.StartsWith("NotFound", StringComparison.Ordinal)
-            || text.StartsWith("Not implemented", StringComparison.Ordinal);
-        return damaged ? Corrupt(directory, text + InTableFiles(text, directory)) : Of(text, directory);
+        return OfCheck(IsUnreadable(text) ? text + InTableFiles(text, directory) : text, directory);
     }
 
-    internal static StorageCorruptionException Corrupt(string directory, string what) => new($"{directory}: {what}. {Damaged}");
+    /// <summary>Like <see cref="OfOpen"/>, for a check that only reads.</summary>
+    internal static StorageException OfCheck(string text, string directory) =>
+        IsUnreadable(text) ? Corrupt(directory, text) : Of(text, directory);
 
-    [DoesNotReturn]
-    internal static void Throw(nint error, string directory) => throw Of(Text(error), directory);
+    internal static StorageCorruptionException Corrupt(string directory, string what) => new($"{directory}: {what}. {Damaged}");
 
     private static string InTableFiles(string text, string directory)
     {
@@ -56,5 +49,14 @@ internal static class RocksError
         return files.Length == 0 ? "" : $" (in {string.Join(", ", files)})";
     }
 
-    private static bool IsCorruption(string text) => text.Contains("Corruption", StringComparison.Ordinal);
+    private static bool IsUnreadable(string text) => IsCorruption(text)
+        || text.Contains("No such file", StringComparison.Ordinal)
+        || text.StartsWith("Invalid argument", StringComparison.Ordinal)
+        || text.StartsWith("NotFound", StringComparison.Ordinal)
+        || text.StartsWith("Not implemented", StringComparison.Ordinal);
+
+    // A sector that cannot be read, and a file that has vanished, have lost their data as surely as a block with a wrong checksum.
+    private static bool IsCorruption(string text) => text.Contains("Corruption", StringComparison.Ordinal)
+        || text.Contains("While pread", StringComparison.Ordinal)
+        || text.Contains("No such file or directory: While open a file for random read", StringComparison.Ordinal);
 }

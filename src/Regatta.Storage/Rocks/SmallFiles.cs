@@ -1,10 +1,15 @@
+using System.Globalization;
 using System.Runtime.InteropServices;
 using static Regatta.Storage.Rocks.LibRocksDb;
 
 namespace Regatta.Storage.Rocks;
 
 /// <summary>Describes an SST file that a RocksDB database currently uses: its column family, LSM level, name and size.</summary>
-internal readonly record struct LiveFile(Family Family, int Level, string Name, long Bytes);
+internal readonly record struct LiveFile(Family Family, int Level, string Name, long Bytes)
+{
+    /// <summary>RocksDB's number of the file. Newer files have higher numbers.</summary>
+    public long Number => long.Parse(Path.GetFileNameWithoutExtension(Name), CultureInfo.InvariantCulture);
+}
 
 /// <summary>
 /// Picks small SST files to merge, so that they do not pile up. RocksDB itself merges only files whose keys overlap. If keys are written in

@@ -76,6 +76,9 @@ internal sealed unsafe class TableDatabase : SafeHandle
 
     internal string Directory { get; }
 
+    /// <summary>Called with the error's message whenever a call finds a damaged file, on that call's thread.</summary>
+    internal Action<string>? OnDamage { get; set; }
+
     /// <summary>The range of user keys deleted since the last manual compaction.</summary>
     internal DeletedSpan Deleted { get; } = new();
 
@@ -169,24 +172,24 @@ internal sealed unsafe class TableDatabase : SafeHandle
     internal void Write(nint batch)
     {
         rocksdb_write(handle, _writeOptions, batch, out nint error);
-        if (error != 0) RocksError.Throw(error, Directory);
+        if (error != 0) Throw(error);
     }
 
     /// <summary>Flushes all column families atomically and waits for completion. The caller must keep the database open.</summary>
     internal void Flush()
     {
         rocksdb_flush_cfs(handle, _flushOptions, _families, _families.Length, out nint error);
-        if (error != 0) RocksError.Throw(error, Directory);
+        if (error != 0) Throw(error);
     }
 
     /// <summary>Creates a RocksDB checkpoint in a new directory. The caller must keep the database open.</summary>
     internal void Checkpoint(string directory)
     {
         nint checkpoint = rocksdb_checkpoint_object_create(handle, out nint error);
-        if (error != 0) RocksError.Throw(error, Directory);
+        if (error != 0) Throw(error);
         rocksdb_checkpoint_create(checkpoint, directory, 0, out error);
         rocksdb_checkpoint_object_destroy(checkpoint);
-        if (error != 0) RocksError.Throw(error, Directory);
+        if (error != 0) throw Report(RocksError.OfCheck(RocksError.Text(error), Directory));
     }
 
     /// <summary>
@@ -200,7 +203,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
         {
             rocksdb_delete_file_in_range_cf(
                 handle, Handle(family), first, (nuint)start.Length, limit, (nuint)end.Length, out nint error);
-            if (error != 0) RocksError.Throw(error, Directory);
+            if (error != 0) Throw(error);
         }
     }
 
@@ -272,7 +275,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
         // manual compactions.
         if (text.Split(':')[0] is "Operation aborted" or "Invalid argument" or "Result incomplete")
             return false;
-        throw RocksError.Of(text, Directory);
+        throw Report(RocksError.Of(text, Directory));
     }
 
     /// <summary>
@@ -290,14 +293,39 @@ internal sealed unsafe class TableDatabase : SafeHandle
     private void SetOption(string name, int value)
     {
         rocksdb_set_db_options(handle, 1, [name], [value.ToString(CultureInfo.InvariantCulture)], out nint error);
-        if (error != 0) RocksError.Throw(error, Directory);
+        if (error != 0) Throw(error);
     }
 
-    /// <summary>Verifies the checksum of every block in every SST file. The caller must keep the database open.</summary>
-    internal void VerifyChecksums()
+    /// <summary>
+    /// Runs a check of the database's files, and reports any damage that it finds. RocksDB deletes no file meanwhile. The caller must keep
+    /// the database open.
+    /// </summary>
+    internal void Check(Action check)
     {
-        rocksdb_verify_checksum(handle, out nint error);
-        if (error != 0) RocksError.Throw(error, Directory);
+        rocksdb_disable_file_deletions(handle, out nint error);
+        if (error != 0) Throw(error);
+        try
+        {
+            check();
+        }
+        catch (StorageCorruptionException e)
+        {
+            throw _isDisposed ? new TableClosedException($"The table store in {Directory} is closed.") : Report(e);
+        }
+        finally
+        {
+            rocksdb_enable_file_deletions(handle, out error);
+            if (error != 0) Throw(error);
+        }
+    }
+
+    [DoesNotReturn]
+    private void Throw(nint error) => throw Report(RocksError.Of(RocksError.Text(error), Directory));
+
+    private StorageException Report(StorageException failure)
+    {
+        if (failure is StorageCorruptionException && !_isDisposed) OnDamage?.Invoke(failure.Message);
+        return failure;
     }
 
     /// <summary>Reads a numeric property of RocksDB. The caller must keep the database open.</summary>
@@ -318,7 +346,7 @@ internal sealed unsafe class TableDatabase : SafeHandle
         string text = RocksError.Text(error);
         if (_isDisposed && !System.IO.Directory.Exists(Directory))
             throw new TableClosedException($"The table store in {Directory} was deleted.");
-        throw RocksError.Of(text, Directory);
+        throw Report(RocksError.Of(text, Directory));
     }
 
     internal nint Handle(Family family) => _families[(int)family];

@@ -44,7 +44,7 @@ internal static class StoredState
         return Decode(stored, database.Directory);
     }
 
-    private static AppliedState Decode(in PinnedValue stored, string directory)
+    internal static AppliedState Decode(in PinnedValue stored, string directory)
     {
         if (!stored.Found) throw RocksError.Corrupt(directory, "the applied state is missing");
         return AppliedRecord.TryDecode(stored.Bytes, out AppliedState state)

@@ -57,6 +57,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
         _pending = _published = applied.Revision;
         _latest = new LatestView(database, this);
         _purged = PurgedFile.Read(database.Directory).FirstOrDefault(NotPurged);
+        database.OnDamage = RecordDamage;
     }
 
     /// <summary>The directory of the table.</summary>
@@ -155,6 +156,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
             throw new StorageRefusedException(
                 $"{full} belongs to another table, or to a deleted one of the same name: it has incarnation {flushed.Incarnation}, not "
                 + $"{incarnation}.");
+        string? damage = DamageMark.Recheck(full);
         TableDatabase database = TableDatabase.Open(full, environment, create: false);
         try
         {
@@ -162,7 +164,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
             AppliedState applied = StoredState.Read(database, database.PointOptions);
             FlushedFile.Verify(full, flushed, applied);
             Changelog changelog = Changelog.Load(database, environment, applied.Revision);
-            return new TableStore(database, changelog, new Durability(database, flushed), environment.PointReads, applied);
+            return new TableStore(database, changelog, new Durability(database, flushed), environment.PointReads, applied) { _damage = damage };
         }
         catch
         {
@@ -481,17 +483,6 @@ public sealed partial class TableStore : ITableStore, IDisposable
         });
     }
 
-    /// <summary>
-    /// Verifies the checksum of every block in the table's files, including filters and statistics. This is slow, because it reads the
-    /// whole table from disk.
-    /// </summary>
-    /// <exception cref="StorageCorruptionException">A block is damaged.</exception>
-    public void Verify()
-    {
-        using DatabaseLease lease = _database.Lease();
-        _database.VerifyChecksums();
-    }
-
     /// <summary>The oldest revision at which the table can be read.</summary>
     /// <remarks>
     /// Once the changelog has been compacted, only about its newer half is readable (from <c>SavesBefore</c> on). A read in the older half
@@ -555,7 +546,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
     {
         using DatabaseLease lease = _database.Lease();
         long version = _database.FilesVersion;
-        if (version == _mergedVersion) return false;
+        // A merge that reads a damaged block would stop the node.
+        if (version == _mergedVersion || Damage is not null) return false;
         List<LiveFile> files = _database.Files();
         LiveFile[][] runs = [.. SmallFiles.Pick(files)];
         (int saved, bool hasTried) = (0, false);

@@ -1,0 +1,123 @@
+using Regatta.Core;
+using Regatta.Platform;
+using Regatta.Storage.Formats;
+using Regatta.Storage.Stores;
+using static Regatta.Storage.Rocks.LibRocksDb;
+
+namespace Regatta.Storage.Rocks;
+
+/// <summary>
+/// Checks a table's files against the checksums that RocksDB wrote them with. A hash that is computed while a file is copied cannot do
+/// that, because it covers earlier damage, too. No method changes the files or uses a node's block cache. Thread-safe.
+/// </summary>
+public static class TableChecksums
+{
+    private const int CacheBytes = 1 << 20;
+
+    /// <summary>Checks every block of a closed table, a checkpoint or a snapshot. Blocks while it reads all files.</summary>
+    /// <returns>The state that the files hold.</returns>
+    /// <exception cref="StorageCorruptionException">A file is missing, damaged or unreadable.</exception>
+    /// <exception cref="StorageException">The check could not run.</exception>
+    public static AppliedState Verify(string directory) => Verify(directory, withBlocks: true);
+
+    /// <summary>Returns the state that a damaged table has flushed, or null if both records of it are lost.</summary>
+    public static AppliedState? FindState(string directory)
+    {
+        return Try(() => FlushedFile.Read(directory)) ?? Try(() => ReadState(directory, withBlocks: false));
+
+        static AppliedState? Try(Func<AppliedState> read)
+        {
+            try
+            {
+                return read();
+            }
+            catch (StorageCorruptionException)
+            {
+                return null;
+            }
+        }
+    }
+
+    /// <param name="withBlocks">If false, checks only what opening the table would read.</param>
+    internal static AppliedState Verify(string directory, bool withBlocks)
+    {
+        // Read FLUSHED first: if the table is open, its database can only have advanced since.
+        AppliedState flushed = FlushedFile.Read(directory);
+        AppliedState found = ReadState(directory, withBlocks);
+        FlushedFile.Verify(directory, flushed, found);
+        return found;
+    }
+
+    /// <summary>Checks every block of one SST file, as it is on the disk.</summary>
+    /// <remarks>RocksDB's C API checks a single file only when it ingests it. So this links the file into a temporary database.</remarks>
+    /// <param name="scratch">An unused path on the same file system.</param>
+    internal static void VerifyFile(string path, string scratch)
+    {
+        string directory = Path.GetDirectoryName(path)!;
+        if (!File.Exists(path)) throw RocksError.Corrupt(directory, $"the file {Path.GetFileName(path)} is missing");
+        FileSystem.DropCache(path);
+        (nint options, nint ingestion) = (NewOptions(create: true), rocksdb_ingestexternalfileoptions_create());
+        rocksdb_ingestexternalfileoptions_set_allow_db_generated_files(ingestion, 1);
+        rocksdb_ingestexternalfileoptions_set_link_files(ingestion, 1);
+        rocksdb_ingestexternalfileoptions_set_snapshot_consistency(ingestion, 0);
+        rocksdb_ingestexternalfileoptions_set_verify_checksums_before_ingest(ingestion, 1);
+        nint database = rocksdb_open(options, scratch, out nint error);
+        try
+        {
+            if (error != 0) throw new StorageException($"Cannot create {scratch}: {RocksError.Text(error)}");
+            rocksdb_ingest_external_file(database, [path], 1, ingestion, out error);
+            if (error != 0) throw RocksError.OfCheck($"{RocksError.Text(error)} (in {Path.GetFileName(path)})", directory);
+        }
+        finally
+        {
+            if (database != 0) rocksdb_close(database);
+            rocksdb_ingestexternalfileoptions_destroy(ingestion);
+            rocksdb_options_destroy(options);
+            if (Directory.Exists(scratch)) Directory.Delete(scratch, recursive: true);
+        }
+    }
+
+    private static unsafe AppliedState ReadState(string directory, bool withBlocks)
+    {
+        if (RecordHeaders.FindDamage(directory) is { } damage) throw RocksError.Corrupt(directory, damage);
+        string[] names = TableDatabaseOptions.FamilyNames;
+        (nint options, nint read) = (NewOptions(create: false), rocksdb_readoptions_create());
+        nint[] families = new nint[names.Length];
+        nint database = rocksdb_open_for_read_only_column_families(
+            options, directory, names.Length, names, [.. names.Select(_ => options)], families, 0, out nint error);
+        try
+        {
+            if (error == 0 && withBlocks) rocksdb_verify_checksum(database, out error);
+            if (error != 0) throw RocksError.OfCheck(RocksError.Text(error), directory);
+            fixed (byte* key = MetaRecord.AppliedKey)
+            {
+                using PinnedValue stored = new(
+                    rocksdb_get_pinned_cf(database, read, families[(int)Family.Meta], key, (nuint)MetaRecord.AppliedKey.Length, out error));
+                return error == 0 ? StoredState.Decode(stored, directory) : throw RocksError.OfCheck(RocksError.Text(error), directory);
+            }
+        }
+        finally
+        {
+            if (database != 0)
+            {
+                foreach (nint family in families) rocksdb_column_family_handle_destroy(family);
+                rocksdb_close(database);
+            }
+
+            rocksdb_readoptions_destroy(read);
+            rocksdb_options_destroy(options);
+        }
+    }
+
+    private static nint NewOptions(bool create)
+    {
+        nint cache = rocksdb_cache_create_lru(CacheBytes);
+        nint options = RocksOptions.Create(cache, [
+            $"create_if_missing={(create ? "true" : "false")}", "disable_auto_compactions=true", "max_open_files=20",
+            "table_cache_numshardbits=0", "max_file_opening_threads=1", "skip_stats_update_on_db_open=true", "allow_fallocate=false",
+            "info_log_level=FATAL_LEVEL", "stats_dump_period_sec=0", "stats_persist_period_sec=0", "max_bgerror_resume_count=0",
+        ]);
+        rocksdb_cache_destroy(cache);
+        return options;
+    }
+}
