@@ -59,6 +59,18 @@ groups:
             table may just need more time. Run `regatta table list` to check progress or see why it has stalled.
           runbook: docs/how-to/operations.md#a-follower-site-lags
 
+      - alert: RegattaTableIsDamaged
+        expr: regatta_tables_damaged{job="regatta"} > 0
+        for: 15m
+        labels:
+          severity: page
+        annotations:
+          summary: "Node {{ $labels.instance }} has a damaged table that it has not repaired"
+          description: >-
+            Some reads of the table fail on this node, and the node can't back it up. A large table may just need more time.
+            Run `regatta status` to see what blocks the repair, and where a good copy is.
+          runbook: docs/how-to/emergencies/damaged-table.md#if-the-repair-does-not-finish
+
       - alert: RegattaNodeNotReady
         expr: (regatta_ready{job="regatta"} or up{job="regatta"} * 0) == 0
         for: 5m

@@ -7,6 +7,7 @@ let private stream: Test list =
     [ Regatta.Fleet.Tests.WatermarkTests.tests
       Regatta.Fleet.Tests.TransferWindowTests.tests
       Regatta.Fleet.Tests.TransferTests.tests
+      Regatta.Fleet.Tests.TableRepairTests.tests
       Regatta.Fleet.Tests.StreamTests.tests
       Regatta.Fleet.Tests.StreamFaultTests.tests ]
 

@@ -30,6 +30,9 @@ let private problems =
             for file in Directory.GetFiles(table, "CURRENT", SearchOption.AllDirectories) do
                 File.WriteAllText(file, "damaged")
 
+            // A file in the place of the repair's directory keeps the table damaged.
+            let snapshots = Directory.CreateDirectory(Path.Combine(site.Data 2, "snapshots"))
+            File.WriteAllText(Path.Combine(snapshots.FullName, $"{Path.GetFileName table}.repair"), "")
             site.Start 2
             let isDamage (one: V1Ext.HealthFinding) = one.Message.StartsWith "node 3: table 'default' cannot be opened"
             do! until site.Nodes[0] "node 3 is named" (List.exists (fun site -> Seq.exists isDamage site.Findings))

@@ -38,6 +38,15 @@ tests:
         eval_time: 20m
         exp_samples: [{ labels: '{table="large"}', value: 1 }]
 
+  - interval: 1m
+    input_series:
+      - { series: 'regatta_tables_damaged{job="regatta", instance="stuck"}', values: "1x30" }
+      - { series: 'regatta_tables_damaged{job="regatta", instance="repaired"}', values: "1x5 0x25" }
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="RegattaTableIsDamaged", alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{ labels: '{instance="stuck"}', value: 1 }]
+
   - interval: 2m
     input_series:
       - series: 'regatta_backup_age_seconds{job="regatta", site="fails", instance="1"}'

@@ -247,6 +247,7 @@ type FaultyHost(inner: IGroupHost) =
         member _.Site = inner.Site
         member _.Membership = inner.Membership
         member _.Purges = inner.Purges
+        member _.Repairs = inner.Repairs
         member _.OnDisk = inner.OnDisk
         member _.HasUsableState(groupId, withWholeLog) = inner.HasUsableState(groupId, withWholeLog)
         member host.MustFetch _ = host.HasLostDisk

@@ -140,6 +140,9 @@ let private damaged (count: int) (asked: int) =
                 do! node.Stop()
                 let files = Directory.GetFiles(node.Data, "FLUSHED", SearchOption.AllDirectories)
                 File.WriteAllText(files |> Array.find (fun file -> Path.GetRelativePath(node.Data, file).Contains "1000"), "damaged")
+                // A file in the place of the repair's directory keeps the table damaged.
+                Directory.CreateDirectory(Path.Combine(node.Data, "snapshots")) |> ignore
+                File.WriteAllText(Path.Combine(node.Data, "snapshots", "10001.repair"), "")
                 node.Launch()
                 do! untilPrints "cannot be opened" (fun () -> node.Run "kv get a")
 

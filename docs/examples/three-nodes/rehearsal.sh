@@ -34,7 +34,7 @@ damage() {
   local node
   stop "$@"
   for node; do truncate -s 100 "/tmp/regatta/node-$node"/tables/1000*/*/*.sst; start "$node"; done
-  for node; do until readiness "$node" | grep "cannot be opened"; do sleep 0.2; done; done
+  for node; do until readiness "$node" | grep -E "cannot be opened|^ready"; do sleep 0.2; done; done
 }
 
 # finish: stops the remaining nodes, and deletes their data.

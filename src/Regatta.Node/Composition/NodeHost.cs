@@ -113,7 +113,8 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
         ArrivalStore arrivals = new(directory);
         if (options.Role == NodeRole.Follower && !groups.OnDisk.Contains(CatalogueKeys.CatalogueGroup))
             arrivals.ExpectCatalogue();
-        TableCatalogue catalogue = await TablesStart.OpenCatalogueAsync(groups, directory.Identity.History, time, cancellationToken);
+        TableCatalogue catalogue =
+            await TablesStart.OpenCatalogueAsync(groups, directory.Identity.History, _progress, time, cancellationToken);
 
         IHost host = Build(directory, certificates, groups, catalogue, arrivals);
         _close.Push(_ => ((IAsyncDisposable)host).DisposeAsync().AsTask());

@@ -21,6 +21,7 @@ using Regatta.Server.Operations.Backups;
 using Regatta.Server.Operations.Health;
 using Regatta.Server.Operations.Imports;
 using Regatta.Server.Operations.Purges;
+using Regatta.Server.Operations.Repairs;
 using Regatta.Server.Options;
 using Regatta.Server.Releases;
 using Regatta.Server.Sites;
@@ -198,6 +199,7 @@ internal static class ServerServices
                 parts.Get<ISiteLink>().AnswerBy(parts.Get<PeerRequests>().AnswerAsync);
                 return Task.CompletedTask;
             })
+            .Add<RepairSources>().Add<TableRepairs>().AddLoop<TableRepairs>(static repairs => repairs.RunAsync)
             .AddLoop<TablePurger>(static purger => purger.RunAsync)
             .AddLoop<NodeRemnants>(static remnants => remnants.RunAsync)
             .AddLoop<ProgressMonitor>(static monitor => monitor.RunAsync)

@@ -9,6 +9,7 @@ using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Operations.Backups;
+using Regatta.Server.Operations.Repairs;
 using Regatta.Server.Releases;
 using Regatta.Server.Sites;
 using Regatta.Server.Sites.Reports;
@@ -37,7 +38,7 @@ internal sealed class NodeMetrics
     public NodeMetrics(IMeterFactory meters, ServedTables served, SiteLeadership leadership, Readiness readiness, StalenessGauge staleness,
         LocalReads reads, ClientConnections clients, NodeCertificates certificates, NodeOptions options, TimeProvider time,
         AccessControl access, ReleaseHealth releases, SiteReports sites, QuotaMetrics quotas, NodeProgress progress,
-        BackupSchedule? backups = null)
+        TableRepairs repairs, BackupSchedule? backups = null)
     {
         _served = served;
         _statuses = new Reading<(ServedTable Table, GroupStatus Status)[]>(() => [.. Statuses()], time);
@@ -81,6 +82,7 @@ internal sealed class NodeMetrics
         meter.CreateObservableGauge("regatta_revocations_pending", () => access.Policy.PendingRevocations.Length, null,
             "Number of tokens and access rules that were revoked at a former leader site but are still valid.");
         meter.CreateObservableGauge("regatta_tables", () => served.Snapshot.Tables.Count, null, "Tables served.");
+        meter.CreateObservableGauge("regatta_tables_damaged", () => repairs.DamagedCount, null, "Tables that wait for a repair.");
         meter.CreateObservableGauge("regatta_tables_faulty", () => served.Snapshot.Faults.Count, null, "Tables that cannot be opened.");
         meter.CreateObservableGauge("regatta_iterations", () => reads.Iterations.Taken, null, "IterateRange calls in progress.");
         meter.CreateObservableGauge(

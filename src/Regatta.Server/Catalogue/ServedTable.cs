@@ -42,6 +42,9 @@ internal sealed class ServedTable(string name, Incarnation incarnation, ITableGr
 
     public Arrival Arrival { get; init; } = new(0);
 
+    /// <summary>Returns the known damage to the table's files on this node, or null.</summary>
+    public Func<string?> FindDamage { get; init; } = static () => null;
+
     /// <summary>Timestamp of when this node opened the table.</summary>
     public long Opened { get; init; }
 

@@ -48,6 +48,15 @@ internal sealed class TableSnapshot
     /// </summary>
     public IReadOnlyList<ServedTable> Excluded { get; init; } = [];
 
+    /// <summary>Returns <see cref="Faults"/> and the open tables that are damaged now. A promotion counts both as missing.</summary>
+    public IReadOnlyDictionary<string, ServerError> FaultsAndDamage()
+    {
+        Dictionary<string, ServerError> all = new(Faults, StringComparer.Ordinal);
+        foreach (ServedTable table in Tables.Where(static table => table.FindDamage() is not null))
+            all[table.Name] = new ServerError(ErrorKind.DataLoss, $"table '{table.Name}' is damaged on this node");
+        return all;
+    }
+
     /// <summary>Returns an error if this site is not allowed to have the named table, or null otherwise.</summary>
     public ServerError? Exclusion(ReadOnlySpan<byte> name) => Placement?.Exclusion(Encoding.UTF8.GetString(name));
 

@@ -27,6 +27,7 @@ namespace Regatta.Storage.DataDirectory;
 /// tables/GROUP/NAME/     TableStore; see TableStates
 /// snapshots/GROUP/       a snapshot while it is being fetched
 /// quarantine/GROUP/      data of a Raft group that is not in the site's list of tables, or that diverged from the leader's
+/// scrub.json             when the last scrub ended, and how far the current one has come
 /// scratch/               emptied at every start
 /// </code>
 /// </remarks>
@@ -95,6 +96,8 @@ public sealed class NodeDirectory : IDisposable
 
     /// <summary>The directory for temporary files. It is emptied at every start.</summary>
     public string ScratchPath => Path.Combine(Root, "scratch");
+
+    public string ScrubPath => Path.Combine(Root, "scrub.json");
 
     /// <summary>Gives access to the directories that hold the table data of a Raft group.</summary>
     public TableStates States(long groupId) => new(Path.Combine(TablesPath, groupId.ToString(CultureInfo.InvariantCulture)));

@@ -97,6 +97,18 @@ internal sealed class Applier : IThreadPoolWorkItem
             return _views.OpenAsync(revision, cancellationToken);
     }
 
+    /// <summary>While this is set, no entry is applied. Setting it blocks until the current batch is done.</summary>
+    public bool IsSuspended
+    {
+        get => Volatile.Read(ref field);
+        set
+        {
+            lock (_step)
+                field = value;
+            Schedule();
+        }
+    }
+
     /// <summary>Stops the applier permanently. Blocks until the batch that is being applied is done.</summary>
     public void Stop()
     {
@@ -152,7 +164,7 @@ internal sealed class Applier : IThreadPoolWorkItem
     {
         lock (_step)
         {
-            if (_stopped || _failStop.Cause is not null)
+            if (_stopped || IsSuspended || _failStop.Cause is not null)
                 return false;
             Volatile.Write(ref _busySince, Stopwatch.GetTimestamp());
             try

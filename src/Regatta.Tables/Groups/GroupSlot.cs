@@ -27,6 +27,15 @@ internal sealed class GroupSlot
     /// <summary>The table's storage. It stays open while the group is restarted.</summary>
     public StoredGroupState? State { get; set; }
 
+    /// <summary>The damage that kept the table from being opened, or null.</summary>
+    public string? OpenFailure { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+
+    /// <summary>The known damage to the table's files, or null.</summary>
+    public string? Damage => Group is null ? OpenFailure : State?.Current.Damage;
+
+    /// <summary>The timestamp from which the wait for another check of a damaged table counts.</summary>
+    public long? RecheckedAt { get; set; }
+
     /// <summary>Held while this node fetches a snapshot that a Raft entry will install later.</summary>
     public SemaphoreSlim Staging { get; } = new(1);
 

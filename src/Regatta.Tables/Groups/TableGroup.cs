@@ -225,6 +225,9 @@ internal sealed partial class TableGroup : ITableGroup
     /// </summary>
     public void Resume() => _applier.Schedule();
 
+    /// <inheritdoc cref="Applier.IsSuspended"/>
+    public void SuspendApplying(bool isSuspended) => _applier.IsSuspended = isSuspended;
+
     /// <summary>Runs periodic maintenance: flushes the table and compacts its log if needed, and checks the group's health.</summary>
     public Task MaintainAsync() => MaintainAsync(flush: _spec.FlushesAtOnce && !_context.Members.IsAlone);
 

@@ -9,6 +9,7 @@ using Regatta.Storage.Rocks;
 using Regatta.Storage.Stores;
 using Regatta.Tables.Disks;
 using Regatta.Tables.Groups;
+using Regatta.Tables.Repairs;
 using Regatta.Tables.Site;
 using Regatta.Tables.Snapshots;
 using Regatta.Tables.State;
@@ -62,6 +63,7 @@ public sealed class GroupHost : IGroupHost
         _fetches = new SnapshotFetches(context, options.Site?.SnapshotFetches ?? 1);
         _staging = new SnapshotStaging(directory, environment, context, Groups, _fetches, _stopping.Token);
         _catchUp = new SnapshotCatchUp(directory, context, Groups, _lifecycle, _fetches, _staging, _stopping.Token);
+        Repairs = new GroupRepairs(directory, environment, context, Groups, _lifecycle, _fetches);
         Purges = new GroupPurges(directory, context, Groups, _server.Source, _catchUp);
         _disks = new DiskSpaceWatch(context, Groups, options.DiskInterval);
         Maintenance = new GroupMaintenance(context, options, environment, Groups, _lifecycle);
@@ -92,6 +94,8 @@ public sealed class GroupHost : IGroupHost
     public ChangelogPins Pins => _lifecycle.Pins;
 
     public IGroupPurges Purges { get; }
+
+    public IGroupRepairs Repairs { get; }
 
     public IReadOnlyCollection<long> OnDisk => _lifecycle.OnDisk;
 

@@ -35,6 +35,9 @@ internal sealed partial class GroupLifecycle(
         context.Log.Groups().Union(Numbers(directory.TablesPath)).Union(Numbers(directory.SnapshotsPath))
             .Select(static group => KeyValuePair.Create(group, (byte)0)));
 
+    /// <inheritdoc cref="Repairs.IGroupRepairs.DamageFound"/>
+    public event Action? DamageFound;
+
     /// <inheritdoc cref="IGroupHost.Pins"/>
     public ChangelogPins Pins { get; } = new(context.Time);
 
@@ -58,12 +61,14 @@ internal sealed partial class GroupLifecycle(
             // Use the thread pool, because opening a group reads and checks its whole log, and many groups are opened in parallel.
             slot.Group = new HostedGroup(
                 await Task.Run(() => OpenGroupAsync(slot, spec, cancellationToken), cancellationToken).ConfigureAwait(false));
+            slot.OpenFailure = null;
             AbortIfFailed(slot.Group);
             context.LeaderChanged(spec.GroupId);
             return slot.Group;
         }
         catch (StorageCorruptionException e)
         {
+            (slot.Spec, slot.OpenFailure) = (spec, e.Message);
             throw new InvalidDataException(e.Message, e);
         }
         finally
@@ -117,6 +122,7 @@ internal sealed partial class GroupLifecycle(
                 await running.Current.DiscardAsync().ConfigureAwait(false);
             }
 
+            slot.OpenFailure = null;
             await context.Log.DropAsync(groupId).ConfigureAwait(false);
             await slot.EndFetchesAsync(() => Remove(groupId)).ConfigureAwait(false);
             _onDisk.TryRemove(groupId, out _);
@@ -143,6 +149,7 @@ internal sealed partial class GroupLifecycle(
                     new ReplacedHistory(slot.Spec!.Name, 1, last, 0, context.Time.GetUtcNow()) { Epoch = epoch }.Write(state.Directory);
             }
 
+            slot.OpenFailure = null;
             string target = await Task.Run(() => GroupQuarantine.MoveAsync(directory, context.Log, groupId), CancellationToken.None)
                 .ConfigureAwait(false);
             // Delete partly fetched snapshots instead of quarantining them, because other nodes have the originals.
@@ -237,7 +244,7 @@ internal sealed partial class GroupLifecycle(
 
     /// <summary>Stops all groups permanently.</summary>
     public Task StopAllAsync() => Parallel.ForEachAsync(
-        groups.Slots, new ParallelOptions { MaxDegreeOfParallelism = StopParallelism }, static (slot, _) => new ValueTask(StopAsync(slot)));
+        groups.Slots, new ParallelOptions { MaxDegreeOfParallelism = StopParallelism }, (slot, _) => new ValueTask(StopAsync(slot)));
 
     /// <summary>Fails the waiting calls of all groups, because the node must stop.</summary>
     public void AbortAll()
@@ -271,6 +278,7 @@ internal sealed partial class GroupLifecycle(
             spec, directory, StateOf(spec.GroupId), environment,
             spec.KeepsOldChanges ? options.Changelog with { Age = null } : options.Changelog, () => context.Disk.Level != DiskLevel.Normal);
         slot.State.Pinned = () => Pins.Oldest(spec.GroupId);
+        slot.State.OnDamage = () => DamageFound?.Invoke();
         slot.Spec = spec;
         return await TableGroup.StartAsync(spec, context, slot.State, isLost || spec.IsServedUncompared, first).ConfigureAwait(false);
     }
@@ -298,13 +306,16 @@ internal sealed partial class GroupLifecycle(
         }
     }
 
-    private static async Task StopAsync(GroupSlot slot)
+    private async Task StopAsync(GroupSlot slot)
     {
         await slot.Lock.WaitAsync().ConfigureAwait(false);
         try
         {
             if (slot.Group is { } group)
                 await group.DisposeAsync().ConfigureAwait(false);
+            // Damage that has failed a write or a compaction would stop the node after every start.
+            if (context.FailStop.Cause is not null && slot.State?.Current is { Damage: not null } damaged)
+                damaged.MarkUnusable();
         }
         finally
         {

@@ -38,6 +38,9 @@ internal sealed class GroupPurges(
         GroupSlot slot = groups.RunningSlot(groupId);
         // Use one store for all steps. If a snapshot replaces the store meanwhile, the new store must not be marked as purged.
         TableStore store = slot.State!.Current;
+        // A rewrite that reads a damaged block would stop the node.
+        if (store.Damage is not null)
+            return "the table is damaged, and must be repaired first";
         if (store.Revision < through)
             return $"the table has not reached revision {through}";
         await RunBlockingAsync(() => store.DeleteHistory(through, cancellationToken)).ConfigureAwait(false);
@@ -98,6 +101,7 @@ internal sealed class GroupPurges(
     /// <summary>Deletes the files left by interrupted snapshot fetches. Returns false if a fetch is still running.</summary>
     private async Task<bool> TryDeleteFetchedAsync(long groupId, GroupSlot slot) =>
         await TryDeleteAsync(groupId, slot.Staging, SnapshotPaths.OfStaged(directory, groupId)).ConfigureAwait(false)
+        && await TryDeleteAsync(groupId, slot.Fetching, SnapshotPaths.OfRepair(directory, groupId)).ConfigureAwait(false)
         && await TryDeleteAsync(groupId, slot.Fetching, SnapshotPaths.OfLeader(directory, groupId)).ConfigureAwait(false);
 
     private async Task<bool> TryDeleteAsync(long groupId, SemaphoreSlim fetching, SnapshotPaths paths)

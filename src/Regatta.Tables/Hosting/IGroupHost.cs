@@ -2,6 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 using Regatta.Core;
 using Regatta.Storage;
 using Regatta.Tables.Disks;
+using Regatta.Tables.Repairs;
 using Regatta.Tables.Site;
 using Regatta.Tables.Snapshots;
 using Regatta.Tables.State;
@@ -32,6 +33,9 @@ public interface IGroupHost : IAsyncDisposable
 
     /// <summary>Removes deleted data from this node's files.</summary>
     IGroupPurges Purges { get; }
+
+    /// <summary>Finds and replaces damaged tables.</summary>
+    IGroupRepairs Repairs { get; }
 
     /// <summary>The ids of all groups that have a database or a Raft log on this node's disk, whether or not they are running.</summary>
     IReadOnlyCollection<long> OnDisk { get; }

@@ -220,8 +220,6 @@ internal sealed partial class SnapshotStaging(
             TableStore.Rename(copy, incarnation, environment);
             Directory.Delete(fetched.Paths.State, recursive: true);
             using TableStore store = TableStore.Open(copy, incarnation, environment);
-            // Verify the files before they are distributed, because a damaged file would stop every node.
-            store.Verify();
             store.Checkpoint(fetched.Paths.State);
         }
         catch (StorageException e)

@@ -3,7 +3,9 @@ using Microsoft.Extensions.Logging;
 using Microsoft.Win32.SafeHandles;
 using Regatta.Core;
 using Regatta.Security.Connections;
+using Regatta.Storage;
 using Regatta.Storage.Files;
+using Regatta.Storage.Rocks;
 using Regatta.Transport;
 
 namespace Regatta.Tables.Snapshots;
@@ -57,7 +59,28 @@ internal sealed partial class SnapshotFetch(
         _files.Finish();
         LogFetched(group, manifest.Id, manifest.Applied.Index, manifest.Bytes);
         await CloseAsync(calls, manifest.Id, cancellationToken).ConfigureAwait(false);
+        await Task.Run(() => Verify(manifest), cancellationToken).ConfigureAwait(false);
         return new FetchedSnapshot(group, paths, manifest.Applied, manifest.LeaderTerm, StagedSnapshot.HashOf(manifest));
+    }
+
+    /// <summary>
+    /// Checks every block. The manifest's hashes show only that the files are the sender's, and 1.0.0-rc.1 sends them unchecked.
+    /// </summary>
+    private void Verify(SnapshotManifest manifest)
+    {
+        try
+        {
+            TableChecksums.Verify(paths.State);
+        }
+        catch (StorageCorruptionException e)
+        {
+            paths.Remove();
+            throw new InvalidDataException($"The snapshot {manifest.Applied} is damaged, and cannot be opened: {e.Message}", e);
+        }
+        catch (StorageException e)
+        {
+            throw new IOException(e.Message, e);
+        }
     }
 
     private async Task<SnapshotManifest> OpenAsync(

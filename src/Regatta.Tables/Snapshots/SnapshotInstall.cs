@@ -25,7 +25,7 @@ internal static class SnapshotInstall
     /// Null if the old copy is merely behind. If it has diverged from the leader's history, this describes the lost revisions. The old copy
     /// is then quarantined with this description, and its log is deleted.
     /// </param>
-    /// <returns>False if the table had already reached the snapshot's index, in which case the snapshot is discarded.</returns>
+    /// <returns>False if the snapshot is discarded, because it would neither advance nor repair the table.</returns>
     /// <exception cref="InvalidOperationException">
     /// The Raft log starts after the snapshot's index, so a newer snapshot is needed. Nothing was changed.
     /// </exception>
@@ -33,7 +33,8 @@ internal static class SnapshotInstall
     /// <exception cref="StorageException">The snapshot is damaged, or the disk cannot be written.</exception>
     public static bool Run(StoredGroupState state, RaftLogStore log, FetchedSnapshot snapshot, ReplacedHistory? replaced)
     {
-        if (replaced is null && state.Store.Applied.Index >= snapshot.Applied.Index)
+        long ahead = snapshot.Applied.Index - state.Store.Applied.Index;
+        if (replaced is null && (ahead < 0 || (ahead == 0 && state.Current.Damage is null)))
         {
             snapshot.Paths.Remove();
             return false;
@@ -57,10 +58,10 @@ internal static class SnapshotInstall
         return true;
     }
 
-    /// <summary>Installs the snapshot of a table that is not on this disk yet, and records a Raft vote in the same write.</summary>
+    /// <summary>Installs the snapshot of a table that is not open, and records a Raft vote in the same write.</summary>
     /// <param name="vote">
     /// The node id to record as this node's vote: that of the leader that served the snapshot. This node may have voted for that leader
-    /// before losing its disk, and must not vote for another node in the same term.
+    /// before losing its disk, and must not vote for another node in the same term. 0 if the node has kept its votes.
     /// </param>
     /// <exception cref="StorageException">The disk cannot be written.</exception>
     public static async Task RunAsync(TableStates states, RaftLogStore log, FetchedSnapshot snapshot, long vote)

@@ -3,12 +3,13 @@ using Regatta.Storage.DataDirectory;
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>
-/// The directories into which a snapshot is downloaded. A Raft group may download two at a time: one from its Raft leader, and one that
-/// originates at another site and is staged (kept on disk for later installation).
+/// The directories into which a snapshot is downloaded. A Raft group may download one from its Raft leader, one to replace a damaged copy,
+/// and one that originates at another site and is staged (kept on disk for later installation).
 /// </summary>
 /// <remarks>
 /// <code>
 /// snapshots/GROUP/             the leader's
+/// snapshots/GROUP.repair/      the one for a repair
 /// snapshots/GROUP.staged/      the one to be staged
 ///   manifest                   what is being fetched
 ///   parts/NAME                 a file that is not complete
@@ -29,12 +30,15 @@ internal sealed class SnapshotPaths
 
     public static SnapshotPaths OfLeader(NodeDirectory directory, long group) => new(directory.SnapshotPath(group));
 
+    public static SnapshotPaths OfRepair(NodeDirectory directory, long group) => new(directory.SnapshotPath(group) + ".repair");
+
     public static SnapshotPaths OfStaged(NodeDirectory directory, long group) => new(directory.SnapshotPath(group) + ".staged");
 
     /// <summary>Deletes all snapshot downloads of a Raft group.</summary>
     public static void RemoveAll(NodeDirectory directory, long group)
     {
         OfLeader(directory, group).Remove();
+        OfRepair(directory, group).Remove();
         OfStaged(directory, group).Remove();
     }
 

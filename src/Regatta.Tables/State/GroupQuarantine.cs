@@ -46,6 +46,14 @@ internal static class GroupQuarantine
         return target;
     }
 
+    /// <summary>Copies a stopped group's log to the directory that <see cref="Keep"/> will use next.</summary>
+    public static Task CopyLogAsync(NodeDirectory directory, RaftLogStore log, long group)
+    {
+        string target = Unfinished(directory.QuarantinePath(group));
+        DurableFile.CreateDirectory(target);
+        return log.ReadHardState(group) is null ? Task.CompletedTask : CopyLogAsync(log, group, target);
+    }
+
     /// <summary>Durably moves a table's old, diverged database to quarantine.</summary>
     /// <param name="state">The database's directory. The database must be closed.</param>
     public static void Keep(NodeDirectory directory, long group, string state)

@@ -60,8 +60,7 @@ internal sealed class StoredGroupState : IGroupState
         // Fail if the database is missing, rather than mistaking the table for a new, empty one.
         if (!states.Holds(current) && (current != TableStates.First || states.Names.Count > 0))
             throw new StorageCorruptionException(
-                $"{states.PathOf(current)} is missing: it is the state of table '{spec.Name}' according to the Raft log. Put it back; or, "
-                    + "if other nodes have the data, start the node with an empty data directory.");
+                $"{states.PathOf(current)} is missing: it is the state of table '{spec.Name}' according to the Raft log.");
         StoredGroupState state = new(spec, directory, current, environment, limits, isDiskLow);
         try
         {
@@ -82,6 +81,9 @@ internal sealed class StoredGroupState : IGroupState
     /// Returns the oldest revision that the changelog must keep (<see cref="ChangelogLimits.Pinned"/>). Set this before the group starts.
     /// </summary>
     public Func<long?>? Pinned { get; set; }
+
+    /// <inheritdoc cref="TableStore.OnDamage"/>
+    public Action? OnDamage { get; set; }
 
     /// <summary>The table's current store, which is closed when a snapshot replaces it.</summary>
     public TableStore Current => _store.Current;
@@ -119,10 +121,10 @@ internal sealed class StoredGroupState : IGroupState
         return true;
     });
 
-    /// <summary>Creates a copy of the table in the given directory. See <see cref="TableStore.Checkpoint"/>.</summary>
+    /// <summary>Creates a verified copy of the table in the given directory. See <see cref="TableStore.Export"/>.</summary>
     public void Checkpoint(string directory) => _store.Use(store =>
     {
-        store.Checkpoint(directory);
+        store.Export(directory);
         return true;
     });
 
@@ -352,8 +354,18 @@ internal sealed class StoredGroupState : IGroupState
     private TableStore OpenStore(UInt128 name)
     {
         TableStore store = TableStore.Open(_states.PathOf(name), _spec.Incarnation, _environment);
-        store.PlanCompaction(_limits);
-        store.KeepHistory(_spec.KeepsHistory);
+        try
+        {
+            store.PlanCompaction(_limits);
+            store.KeepHistory(_spec.KeepsHistory);
+        }
+        catch
+        {
+            store.Dispose();
+            throw;
+        }
+
+        store.OnDamage = () => OnDamage?.Invoke();
         return store;
     }
 

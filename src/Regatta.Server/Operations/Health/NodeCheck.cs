@@ -5,6 +5,7 @@ using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Readers;
 using Regatta.Server.Operations.Backups;
 using Regatta.Server.Operations.Purges;
+using Regatta.Server.Operations.Repairs;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
 using Regatta.Server.Sites.Members;
@@ -25,6 +26,7 @@ namespace Regatta.Server.Operations.Health;
 internal sealed class NodeCheck(
     Func<IEnumerable<(string File, DateTimeOffset NotAfter)>> certificates, Readiness readiness, ServedTables served, Freshness freshness,
     IGroupHost groups, EpochGossip gossip, NodeAddresses addresses, TablePositions positions, ServerOptions options, TimeProvider time,
+    TableRepairs repairs,
     ReaderFeedback feedback, StartCheck start, LeaseRenewal renewal, WitnessChanges witnesses, NodeRemnants remnants,
     NodeDirectory directory, NodeProgress progress, SiteLeadership leadership, BackupSchedule? backups = null,
     IssuerKeys? issuer = null)
@@ -108,6 +110,7 @@ internal sealed class NodeCheck(
         [
             .. Findings.Of(Kind.NodeUnreachable, unreachable),
             .. Findings.Of(Kind.NotReady, Stall(reasons.Count == 0).Concat(reasons).Concat(readiness.MissingTables()).Except(unreachable)),
+            .. repairs.Problems(),
             .. Findings.Of(Kind.Lagging, readiness.Cycles().Except(reasons)),
             .. Findings.Of(Kind.Access, gossip.Warnings()),
             .. Findings.Of(Kind.Witnesses, renewal.Warnings(mayBeOwnFault)),

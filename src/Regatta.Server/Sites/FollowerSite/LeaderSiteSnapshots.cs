@@ -72,7 +72,8 @@ internal sealed class LeaderSiteSnapshots(IGroupHost groups, IRemoteSites sites,
         }
     }
 
-    private RemoteSiteCall Calls(string table, Incarnation incarnation)
+    /// <summary>Returns the calls of one fetch from the upstream.</summary>
+    public RemoteSiteCall Calls(string table, Incarnation incarnation)
     {
         FilesRequest all = new()
         {

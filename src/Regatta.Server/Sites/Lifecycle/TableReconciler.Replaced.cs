@@ -65,10 +65,10 @@ internal sealed partial class TableReconciler
     /// <summary>
     /// Waits for the catalogue to change. In the meantime, deletes each replaced table once its replacement is fully fetched.
     /// </summary>
-    /// <returns>True if the catalogue only advanced. False if its revision went back or its epoch changed.</returns>
+    /// <returns>True if the catalogue only advanced. See <see cref="WaitForWorkAsync"/>.</returns>
     private async Task<bool> WaitForChangeAsync(CancellationToken cancellationToken)
     {
-        Task<bool> changed = catalogue.WaitForChangeAsync(_seen, cancellationToken);
+        Task<bool> changed = WaitForWorkAsync(cancellationToken);
         while (Replacing.Any() && !changed.IsCompleted)
         {
             using CancellationTokenSource waiting = new();

@@ -184,6 +184,7 @@ internal sealed partial class TableReconciler(
             CatalogueState state = Read();
             _seen = new CataloguePlace(epoch, state.Revision);
             ForgetRenamed(state);
+            ForgetRepaired();
             await QuarantineUnknownAsync(state, cancellationToken);
             if (await StartMissingAsync(state, isServedUncompared: false, cancellationToken))
                 return state;
@@ -288,6 +289,7 @@ internal sealed partial class TableReconciler(
             GoShard = table.GoShard,
             Limits = options.LimitsOf(table.Name),
             Arrival = arrivals.Of(table.GroupId),
+            FindDamage = () => host.Repairs.DamageOf(table.GroupId),
             Opened = time.GetTimestamp(),
         };
     }
@@ -369,9 +371,7 @@ internal sealed partial class TableReconciler(
     [LoggerMessage(LogLevel.Information, "Table {Table} (group {GroupId}) was deleted before this node had opened it")]
     private partial void LogGivenUp(string table, long groupId);
 
-    [LoggerMessage(LogLevel.Error,
-        "Table {Table} (group {GroupId}) cannot be opened and is not served. If other nodes of the site have the table, start this node "
-            + "with an empty data directory; otherwise restore the table from a backup. Other tables are not affected")]
+    [LoggerMessage(LogLevel.Error, "Table {Table} (group {GroupId}) cannot be opened and is not served. Other tables are not affected")]
     private partial void LogStartFailed(Exception e, string table, long groupId);
 
     [LoggerMessage(LogLevel.Error,

@@ -29,11 +29,15 @@ internal sealed class KnownCopies(InventoryResponse own, IReadOnlyList<AskedNode
     /// <summary>Returns the newest copy of a table. In a tie, this node's copy wins.</summary>
     public KnownCopy Best(InventoryTable table) => _byIncarnation[table.Incarnation].MaxBy(static copy => copy.Position)!;
 
+    /// <summary>Returns the newest complete copy that another site has of a table, or null if none has one.</summary>
+    public KnownCopy? BestElsewhere(long incarnation) => _byIncarnation[(ulong)incarnation]
+        .Where(static copy => copy is { Node: not null, State.HasArrived: true }).MaxBy(static copy => copy.Position);
+
     /// <summary>The lowest revision among the fully fetched copies of a table, or null if no node has such a copy.</summary>
     public long? CompleteAt(InventoryTable table) =>
         _byIncarnation[table.Incarnation].Where(static copy => copy.State.HasArrived).Min(static copy => (long?)copy.State.Revision);
 
-    /// <param name="faults">The tables that this node cannot open.</param>
+    /// <param name="faults">The tables that are damaged on this node, or that it cannot open.</param>
     public PromotionPlan Plan(IReadOnlyDictionary<string, ServerError> faults)
     {
         InventoryResponse newest = Best(own.Catalogue).Node?.Answer ?? own;

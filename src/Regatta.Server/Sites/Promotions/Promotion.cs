@@ -303,7 +303,7 @@ internal sealed partial class Promotion(
 
     private void ThrowIfLagging(FollowingResponse before)
     {
-        if (served.Snapshot.Faults.Values.FirstOrDefault() is { } fault)
+        if (served.Snapshot.FaultsAndDamage().Values.FirstOrDefault() is { } fault)
             throw ServerError.Precondition(
                 $"the promotion was refused, because this site cannot serve all tables: {fault.Message}").ToException();
         // Refuse while a table lags, because after the handover all writes to it would wait until this site has caught up.

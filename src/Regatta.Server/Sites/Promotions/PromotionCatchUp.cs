@@ -83,7 +83,7 @@ internal sealed partial class PromotionCatchUp(
     {
         AskedNode[] others = await inventory.AskAsync(before: [], request.SkipSites, deadline);
         KnownCopies copies = inventory.Compare(await inventory.OwnAsync(deadline), others, request.TrustSites);
-        return copies.Plan(served.Snapshot.Faults);
+        return copies.Plan(served.Snapshot.FaultsAndDamage());
     }
 
     /// <summary>Fetches the newest copy of the catalogue, and then of each table, from the trusted sites that answer.</summary>
@@ -103,15 +103,16 @@ internal sealed partial class PromotionCatchUp(
         while (newest.Node is not null);
 
         await BarrierAsync(deadline);
+        IReadOnlyDictionary<string, ServerError> faults = served.Snapshot.FaultsAndDamage();
         InventoryResponse own = await inventory.OwnAsync(deadline.Token);
         KnownCopies copies = inventory.Compare(own, others, request.TrustSites);
-        PromotionPlan plan = copies.Plan(served.Snapshot.Faults);
+        PromotionPlan plan = copies.Plan(faults);
         ThrowUnlessAccepted(plan, request);
         foreach (AskedSite site in plan.Sites.Where(static site => site.Problem.Length > 0))
             LogLeftOut(site.Name, site.Problem);
         await Parallel.ForEachAsync(own.Tables, new ParallelOptions { MaxDegreeOfParallelism = Parallelism }, async (listed, _) =>
         {
-            if (served.Snapshot.Faults.ContainsKey(listed.Name) || copies.CompleteAt(listed) is not { } complete)
+            if (faults.ContainsKey(listed.Name) || copies.CompleteAt(listed) is not { } complete)
                 return;
             if (served.Snapshot.Find(listed.Name) is not { } table || table.Incarnation.Number != (long)listed.Incarnation)
                 throw TableChanged(listed.Name);

@@ -160,7 +160,8 @@ internal sealed class SiteInventory(
 
     private InventoryTable Row(CatalogueTable listed)
     {
-        if (served.Snapshot.Find(listed.Name) is not { Group.Withheld: null } table || table.Incarnation.Number != listed.Number)
+        if (served.Snapshot.Find(listed.Name) is not { Group.Withheld: null } table || table.Incarnation.Number != listed.Number
+            || table.FindDamage() is not null)
             return new InventoryTable { Name = listed.Name, Incarnation = (ulong)listed.Number };
         InventoryTable row = Row(table.Name, listed.Number, table.Group, table.HasArrived);
         row.LeaderRevision = Math.Max(row.LeaderRevision, (ulong)(table.Freshness.Latest?.Revision ?? 0));

@@ -1,0 +1,85 @@
+using Regatta.Core;
+using Regatta.RaftLog;
+using Regatta.Replication.Feed;
+using Regatta.Replication.Pull;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Operations.Backups;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.FollowerSite;
+using Regatta.Server.Sites.Promotions;
+using Regatta.Tables;
+using Regatta.Tables.Repairs;
+
+namespace Regatta.Server.Operations.Repairs;
+
+/// <summary>Finds good copies of a damaged table outside this site. Thread-safe.</summary>
+/// <param name="backups">Null if this node has no scheduled backups.</param>
+internal sealed class RepairSources(
+    TableCatalogue catalogue, SiteLeadership leadership, SiteFollower follower, IRemoteSites sites, LeaderSiteSnapshots snapshots,
+    SiteInventory inventory, TimeProvider time, BackupSchedule? backups = null)
+{
+    private static readonly TimeSpan GateTimeout = TimeSpan.FromSeconds(10);
+
+    /// <summary>Returns null if this site has no upstream that sends files.</summary>
+    public RepairUpstream? UpstreamOf(GroupSpec spec)
+    {
+        string name = spec.GroupId == CatalogueKeys.CatalogueGroup ? LeaderSiteTables.Catalogue : spec.Name;
+        return leadership.Leads || catalogue.FollowsGoRegatta
+            ? null
+            : new RepairUpstream(snapshots.Calls(name, spec.Incarnation), (state, token) => ConfirmAsync(name, state, token));
+    }
+
+    /// <summary>
+    /// At the leader site, returns the end of a sentence that names the best copies elsewhere. They may lack acknowledged writes, so only
+    /// an operator may use them.
+    /// </summary>
+    public async Task<string> AdviseAsync(GroupSpec spec, CancellationToken cancellationToken)
+    {
+        if (!leadership.Leads)
+            return "";
+        List<string> copies = [];
+        if (await FindBestSiteAsync(spec, cancellationToken) is { } best)
+            copies.Add($"site {best.Node!.Site} has revision {best.State.Revision}");
+        if (backups?.Newest is { } backup && backup.Manifest.Tables.FirstOrDefault(table => table.Name == spec.Name) is { } saved)
+            copies.Add($"backup {backup.Id} has revision {saved.Revision}");
+        return "; nothing was discarded, and "
+            + (copies.Count > 0 ? string.Join(", and ", copies) : "no trusted site or scheduled backup is known to have it");
+    }
+
+    private async Task<KnownCopy?> FindBestSiteAsync(GroupSpec spec, CancellationToken cancellationToken)
+    {
+        try
+        {
+            AskedNode[] others = await inventory.AskAsync(before: [], skipped: [], cancellationToken);
+            return inventory.Compare(inventory.Local(), others, trusted: []).BestElsewhere(spec.Incarnation.Number);
+        }
+        catch (ServerException)
+        {
+            return null;
+        }
+    }
+
+    /// <summary>Applies the rules of replication, so that a repair takes nothing that a puller would refuse.</summary>
+    private async Task<long?> ConfirmAsync(string name, AppliedState state, CancellationToken cancellationToken)
+    {
+        FeedPosition next = new(state.Revision + 1, state.Incarnation, state.Chain)
+        {
+            FollowedEpoch = leadership.Latest,
+            TableEpoch = state.Epoch,
+        };
+        PulledItem first = await sites.PullAsync(name, next, cancellationToken).FirstAsync(cancellationToken);
+        // A table that began as a copy has no history from revision 0.
+        if (first.Incarnation != state.Incarnation || (state.Revision > 0 && first.Item is FeedItem.Diverged or FeedItem.LeaderBehind))
+            return null;
+        long answered = time.GetTimestamp();
+        using TimeLimit limit = new(GateTimeout, time, cancellationToken);
+        while (name != LeaderSiteTables.Catalogue && follower.Gate.Hold(answered) is { } hold)
+        {
+            await hold.Changed.WaitAsync(limit.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            if (limit.Token.IsCancellationRequested)
+                throw new IOException("this site must first replicate the catalogue, which holds the access rules");
+        }
+
+        return leadership.Leads ? throw new IOException("this site has become the leader site") : first.IsStaged ? first.Compacted : 0;
+    }
+}

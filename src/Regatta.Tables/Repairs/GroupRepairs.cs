@@ -1,0 +1,93 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Rocks;
+using Regatta.Tables.Groups;
+using Regatta.Tables.Hosting;
+using Regatta.Tables.Snapshots;
+using Regatta.Transport;
+
+namespace Regatta.Tables.Repairs;
+
+/// <summary>Tries each source for a damaged table in turn.</summary>
+internal sealed partial class GroupRepairs(
+    NodeDirectory directory, StorageEnvironment environment, GroupContext context, GroupSet groups, GroupLifecycle lifecycle,
+    SnapshotFetches fetches) : IGroupRepairs
+{
+    // How often to read a table again that cannot be repaired. Its damaged file may have left the changelog since.
+    private static readonly TimeSpan RecheckInterval = TimeSpan.FromHours(1);
+
+    private readonly ILogger _logger = context.Loggers.CreateLogger<GroupRepairs>();
+    private readonly Scrub _scrub = new(directory, context, groups);
+
+    public event Action? DamageFound
+    {
+        add => lifecycle.DamageFound += value;
+        remove => lifecycle.DamageFound -= value;
+    }
+
+    public IReadOnlyList<GroupSpec> Damaged =>
+        [.. groups.Slots.Where(static slot => slot.Damage is not null).Select(static slot => slot.Spec!).OrderBy(spec => spec.GroupId)];
+
+    public string? DamageOf(long groupId) => groups.TryGetSlot(groupId, out GroupSlot? slot) ? slot.Damage : null;
+
+    public Task<TimeSpan> ScrubAsync(CancellationToken cancellationToken) => _scrub.RunAsync(cancellationToken);
+
+    public async Task<string?> RepairAsync(long groupId, RepairUpstream? upstream, CancellationToken cancellationToken)
+    {
+        if (!groups.TryGetSlot(groupId, out GroupSlot? slot) || slot is not { Damage: { } damage, Spec: { } spec })
+            return null;
+        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, slot.Dropped.Token);
+        TableRepair repair = new(directory, environment, context, lifecycle, fetches, slot);
+        List<string> obstacles = [];
+        // Only the Raft leader is sure to have applied all that this node has.
+        foreach (IPeer peer in context.Members.Others.OrderByDescending(other => other.NodeId == slot.Group?.LeaderNodeId))
+            await TryAsync($"node {peer.NodeId}", () => repair.FromPeerAsync(peer, ending.Token)).ConfigureAwait(false);
+        // The nodes of a larger site must have the same revision at each log index, so none may take a later one on its own.
+        if (context.Members.IsAlone && upstream is not null)
+            await TryAsync("the upstream site", () => repair.FromUpstreamAsync(upstream, ending.Token)).ConfigureAwait(false);
+        if (slot.Damage is not null)
+            await Task.Run(() => Recheck(slot), cancellationToken).ConfigureAwait(false);
+        if (slot.Damage is not null)
+            return obstacles.Count == 0 ? "this site has no other copy" : string.Join("; ", obstacles);
+        slot.RecheckedAt = null;
+        SnapshotPaths.OfRepair(directory, groupId).Remove();
+        return null;
+
+        async Task TryAsync(string source, Func<Task> attempt)
+        {
+            if (slot.Damage is null)
+                return;
+            try
+            {
+                await Task.Run(attempt, cancellationToken).ConfigureAwait(false);
+                LogRepaired(spec.Name, groupId, source, damage);
+            }
+            catch (Exception e) when (!cancellationToken.IsCancellationRequested)
+            {
+                fetches.StopIfUnsynced(e);
+                obstacles.Add($"{source}: {e.Message}");
+            }
+        }
+    }
+
+    private void Recheck(GroupSlot slot)
+    {
+        slot.RecheckedAt ??= context.Time.GetTimestamp();
+        if (slot.Group is null || context.Time.GetElapsedTime(slot.RecheckedAt.Value) < RecheckInterval)
+            return;
+        slot.RecheckedAt = null;
+        try
+        {
+            slot.State!.Current.Verify();
+        }
+        catch (Exception e) when (e is StorageException or TableClosedException)
+        {
+            // The table still counts as damaged.
+        }
+    }
+
+    [LoggerMessage(LogLevel.Warning, "Table {Table} (group {Group}) was repaired from {Source}. The damage: {Damage}")]
+    private partial void LogRepaired(string table, long group, string source, string damage);
+}

@@ -1,0 +1,38 @@
+using Regatta.Core;
+using Regatta.Tables.Snapshots;
+
+namespace Regatta.Tables.Repairs;
+
+/// <summary>Finds damaged tables on this node, and replaces them with good copies. Thread-safe. See docs/design/decisions/0077.</summary>
+public interface IGroupRepairs
+{
+    /// <summary>Raised when an open table turns out to be damaged. Handlers must not block.</summary>
+    event Action? DamageFound;
+
+    /// <summary>The groups whose files are known to be damaged, open or not, in the order of their ids.</summary>
+    IReadOnlyList<GroupSpec> Damaged { get; }
+
+    /// <summary>Returns what is damaged in a group's files, with their path, or null if no damage is known.</summary>
+    string? DamageOf(long groupId);
+
+    /// <summary>
+    /// Makes one attempt to replace a damaged table. Its term, vote and unapplied entries stay. An open table serves reads meanwhile, and
+    /// a closed one can be started afterwards. Calls must not overlap.
+    /// </summary>
+    /// <param name="upstream">The source for a site of one node. Null at the leader site.</param>
+    /// <returns>Null if the table is no longer damaged. Otherwise the obstacle; the next attempt resumes any transfer.</returns>
+    Task<string?> RepairAsync(long groupId, RepairUpstream? upstream, CancellationToken cancellationToken);
+
+    /// <summary>Checks all open tables at a limited rate if that is due, or resumes an interrupted check. Calls must not overlap.</summary>
+    /// <returns>The time until the next call.</returns>
+    /// <exception cref="IOException">The check could not run. Damage is no exception: it shows in <see cref="Damaged"/>.</exception>
+    Task<TimeSpan> ScrubAsync(CancellationToken cancellationToken);
+}
+
+/// <summary>The site that a follower site repairs a table from.</summary>
+/// <param name="Files">Fetches the table's snapshot.</param>
+/// <param name="Confirm">
+/// Returns the lowest revision that a snapshot may have, or null if that site's history lacks the given state. Throws if this site may not
+/// replicate the table now.
+/// </param>
+public sealed record RepairUpstream(RemoteSiteCall Files, Func<AppliedState, CancellationToken, Task<long?>> Confirm);

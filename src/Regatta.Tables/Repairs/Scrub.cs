@@ -1,0 +1,82 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Stores;
+using Regatta.Tables.Groups;
+
+namespace Regatta.Tables.Repairs;
+
+/// <summary>Reads all files of a node once a week, so that damage is found while other nodes still have good copies.</summary>
+internal sealed partial class Scrub(NodeDirectory directory, GroupContext context, GroupSet groups)
+{
+    private const double MaxBytesPerSecond = 16 << 20;
+
+    // The scrub pauses this many times as long as it has worked, so it takes at most a twentieth of a processor or a slow disk.
+    private const int PauseFactor = 19;
+
+    private static readonly TimeSpan Interval = TimeSpan.FromDays(7);
+    private static readonly TimeSpan MaxPause = TimeSpan.FromMinutes(5);
+
+    private readonly ILogger _logger = context.Loggers.CreateLogger<Scrub>();
+    private ScrubPosition? _position;
+
+    /// <inheritdoc cref="IGroupRepairs.ScrubAsync"/>
+    public async Task<TimeSpan> RunAsync(CancellationToken cancellationToken)
+    {
+        // A new node has only just written its files.
+        if (_position is null && directory.IsNew)
+            Save(ScrubPosition.Finished(context.Time.GetUtcNow()));
+        _position ??= ScrubPosition.Read(directory.ScrubPath);
+        TimeSpan age = context.Time.GetUtcNow() - _position.FinishedAt;
+        // A time in the future comes from a wrong clock, and must not put off the scrub.
+        if (_position.Group == 0 && age >= TimeSpan.Zero && age < Interval)
+            return Interval - age;
+        long[] ids = [.. groups.Running.Select(static group => group.GroupId).Where(id => id >= _position.Group).Order()];
+        foreach (long groupId in ids)
+            await ScrubAsync(groupId, groupId == _position.Group ? _position.File : 0, cancellationToken).ConfigureAwait(false);
+        Save(ScrubPosition.Finished(context.Time.GetUtcNow()));
+        LogFinished(ids.Length);
+        return Interval;
+    }
+
+    private async Task ScrubAsync(long groupId, long afterFile, CancellationToken cancellationToken)
+    {
+        try
+        {
+            TableStore store = groups.RunningSlot(groupId).State!.Current;
+            foreach (long file in (await Task.Run(store.VerifyMetadata, cancellationToken).ConfigureAwait(false)).Where(n => n > afterFile))
+            {
+                TimeSpan pause = await Task.Run(() => Check(store, groupId, file), cancellationToken).ConfigureAwait(false);
+                await Task.Delay(pause, context.Time, cancellationToken).ConfigureAwait(false);
+            }
+        }
+        catch (Exception e) when (e is StorageCorruptionException or TableClosedException)
+        {
+            // The store has reported its damage. A closed one was deleted, or replaced by a verified snapshot.
+        }
+        catch (Exception e) when (e is StorageException or UnauthorizedAccessException)
+        {
+            throw new IOException(e.Message, e);
+        }
+    }
+
+    /// <returns>The pause before the next file.</returns>
+    private TimeSpan Check(TableStore store, long groupId, long file)
+    {
+        long began = context.Time.GetTimestamp();
+        long bytes = store.VerifyFile(file, Path.Combine(directory.ScratchPath, "scrub"));
+        Save(_position! with { Group = groupId, File = file });
+        double seconds = Math.Max(bytes / MaxBytesPerSecond, PauseFactor * context.Time.GetElapsedTime(began).TotalSeconds);
+        return TimeSpan.FromSeconds(Math.Min(seconds, MaxPause.TotalSeconds));
+    }
+
+    private void Save(ScrubPosition position)
+    {
+        position.Write(directory.ScrubPath);
+        _position = position;
+    }
+
+    [LoggerMessage(LogLevel.Information, "Scrub finished: {Groups} groups checked")]
+    private partial void LogFinished(int groups);
+}

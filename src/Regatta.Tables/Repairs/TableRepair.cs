@@ -1,0 +1,211 @@
+using Microsoft.Extensions.Logging;
+using Regatta.Core;
+using Regatta.Core.Codecs;
+using Regatta.RaftLog;
+using Regatta.RaftLog.Log;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Files;
+using Regatta.Storage.Rocks;
+using Regatta.Storage.Stores;
+using Regatta.Tables.Groups;
+using Regatta.Tables.Hosting;
+using Regatta.Tables.Site;
+using Regatta.Tables.Snapshots;
+using Regatta.Tables.State;
+using Regatta.Transport;
+
+namespace Regatta.Tables.Repairs;
+
+/// <summary>
+/// Replaces a damaged copy of a table with a snapshot. Nothing changes until the snapshot is on this disk, is verified, and is no older
+/// than the copy. The switch is the single write of <see cref="SnapshotInstall"/>, so a crash leaves one or the other.
+/// </summary>
+/// <remarks>Methods throw if the source cannot supply such a snapshot now. They block on the disk, and must not overlap.</remarks>
+internal sealed class TableRepair(
+    NodeDirectory directory, StorageEnvironment environment, GroupContext context, GroupLifecycle lifecycle, SnapshotFetches fetches,
+    GroupSlot slot)
+{
+    private readonly GroupSpec _spec = slot.Spec!;
+    private readonly SnapshotPaths _paths = SnapshotPaths.OfRepair(directory, slot.Spec!.GroupId);
+
+    /// <summary>Any node will do, because a snapshot holds only committed entries. So a repair needs no Raft leader.</summary>
+    public async Task FromPeerAsync(IPeer peer, CancellationToken cancellationToken)
+    {
+        await FetchAsync(peer, new SnapshotOpenRequest(0), cancellationToken).ConfigureAwait(false);
+        // A leader that applies nothing would hold up the site's writes.
+        if (slot.Group?.Current is { } group)
+        {
+            using TimeLimit limit = new(context.Options.BarrierTimeout, context.Time, cancellationToken);
+            await group.TransferLeadershipAsync([peer.NodeId], limit.Token).ConfigureAwait(false);
+        }
+
+        await WhileSuspendedAsync(async copy =>
+        {
+            FetchedSnapshot fetched = await FetchAsync(peer, new SnapshotOpenRequest(copy.Index), cancellationToken).ConfigureAwait(false);
+            GroupMembers? members = await MembersRequest.AskAsync(
+                peer, _spec.GroupId, fetched.Applied.Index, context.Members, cancellationToken).ConfigureAwait(false);
+            await InstallAsync(copy, fetched with { Members = members }, Contains(copy.State)).ConfigureAwait(false);
+        }).ConfigureAwait(false);
+    }
+
+    /// <summary>Only for a site of one node. The snapshot takes the place of all entries that the node has applied.</summary>
+    public async Task FromUpstreamAsync(RepairUpstream upstream, CancellationToken cancellationToken)
+    {
+        RemoteSitePeer peer = new(upstream.Files);
+        AppliedState known = Inspect().State ?? new AppliedState(0, 0, 0, _spec.Incarnation, default);
+        long min = await upstream.Confirm(known, cancellationToken).ConfigureAwait(false) ?? throw Reject(OtherHistory(known));
+        await FetchAsync(peer, new SnapshotOpenRequest(0, min), cancellationToken).ConfigureAwait(false);
+        await WhileSuspendedAsync(async copy =>
+        {
+            AppliedState last = slot.Group is null ? AfterLog(copy.State ?? known) : copy.State!.Value;
+            FetchedSnapshot fetched = await FetchAsync(peer, new SnapshotOpenRequest(0, Math.Max(min, last.Revision)), cancellationToken)
+                .ConfigureAwait(false);
+            bool isContained = Contains(copy.State) && last.Revision == copy.State?.Revision;
+            AppliedState state = TableStore.ReadFlushed(_paths.State);
+            // Replication handles a change of the leader site: it hands over revocations first, and records the writes that it gives up.
+            if (!isContained && state.Epoch != last.Epoch && slot.Group is not null)
+                throw Reject("the table must first follow the new leader site");
+            if (await upstream.Confirm(state, cancellationToken).ConfigureAwait(false) is not { } valid || valid > state.Revision)
+                throw Reject("it has aborted a release or changed its history during the transfer");
+            if (!isContained && slot.Group is null)
+                await GroupQuarantine.CopyLogAsync(directory, context.Log, _spec.GroupId).ConfigureAwait(false);
+            // The files no longer match their manifest from here on, so no fetch may resume with them.
+            File.Delete(_paths.Manifest);
+            TableStore.Rebase(_paths.State, last.Index, last.Term, environment);
+            await InstallAsync(copy, fetched with { Applied = TableStore.ReadFlushed(_paths.State), LeaderTerm = 0 }, isContained)
+                .ConfigureAwait(false);
+        }).ConfigureAwait(false);
+    }
+
+    /// <summary>
+    /// Keeps an open table at its revision, because it would overtake every snapshot. The node still votes and stores entries. The wait is
+    /// short: a second fetch transfers only the files that have changed since the first.
+    /// </summary>
+    private async Task WhileSuspendedAsync(Func<DamagedCopy, Task> finish)
+    {
+        TableGroup? group = slot.Group?.Current;
+        group?.SuspendApplying(true);
+        try
+        {
+            await finish(Inspect()).ConfigureAwait(false);
+        }
+        finally
+        {
+            group?.SuspendApplying(false);
+        }
+    }
+
+    private DamagedCopy Inspect()
+    {
+        if (slot is { Group: not null, State.Current: { Applied: var applied } store })
+            return new DamagedCopy(store.Directory, applied, applied.Index);
+        HardState hard = context.Log.ReadHardState(_spec.GroupId) ?? default;
+        string path = directory.States(_spec.GroupId).PathOf(hard.State);
+        AppliedState? state = TableChecksums.FindState(path);
+        return new DamagedCopy(path, state, Math.Max(hard.SnapshotIndex, state?.Index ?? 0));
+    }
+
+    /// <summary>Returns the index, term and revision that a closed table would reach if it could apply its log.</summary>
+    private AppliedState AfterLog(AppliedState state)
+    {
+        if (context.Log.ReadHardState(_spec.GroupId) is { } hard && hard.SnapshotIndex > state.Index)
+            state = state with { Index = hard.SnapshotIndex, Term = hard.SnapshotTerm };
+        context.Log.Scan(_spec.GroupId, state.Index + 1, long.MaxValue - 1, (index, record) =>
+        {
+            EntryReader entry = new(LogRecord.IsConfiguration(record) ? default : LogRecord.Payload(record));
+            long revision = entry.RevisionAfter(_spec.Incarnation, state.Revision);
+            state = state with { Index = index, Term = LogRecord.Term(record), Revision = revision };
+            return true;
+        });
+        return state;
+    }
+
+    private Task<FetchedSnapshot> FetchAsync(IPeer peer, SnapshotOpenRequest min, CancellationToken cancellationToken) => fetches.RunAsync(
+        _spec.GroupId,
+        async () =>
+        {
+            await slot.Fetching.WaitAsync(cancellationToken).ConfigureAwait(false);
+            try
+            {
+                SnapshotFetch fetch = new(
+                    _paths, _spec.GroupId, _spec.Incarnation, fetches.Options, context.Time, context.Loggers.CreateLogger<SnapshotFetch>());
+                return await fetch.RunAsync(peer, min, cancellationToken).ConfigureAwait(false);
+            }
+            finally
+            {
+                slot.Fetching.Release();
+            }
+        },
+        cancellationToken);
+
+    /// <summary>Whether the fetched snapshot's history contains the given state. False if that is unknown; throws if it does not.</summary>
+    private bool Contains(AppliedState? state)
+    {
+        if (state is not { Revision: > 0 } own)
+            return state is not null;
+        string links = Path.Combine(directory.ScratchPath, $"repair{_spec.GroupId}");
+        try
+        {
+            DurableFile.LinkFiles(_paths.State, links);
+            using TableStore snapshot = TableStore.Open(links, _spec.Incarnation, environment);
+            ChainRead theirs = snapshot.ReadChain(Math.Min(own.Revision, snapshot.Revision));
+            return snapshot.Epoch < own.Epoch || (theirs.Found && theirs.Chain != own.Chain)
+                ? throw Reject(OtherHistory(own))
+                : theirs.Found;
+        }
+        finally
+        {
+            Directory.Delete(links, recursive: true);
+        }
+    }
+
+    private static string OtherHistory(in AppliedState own) => $"its history does not contain revision {own.Revision} of this node";
+
+    private IOException Reject(string reason)
+    {
+        _paths.Remove();
+        return new IOException(reason);
+    }
+
+    /// <param name="isContained">Whether the snapshot is known to have all that the copy had. If not, the copy goes to quarantine.</param>
+    private async Task InstallAsync(DamagedCopy copy, FetchedSnapshot fetched, bool isContained)
+    {
+        if (slot.Group is not null)
+        {
+            await lifecycle.RestartAsync(slot, group =>
+            {
+                Prepare();
+                SnapshotInstall.Run(slot.State!, context.Log, fetched, replaced: null);
+                return isContained && group.Withheld is null;
+            }).ConfigureAwait(false);
+            return;
+        }
+
+        await slot.Lock.WaitAsync().ConfigureAwait(false);
+        try
+        {
+            Prepare();
+            await SnapshotInstall.RunAsync(directory.States(_spec.GroupId), context.Log, fetched, vote: 0).ConfigureAwait(false);
+            slot.OpenFailure = null;
+        }
+        finally
+        {
+            slot.Lock.Release();
+        }
+
+        void Prepare()
+        {
+            if (slot.Damage is null || Inspect() != copy)
+                throw new IOException("the table has changed during the repair");
+            if (!isContained && Directory.Exists(copy.Directory))
+                new ReplacedHistory(_spec.Name, 1, 0, 0, context.Time.GetUtcNow()).Write(copy.Directory);
+            // A copy that was not served without a Raft leader's consent hands that duty on.
+            if (DivergedMark.IsIn(copy.Directory))
+                DivergedMark.Set(_paths.State);
+        }
+    }
+
+    /// <param name="State">What the copy has applied, or null if the damage hides that.</param>
+    /// <param name="Index">The lowest log index from which this node can continue without going back.</param>
+    private sealed record DamagedCopy(string Directory, AppliedState? State, long Index);
+}
