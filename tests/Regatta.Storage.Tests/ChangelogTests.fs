@@ -226,6 +226,35 @@ let tests =
               grow 1 store
               Expect.equal (revisions store) [ 21L ] "and goes on")
 
+          test "a clock that jumps by years neither hastens nor stops compaction by age" (fun directory _ clock ->
+              let skew = ref TimeSpan.Zero
+
+              let wrong =
+                  { new TimeProvider() with
+                      member _.GetUtcNow() = clock.GetUtcNow() + skew.Value
+                      member _.GetTimestamp() = clock.GetTimestamp()
+                      member _.TimestampFrequency = clock.TimestampFrequency }
+
+              use environment = new StorageEnvironment(options, wrong)
+              let keep = age (TimeSpan.FromHours 1.0)
+
+              for days in [ 3000.0; 0.0; -3000.0; 0.0 ] do
+                  using (Store.openAt directory environment) (fun store ->
+                      grow 1 store
+                      store.CompactChangelog keep |> ignore
+                      skew.Value <- TimeSpan.FromDays days
+                      Expect.equal (store.CompactChangelog keep) store.Revision $"after the jump to {days}"
+                      store.Flush())
+
+                  use store = Store.openAt directory environment
+                  Expect.equal (store.CompactChangelog keep) store.Revision $"after a restart at {days}"
+                  Expect.all store.Times (fun mark -> mark.Time <= wrong.GetUtcNow()) "no time is in the future"
+                  clock.Advance(TimeSpan.FromMinutes 2.0)
+                  store.CompactChangelog keep |> ignore
+                  clock.Advance(TimeSpan.FromHours 1.0)
+                  Expect.equal (store.CompactChangelog keep) 0L $"an hour later at {days}"
+                  store.Flush())
+
           test "compaction is preserved after reopening, with the data to continue it" (fun directory environment clock ->
               using (Store.openAt directory environment) (fun store ->
                   grow 50 store

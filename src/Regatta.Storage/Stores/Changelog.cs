@@ -12,16 +12,14 @@ namespace Regatta.Storage.Stores;
 /// </remarks>
 internal sealed class Changelog
 {
-    private static readonly long TimeMarkPeriod = (long)TimeSpan.FromMinutes(1).TotalMilliseconds;
+    private static readonly TimeSpan TimeMarkPeriod = TimeSpan.FromMinutes(1);
     private readonly TableDatabase _database;
-    private readonly TimeProvider _clock;
     private readonly ChangelogMarks _marks;
     private long _floor;
 
-    private Changelog(TableDatabase database, TimeProvider clock, ChangelogMarks marks, long floor)
+    private Changelog(TableDatabase database, ChangelogMarks marks, long floor)
     {
         _database = database;
-        _clock = clock;
         _marks = marks;
         _floor = floor;
     }
@@ -42,8 +40,7 @@ internal sealed class Changelog
         using (var records = new FamilyIterator(database, Family.Changelog, 0, start, default, bounded: false))
             first = records.MoveNext() ? Math.Max(first, FloorAt(records, database.Directory)) : applied + 1;
         VerifyEnd(database, first, applied);
-        return new Changelog(
-            database, environment.Clock, ChangelogMarks.Load(database, environment.Options.ChangelogMarkBytes, applied), first);
+        return new Changelog(database, ChangelogMarks.Load(database, environment, applied), first);
     }
 
     /// <summary>
@@ -51,7 +48,7 @@ internal sealed class Changelog
     /// </summary>
     internal ChangelogMark? Prepare(TableBatch batch, long revision)
     {
-        ChangelogMark? mark = batch.ChangelogBytes == 0 ? null : _marks.Due(revision, batch.ChangelogBytes, Now());
+        ChangelogMark? mark = batch.ChangelogBytes == 0 ? null : _marks.Due(revision, batch.ChangelogBytes);
         if (mark is { } due) Put(batch, due);
         return mark;
     }
@@ -72,7 +69,7 @@ internal sealed class Changelog
     {
         long floor = _floor;
         if (limits.Revisions is { } count) floor = Math.Max(floor, FloorForCount(count, applied));
-        if (limits.Age is { } age) floor = Math.Max(floor, _marks.FloorForTime(Now() - (long)age.TotalMilliseconds));
+        if (limits.Age is { } age) floor = Math.Max(floor, _marks.FloorForAge(age));
         if (limits.Pinned is { } pinned) floor = Math.Clamp(pinned, _floor, floor);
         if (limits.Bytes is { } bytes) floor = Math.Max(floor, _marks.FloorForBytes(bytes, _floor));
         return floor;
@@ -86,8 +83,8 @@ internal sealed class Changelog
     {
         ChangelogMark? newest = _marks.Newest;
         bool behind = applied >= _floor && (newest?.Revision ?? 0) < applied;
-        if (!behind || Now() - (newest?.Time ?? 0) < TimeMarkPeriod) return null;
-        return _marks.Now(applied, Now());
+        if (!behind || _marks.NewestAge < TimeMarkPeriod) return null;
+        return _marks.Now(applied);
     }
 
     internal static void Put(TableBatch batch, ChangelogMark mark)
@@ -153,8 +150,6 @@ internal sealed class Changelog
         // sorts just before it.
         _database.DeleteFiles(Family.Changelog, first, end[..sizeof(long)]);
     }
-
-    private long Now() => _clock.GetUtcNow().ToUnixTimeMilliseconds();
 
     /// <summary>
     /// Returns the oldest revision to keep so that <c>count</c> revisions remain. Skipped revision numbers are not counted.

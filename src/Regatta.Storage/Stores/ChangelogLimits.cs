@@ -13,7 +13,7 @@ namespace Regatta.Storage.Stores;
 /// exceeded by that much.
 /// </param>
 /// <param name="Age">
-/// How long to keep a revision after this node has written it, by the wall clock. The limit can be exceeded by the interval between
+/// How long to keep a revision after this node has written it. The limit can be exceeded by the interval between
 /// compactions or by one minute, whichever is longer.
 /// </param>
 public sealed record ChangelogLimits(long? Revisions, long? Bytes, TimeSpan? Age)

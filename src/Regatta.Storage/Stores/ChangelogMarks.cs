@@ -14,13 +14,21 @@ namespace Regatta.Storage.Stores;
 /// </remarks>
 internal sealed class ChangelogMarks
 {
+    // A longer gap between two stored times may be a jump of the clock, so it does not count toward the age of changes.
+    private const long MaxGapMilliseconds = 14 * TimeSpan.MillisecondsPerDay;
+
     private readonly List<ChangelogMark> _marks = [];
+
+    // When each mark was made, on the scale of Uptime. Ages come from here, so that setting the clock compacts nothing.
+    private readonly List<TimeSpan> _made = [];
+    private readonly TimeProvider _clock;
+    private readonly long _loaded;
     private readonly long _interval;
 
     // Guards the marks. The table's writer is the only thread that changes them, so it can read them without this lock.
     private readonly Lock _gate = new();
 
-    private ChangelogMarks(long interval) => _interval = interval;
+    private ChangelogMarks(long interval, TimeProvider clock) => (_interval, _clock, _loaded) = (interval, clock, clock.GetTimestamp());
 
     /// <summary>The total number of bytes ever written to the changelog.</summary>
     internal long TotalBytes { get; private set; }
@@ -30,10 +38,16 @@ internal sealed class ChangelogMarks
 
     internal ChangelogMark? Newest => _marks.Count == 0 ? null : _marks[^1];
 
+    internal TimeSpan NewestAge => _made.Count == 0 ? TimeSpan.MaxValue : Uptime - _made[^1];
+
+    private TimeSpan Uptime => _clock.GetElapsedTime(_loaded);
+
+    private long TimeOfDay => _clock.GetUtcNow().ToUnixTimeMilliseconds();
+
     /// <summary>Loads the changelog's sparse index from the meta column family. The caller must keep the database open.</summary>
-    internal static ChangelogMarks Load(TableDatabase database, long interval, long applied)
+    internal static ChangelogMarks Load(TableDatabase database, StorageEnvironment environment, long applied)
     {
-        var marks = new ChangelogMarks(interval);
+        var marks = new ChangelogMarks(environment.Options.ChangelogMarkBytes, environment.Clock);
         Span<byte> first = stackalloc byte[MetaRecord.MarkKeyBytes];
         MetaRecord.EncodeMarkKey(first, 0);
         using (var records = new FamilyIterator(database, Family.Meta, 0, first, MetaRecord.MarksEnd, bounded: true))
@@ -41,6 +55,7 @@ internal sealed class ChangelogMarks
                 marks._marks.Add(MetaRecord.DecodeMark(records.Key, records.Value, database.Directory));
         marks.TotalBytes = (marks.Newest?.Bytes ?? 0) + Stored(database, marks.Newest?.Revision ?? 0);
         marks.Revision = applied;
+        marks.EstimateAges();
         return marks;
     }
 
@@ -48,14 +63,14 @@ internal sealed class ChangelogMarks
     /// Returns a new entry for the changelog's sparse index, to be stored with the current write. Returns null if too few bytes have been
     /// written since the previous entry.
     /// </summary>
-    internal ChangelogMark? Due(long revision, long addedBytes, long now)
+    internal ChangelogMark? Due(long revision, long addedBytes)
     {
         long bytes = TotalBytes + addedBytes;
-        return bytes - (Newest?.Bytes ?? 0) >= _interval ? MarkAt(revision, now, bytes) : null;
+        return bytes - (Newest?.Bytes ?? 0) >= _interval ? new ChangelogMark(revision, TimeOfDay, bytes) : null;
     }
 
     /// <summary>Creates a mark (index entry) for the current end of the changelog.</summary>
-    internal ChangelogMark Now(long revision, long now) => MarkAt(revision, now, TotalBytes);
+    internal ChangelogMark Now(long revision) => new(revision, TimeOfDay, TotalBytes);
 
     /// <summary>
     /// Updates <c>TotalBytes</c> and <c>Revision</c> after a successful write. If <c>mark</c> is not null, adds it to the in-memory index.
@@ -67,8 +82,14 @@ internal sealed class ChangelogMarks
             TotalBytes += addedBytes;
             Revision = revision;
             if (mark is not { } added) return;
-            if (Newest?.Revision == added.Revision) _marks[^1] = added;
-            else _marks.Add(added);
+            if (Newest?.Revision == added.Revision)
+            {
+                (_marks[^1], _made[^1]) = (added, Uptime);
+                return;
+            }
+
+            _marks.Add(added);
+            _made.Add(Uptime);
         }
     }
 
@@ -90,14 +111,23 @@ internal sealed class ChangelogMarks
         }
     }
 
-    /// <summary>The revision and timestamp of each entry in the changelog's index. Thread-safe.</summary>
+    /// <summary>The revisions and times of the marks, except those dated in the future. The times never decrease. Thread-safe.</summary>
     internal IReadOnlyList<RevisionTime> Times
     {
         get
         {
+            List<RevisionTime> times = [];
             lock (_gate)
-                return [.. _marks.Select(
-                    static mark => new RevisionTime(mark.Revision, DateTimeOffset.FromUnixTimeMilliseconds(mark.Time)))];
+            {
+                (long now, long latest) = (TimeOfDay, 0);
+                foreach (ChangelogMark mark in _marks.Where(mark => mark.Time <= now))
+                {
+                    latest = Math.Max(latest, mark.Time);
+                    times.Add(new RevisionTime(mark.Revision, DateTimeOffset.FromUnixTimeMilliseconds(latest)));
+                }
+            }
+
+            return times;
         }
     }
 
@@ -113,13 +143,14 @@ internal sealed class ChangelogMarks
     }
 
     /// <summary>
-    /// Returns the oldest revision to keep when compacting everything written up to the time <paramref name="oldest"/>. Returns 0 if no
+    /// Returns the oldest revision to keep when compacting everything that is at least <paramref name="age"/> old. Returns 0 if no
     /// revision is known to be that old.
     /// </summary>
-    internal long FloorForTime(long oldest)
+    internal long FloorForAge(TimeSpan age)
     {
-        int at = _marks.FindLastIndex(mark => mark.Time <= oldest);
-        return at < 0 ? 0 : _marks[at].Revision + 1;
+        TimeSpan now = Uptime;
+        int expired = _made.TakeWhile(made => now - made >= age).Count();
+        return expired == 0 ? 0 : _marks[expired - 1].Revision + 1;
     }
 
     /// <summary>
@@ -132,6 +163,7 @@ internal sealed class ChangelogMarks
     {
         int at = LastBefore(floor);
         if (at <= 0) return;
+        _made.RemoveRange(0, at);
         lock (_gate)
             _marks.RemoveRange(0, at);
     }
@@ -144,8 +176,19 @@ internal sealed class ChangelogMarks
         return at < 0 ? 0 : _marks[at].Bytes;
     }
 
-    // Keep the marks' times in ascending order even if the wall clock goes backwards.
-    private ChangelogMark MarkAt(long revision, long now, long bytes) => new(revision, Math.Max(now, Newest?.Time ?? 0), bytes);
+    /// <summary>Derives the ages of the stored marks from the gaps between their times, going back from now.</summary>
+    private void EstimateAges()
+    {
+        (long next, long age) = (TimeOfDay, 0);
+        foreach (ChangelogMark mark in Enumerable.Reverse(_marks))
+        {
+            if (Math.Abs(next - mark.Time) <= MaxGapMilliseconds) age += next - mark.Time;
+            _made.Add(TimeSpan.FromMilliseconds(-Math.Max(age, 0)));
+            next = mark.Time;
+        }
+
+        _made.Reverse();
+    }
 
     private static long Stored(TableDatabase database, long revision)
     {
