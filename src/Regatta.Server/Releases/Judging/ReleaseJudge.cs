@@ -1,4 +1,5 @@
 using Regatta.Protocol.Peer;
+using Regatta.Server.Catalogue;
 using Regatta.Server.Sites;
 using Regatta.Server.Sites.Reports;
 
@@ -17,6 +18,7 @@ internal sealed class ReleaseJudge(SiteReports reports, SitePlacements sites, Re
     private (long Release, string? Ring, TimeSpan Started) _round;
     private DatedEvidence[] _results = [];
     private Bake? _bake;
+    private (long Release, TimeSpan At) _firstSeen;
 
     /// <summary>Judges the release from the evidence available now. Starts any checks that are due, but does not wait for them.</summary>
     /// <param name="decision">The table's release state. Its current release must have reached a ring.</param>
@@ -33,11 +35,25 @@ internal sealed class ReleaseJudge(SiteReports reports, SitePlacements sites, Re
             (_round, _checking) = ((decision.Release, decision.Ring, now), checks.RunAsync(decision, _streaks, now, stopping));
 
         DateTimeOffset clock = time.GetUtcNow();
-        Assessment found = Verdicts.Of(decision, reports.LocalWithPositions().Sites, _results, now, clock, sites.SitesWith(decision.Table));
+        Assessment found = Verdicts.Of(
+            decision, reports.LocalWithPositions().Sites, _results, now, Corrected(clock, decision, now), sites.SitesWith(decision.Table));
         return _bake = Bake.Next(_bake, decision, found, now, clock);
     }
 
     public async ValueTask DisposeAsync() => await _checking;
+
+    /// <summary>
+    /// Raises the time of day to the release's start plus the time for which this node has judged it. With a clock that was set back, a
+    /// site that the release has broken would seem to have been silent before the start, and the release would not wait for it.
+    /// </summary>
+    private DateTimeOffset Corrected(DateTimeOffset clock, Decision decision, TimeSpan now)
+    {
+        if (_firstSeen.Release != decision.Release)
+            _firstSeen = (decision.Release, now);
+        DateTimeOffset started = DateTimeOffset.FromUnixTimeMilliseconds(decision.Find(decision.Release)?.StartedMs ?? 0);
+        DateTimeOffset earliest = started + (now - _firstSeen.At);
+        return clock > earliest ? clock : earliest;
+    }
 
     /// <summary>
     /// Whether it is time to run the checks. They run as soon as the release or ring changes. After that, the interval is a tenth of the

@@ -31,7 +31,7 @@ internal sealed class SiteInviter(
     // The longest common name that X.509 allows.
     private const int MaxNameLength = 64;
 
-    private static readonly TimeSpan MaxTtl = TimeSpan.FromDays(1);
+    public static readonly TimeSpan MaxTtl = TimeSpan.FromDays(1);
 
     /// <summary>Invites a site's nodes to join the deployment. Works only at the leader site.</summary>
     /// <returns>One join token for each node listed in the request.</returns>

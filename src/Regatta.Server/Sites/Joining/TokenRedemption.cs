@@ -58,6 +58,9 @@ internal sealed class TokenRedemption(
         { KeyHash.Length: > 0 } => Denied("the join token has already been used by another node. If that node is not yours, run `regatta "
             + $"site forget {invitation.Who}`. For a further node, run `regatta site invite {invitation.Who} --add`"),
         _ when invitation.Expires <= time.GetUtcNow() => Denied($"the join token expired at {invitation.Expires:u}: {Remedy}"),
+        // A token from a clock that was years ahead must not be valid for years.
+        _ when invitation.Expires - time.GetUtcNow() > 2 * SiteInviter.MaxTtl =>
+            Denied($"the join token is dated in the future: check the leader site's clocks, and {Remedy}"),
         _ when invitation.Recovery != catalogue.RecoveryRevision =>
             Denied($"the join token predates a restore or forced promotion, so it may have been used: {Remedy}"),
         _ => null,
