@@ -6,35 +6,36 @@ public sealed record UnreadableBackup(string Id, string Problem);
 /// <summary>An immutable list of the backups in one directory or bucket. It also ranks them from newest to oldest.</summary>
 /// <remarks>
 /// A backup from a later epoch always counts as newer, regardless of its time. The reason is that a replaced leader site can keep making
-/// backups of writes that will be discarded. Backups dated in the future are not ranked.
+/// backups of writes that will be discarded. The ranking does not depend on the reader's clock.
 /// </remarks>
 public sealed class BackupList
 {
-    internal BackupList(IReadOnlyList<StoredBackup> all, IReadOnlyList<UnreadableBackup> unreadable, Func<StoredBackup, bool> counts)
-    {
-        (All, Unreadable, Counted) = (all, unreadable, [.. all.Where(counts)]);
-        NewestFirst = [.. Counted.Reverse().OrderByDescending(static backup => (backup.Manifest.Epoch, backup.Manifest.AsOf))];
-    }
+    internal BackupList(IEnumerable<StoredBackup> all, IReadOnlyList<UnreadableBackup> unreadable) =>
+        (All, Unreadable) = ([.. all.OrderBy(static backup => backup.Manifest.Order)], unreadable);
 
     /// <summary>All readable backups, in the order in which they were created.</summary>
     public IReadOnlyList<StoredBackup> All { get; }
 
     public IReadOnlyList<UnreadableBackup> Unreadable { get; }
 
-    /// <summary>The backups from newest to oldest, sorted by epoch and then by how recent their data is (<c>AsOf</c>).</summary>
-    public IReadOnlyList<StoredBackup> NewestFirst { get; }
-
     /// <summary>The backup with the newest access rules, or null if no backup includes access rules.</summary>
-    public StoredBackup? NewestRules => Counted.Reverse().Where(static backup => backup.Manifest.Catalogue is not null)
+    public StoredBackup? NewestRules => All.Reverse().Where(static backup => backup.Manifest.Catalogue is not null)
         .MaxBy(static backup => (backup.Manifest.Catalogue!.Epoch, backup.Manifest.Catalogue.Revision));
 
-    /// <summary>All readable backups except those dated in the future, in the order in which they were created.</summary>
-    internal IReadOnlyList<StoredBackup> Counted { get; }
+    /// <summary>Returns the backups that meet a condition, starting with the one that has the newest data.</summary>
+    public IEnumerable<StoredBackup> NewestFirst(Func<BackupManifest, bool> condition)
+    {
+        // An insertion sort, because revisions give only a partial order. Most backups are newer than all before them.
+        List<StoredBackup> ranked = [];
+        foreach (StoredBackup backup in All.Where(backup => condition(backup.Manifest)))
+            ranked.Insert(ranked.FindLastIndex(earlier => !earlier.Manifest.Outranks(backup.Manifest)) + 1, backup);
+        return Enumerable.Reverse(ranked);
+    }
 
     /// <summary>
     /// Returns, for each table name, the backups that contain the table. The backup with the table's newest state comes first.
     /// </summary>
-    public ILookup<string, (StoredBackup Backup, BackedUpTable Table)> Copies() => NewestFirst
+    public ILookup<string, (StoredBackup Backup, BackedUpTable Table)> Copies() => NewestFirst(static _ => true)
         .SelectMany(static backup => backup.Manifest.Tables, static (backup, table) => (Backup: backup, Table: table))
         .OrderByDescending(static copy => copy.Table.Position)
         .ToLookup(static copy => copy.Table.Name);

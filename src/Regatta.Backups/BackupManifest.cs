@@ -21,6 +21,18 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
     /// <summary>The site's access rules, tokens and quotas. Null if the backup covers only selected tables.</summary>
     public BackedUpCatalogue? Catalogue { get; init; }
 
+    /// <summary>
+    /// Replaces <c>Created</c> in the order of backups. It is set only if an earlier backup has a later time, because a clock was wrong.
+    /// </summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
+    public DateTimeOffset? OrderedAt { get; init; }
+
+    /// <summary>A hybrid logical clock that sorts the backups of one location in the order in which they were made.</summary>
+    internal DateTimeOffset Order => OrderedAt ?? Created;
+
+    /// <summary>An upper bound on how old the data was when the backup was made.</summary>
+    internal TimeSpan Staleness => Created - AsOf;
+
     /// <summary>Whether this backup covers all tables of the site.</summary>
     [JsonIgnore]
     public bool IsComplete => Catalogue is not null;
@@ -62,9 +74,22 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
     {
         if (earlier.AsOf <= AsOf || earlier.AsOf > Created || !(Catalogue?.Revision >= earlier.Catalogue?.Revision))
             return this;
-        ILookup<string, BackedUpTable> before = earlier.Tables.ToLookup(static table => table.Name);
-        bool hasAll = Tables.All(table => before[table.Name].All(old => !old.IsNewerThan(table)));
-        return hasAll ? this with { AsOf = earlier.AsOf } : this;
+        return earlier.HasWritesMissingFrom(this) ? this : this with { AsOf = earlier.AsOf };
+    }
+
+    /// <summary>Returns this manifest, ordered after that of an earlier backup.</summary>
+    internal BackupManifest After(BackupManifest earlier) =>
+        earlier.Order < Order ? this : this with { OrderedAt = earlier.Order.AddMilliseconds(1) };
+
+    /// <summary>Whether this backup has newer data than one that was made after it. Times decide only if revisions cannot.</summary>
+    internal bool Outranks(BackupManifest later) => Epoch != later.Epoch
+        ? Epoch > later.Epoch
+        : later.Staleness > TimeSpan.Zero && HasWritesMissingFrom(later) && (!later.HasWritesMissingFrom(this) || AsOf > later.AsOf);
+
+    private bool HasWritesMissingFrom(BackupManifest other)
+    {
+        ILookup<string, BackedUpTable> copies = other.Tables.ToLookup(static table => table.Name);
+        return Catalogue?.Revision > other.Catalogue?.Revision || Tables.Any(table => copies[table.Name].Any(table.IsNewerThan));
     }
 
     internal byte[] Encode() => JsonSerializer.SerializeToUtf8Bytes(this, ManifestJson.Default.BackupManifest);
@@ -131,6 +156,10 @@ public sealed record BackedUpTable(
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
     public ulong PurgedThrough { get; init; }
 
+    /// <summary>Whether the node had checked every block. Only then do matching hashes prove that the files are intact.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
+    public bool IsChecked { get; init; }
+
     [JsonIgnore]
     public long Bytes => Files.Sum(static file => file.Bytes);
 
@@ -149,6 +178,7 @@ public sealed record BackedUpTable(
         StalenessMs = files.HasStalenessMs ? files.StalenessMs : null,
         Epoch = files.Epoch,
         PurgedThrough = files.PurgedThrough,
+        IsChecked = files.IsChecked,
     };
 
     internal TableFiles Message()

@@ -1,7 +1,6 @@
 using System.Globalization;
 using System.IO.Hashing;
 using System.Text.RegularExpressions;
-using Regatta.Core;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Backups;
@@ -12,12 +11,14 @@ public sealed record StoredBackup(string Id, BackupManifest Manifest);
 
 /// <summary>The result of creating a backup: the backup, and how many bytes were uploaded.</summary>
 /// <param name="Sent">Bytes uploaded; files that the storage already had do not count.</param>
-public sealed record CreatedBackup(StoredBackup Backup, long Sent);
+/// <param name="Repaired">The paths of stored files that were damaged, and were uploaded again.</param>
+public sealed record CreatedBackup(StoredBackup Backup, long Sent, IReadOnlyList<string> Repaired);
 
 /// <summary>The result of pruning: how many backups were deleted, and how many bytes that freed.</summary>
 /// <param name="Backups">Number of backups.</param>
 /// <param name="Bytes">Size of the deleted files.</param>
-public sealed record DeletedBackups(int Backups, long Bytes);
+/// <param name="Problems">One message for each old backup that was kept because newer ones are damaged.</param>
+public sealed record DeletedBackups(int Backups, long Bytes, IReadOnlyList<string> Problems);
 
 /// <summary>
 /// Creates, lists, verifies, restores and prunes the incremental backups in a directory or an S3 bucket. Several processes can use the same
@@ -31,7 +32,6 @@ public sealed record DeletedBackups(int Backups, long Bytes);
 /// </remarks>
 public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
 {
-    private const int MostAttempts = 5;
     private const int ManifestsToSearch = 10;
     private const string Manifests = "backups";
     private const string Pending = "pending";
@@ -44,8 +44,6 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     /// </summary>
     private static readonly TimeSpan LongestBackup = TimeSpan.FromHours(12);
 
-    private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
-
     /// <summary>Backs up tables, each at a single revision. Uploads only the files that are not already stored.</summary>
     /// <param name="tables">The names of the tables to back up, or empty for all tables.</param>
     /// <exception cref="IOException">The site cannot be read, or the storage cannot be written.</exception>
@@ -56,24 +54,29 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         while (true)
         {
             DateTimeOffset created = time.GetUtcNow();
+            long started = time.GetTimestamp();
             string id = IdOf(created);
-            string[] earlier = [.. (await NamesAsync(token)).TakeLast(ManifestsToSearch)];
+            (string[] past, string[] future) = await NamesAroundAsync(created, token);
+            string[] earlier = [.. past.TakeLast(ManifestsToSearch), .. future];
             Sending sending = new(id, progress);
             await FindFilesAsync(sending, earlier, created, token);
             BackupManifest manifest = sending.Earlier.Aggregate(
-                await CopyAsync(source, tables, created, sending, token), static (made, before) => made.NoOlderThan(before));
+                await CopyAsync(source, tables, created, sending, token), static (made, before) => made.NoOlderThan(before).After(before));
             byte[] json = manifest.Encode();
             string manifestName = NameOf(id, json);
             await storage.WriteAsync($"{Pending}/{manifestName}", stream => stream.WriteAsync(json, token).AsTask(), token);
             // From here on, the pending manifest protects this backup's files from pruning. But some might already have been pruned if this
             // backup took too long, or if a backup whose files it reuses was deleted.
-            bool isLate = time.GetUtcNow() - created > LongestBackup;
+            bool isLate = time.GetElapsedTime(started) > LongestBackup;
             bool isSure = !isLate && !earlier.Except(await NamesAsync(token)).Any();
-            if (isSure)
+            bool isWhole = isSure && await HasFilesAsync(new StoredBackup(id, manifest), token);
+            if (isWhole)
                 await storage.WriteAsync($"{Manifests}/{manifestName}", stream => stream.WriteAsync(json, token).AsTask(), token);
             await storage.DeleteAsync($"{Pending}/{manifestName}", token);
+            if (isWhole)
+                return new CreatedBackup(new StoredBackup(id, manifest), sending.Bytes, sending.Repaired);
             if (isSure)
-                return new CreatedBackup(new StoredBackup(id, manifest), sending.Bytes);
+                throw new BackupException("the backup's files were deleted while it ran; check the storage's clock, and start it again");
             if (isLate)
                 throw new BackupException(
                     $"the backup was abandoned because it took more than {LongestBackup.TotalHours} hours; start it again: "
@@ -99,45 +102,38 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             }
         }
 
-        return new BackupList(found, unreadable, backup => IsPast(backup.Id));
-    }
-
-    /// <summary>Returns the most recently created automatic backup whose manifest is readable, or null if there is none.</summary>
-    /// <param name="history">The id of this node's deployment. The backup must carry the same id.</param>
-    /// <exception cref="BackupException">The backup belongs to another deployment.</exception>
-    public async Task<StoredBackup?> LastOfNodesAsync(Guid history, CancellationToken token)
-    {
-        foreach (string name in Past(await NamesAsync(token)).Reverse())
-        {
-            if (await LoadIntactAsync(name, token) is not { Manifest.Node: not null } found)
-                continue;
-            if (found.Manifest.Tables is [{ HistoryId: var other }, ..])
-                ThrowIfOther(other, history.ToString("N"));
-            return found;
-        }
-
-        return null;
+        return new BackupList(found, unreadable);
     }
 
     /// <summary>
-    /// Returns the automatic backup with the newest data, or null if there is none. Ignores unreadable backups and those from before the
-    /// given epoch.
+    /// Returns the scheduled backup that was made last, and the one with the newest data since an epoch. Each is null if there is none.
+    /// Ignores unreadable backups, and those dated after a backup that was made later.
     /// </summary>
-    public async Task<StoredBackup?> NewestOfNodesAsync(ulong epoch, CancellationToken token)
+    /// <param name="history">The id of this node's deployment. The last backup must carry the same id.</param>
+    /// <exception cref="BackupException">The last backup belongs to another deployment.</exception>
+    public async Task<(StoredBackup? Last, StoredBackup? Newest)> FindScheduledAsync(Guid history, ulong epoch, CancellationToken token)
     {
+        (string[] past, string[] future) = await NamesAroundAsync(time.GetUtcNow(), token);
+        StoredBackup? last = null;
         StoredBackup? newest = null;
-        foreach (string name in Past(await NamesAsync(token)).Reverse())
+        foreach ((int index, string name) in past.Concat(future).Reverse().Index())
         {
-            // We scan from newest to oldest, and a backup's data is never newer than its creation time. So stop at the first backup whose
-            // creation time is before the newest data found so far.
-            if (newest is not null && string.CompareOrdinal(name, IdOf(newest.Manifest.AsOf)) < 0)
+            // A backup's data is never newer than its id, so older ids cannot have newer data. A few more are read to notice wrong dates.
+            if (index >= future.Length + ManifestsToSearch && newest is not null
+                && string.CompareOrdinal(name, IdOf(newest.Manifest.AsOf)) < 0)
                 break;
-            if (await LoadIntactAsync(name, token) is { Manifest.Node: not null } found && found.Manifest.Epoch >= epoch
-                && !(found.Manifest.AsOf <= newest?.Manifest.AsOf))
-                newest = found;
+            if (await LoadIntactAsync(name, token) is not { Manifest.Node: not null } backup)
+                continue;
+            if (last is null || last.Manifest.Order < backup.Manifest.Order)
+                last = backup;
+            if (backup.Manifest.Epoch >= epoch
+                && (newest is null || newest.Manifest.Order < backup.Manifest.Order || newest.Manifest.AsOf < backup.Manifest.AsOf))
+                newest = backup;
         }
 
-        return newest;
+        if (last is { Manifest.Tables: [var table, ..] })
+            ThrowIfOther(table.HistoryId, history.ToString("N"));
+        return (last, newest);
     }
 
     /// <summary>Returns the backup with the given id.</summary>
@@ -149,7 +145,7 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             $"there is no backup {id}; `regatta backup list` shows the backups");
     }
 
-    /// <summary>Reads all files of a backup and checks their hashes.</summary>
+    /// <summary>Checks a backup as a restore would. Needs room for its largest table in the temporary directory.</summary>
     /// <returns>One message for each missing or damaged file. Empty if the backup is intact.</returns>
     public async Task<IReadOnlyList<string>> VerifyAsync(StoredBackup backup, IProgress<BackupProgress> progress, CancellationToken token)
     {
@@ -157,19 +153,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         long done = 0;
         foreach (BackedUpTable table in backup.Manifest.Tables)
         {
-            foreach (BackedUpFile file in table.Files)
-            {
-                try
-                {
-                    await using Stream stream = await VerifiedFileReader.OpenAsync(storage, table, file, token);
-                }
-                catch (BackupException e)
-                {
-                    problems.Add(e.Message);
-                }
-
-                progress.Report(new BackupProgress(table.Name, done += file.Bytes, backup.Manifest.Bytes));
-            }
+            problems.AddRange(await new BackupVerifier(storage).VerifyAsync(
+                table, bytes => progress.Report(new BackupProgress(table.Name, done += bytes, backup.Manifest.Bytes)), token));
         }
 
         return problems;
@@ -216,13 +201,13 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
         [.. (await storage.ListAsync(Manifests, token)).Select(static file => file.Name)
             .Where(static name => ManifestName().IsMatch(name))];
 
-    /// <summary>
-    /// Filters out backups dated more than a day in the future. Their time comes from a wrong clock, and they would otherwise count as the
-    /// newest for a long time.
-    /// </summary>
-    private IEnumerable<string> Past(IEnumerable<string> names) => names.TakeWhile(IsPast);
-
-    private bool IsPast(string name) => string.CompareOrdinal(name, IdOf(time.GetUtcNow() + TimeSpan.FromDays(1))) < 0;
+    /// <summary>Lists the manifests dated up to a time, and the last few that a wrong clock has dated after it.</summary>
+    private async Task<(string[] Past, string[] Future)> NamesAroundAsync(DateTimeOffset now, CancellationToken token)
+    {
+        string next = IdOf(now.AddMilliseconds(1));
+        ILookup<bool, string> isPast = (await NamesAsync(token)).ToLookup(name => string.CompareOrdinal(name, next) < 0);
+        return ([.. isPast[true]], [.. isPast[false].TakeLast(ManifestsToSearch)]);
+    }
 
     /// <returns>The backup, or null if its manifest is missing or unreadable.</returns>
     private async Task<StoredBackup?> LoadIntactAsync(string name, CancellationToken token)
@@ -243,9 +228,11 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     /// </summary>
     private async Task FindFilesAsync(Sending sending, IReadOnlyList<string> manifests, DateTimeOffset now, CancellationToken token)
     {
+        foreach (var expired in _readBack.Where(read => time.GetElapsedTime(read.Value) > ReadBackTtl))
+            _readBack.TryRemove(expired);
         foreach (StoredFile file in await storage.ListAsync(Files, token))
         {
-            sending.Present.Add(file.Name, file.Bytes);
+            sending.Present.Add(file.Name, file);
             // A reusable file's name ends with a backup id, which is a timestamp ending in "Z". A suffix after the id means that the file
             // was encrypted with a key that this backup does not use.
             if (now - file.Written < LongestBackup && file.Name.EndsWith('Z'))
@@ -315,145 +302,4 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
 
     [GeneratedRegex(@"^(\d{8}T\d{6}\.\d{3}Z)-([0-9a-f]{32})\.json$")]
     private static partial Regex ManifestName();
-
-    private async Task<BackupManifest> CopyAsync(
-        ITableSource source, IReadOnlyList<string> tables, DateTimeOffset created, Sending sending, CancellationToken token)
-    {
-        CatalogueCopy? listed = tables.Count > 0 ? null : await RetriedAsync(() => source.CopyCatalogueAsync(token), token);
-        List<BackedUpTable> copied = [];
-        foreach (string name in listed?.Tables ?? tables)
-        {
-            if (await RetriedAsync(() => CopyTableAsync(source, name, isListed: listed is not null, sending, token), token) is { } table)
-                copied.Add(table);
-        }
-
-        if (listed is null)
-            return BackupManifest.Of(created, source.Node, [.. copied], catalogue: null);
-        // Copy the access rules after the tables, so that the rules are not older than the data that they protect.
-        AccessCopy access = (await RetriedAsync(() => source.CopyCatalogueAsync(token), token)).Access ?? new AccessCopy();
-        BackedUpCatalogue catalogue = new(listed.Revision, [.. access.Rules], access.Tokens.ToDictionary())
-        {
-            Epoch = listed.Epoch,
-            Quotas = listed.Quotas?.ToString(),
-        };
-        return BackupManifest.Of(created, source.Node, [.. copied], catalogue);
-    }
-
-    /// <summary>Takes a snapshot of one table, and uploads the files that are not stored yet.</summary>
-    /// <returns>The table's manifest entry, or null if the table was deleted after the backup read the list of tables.</returns>
-    private async Task<BackedUpTable?> CopyTableAsync(
-        ITableSource source, string name, bool isListed, Sending sending, CancellationToken token)
-    {
-        if (await source.CopyAsync(name, token) is { } first)
-        {
-            await using ResumingCopy copy = new(first, () => RetriedAsync(() => source.CopyAsync(name, token), token));
-            return await SendAsync(copy, name, sending, token);
-        }
-
-        if (!isListed)
-            throw new BackupException($"there is no table {name} to back up; `regatta table list` shows the tables");
-        return (await source.CopyCatalogueAsync(token)).Tables.Contains(name)
-            ? throw new TryAgainException($"table {name} exists, but the node does not serve it yet")
-            : null;
-    }
-
-    /// <summary>
-    /// Runs an operation that reads from the site, and retries it after a temporary failure. A retry might reach a different node, and
-    /// skips the files that are already uploaded.
-    /// </summary>
-    private async Task<T> RetriedAsync<T>(Func<Task<T>> read, CancellationToken token)
-    {
-        for (int attempt = 1; ; attempt++)
-        {
-            try
-            {
-                return await read();
-            }
-            catch (TryAgainException) when (attempt < MostAttempts)
-            {
-                await Task.Delay(Pause, time, token);
-            }
-        }
-    }
-
-    private async Task<BackedUpTable> SendAsync(ResumingCopy copy, string name, Sending sending, CancellationToken token)
-    {
-        if (FormatVersion.Mismatch("the node", copy.Files.FormatVersion) is { } mismatch)
-            throw new BackupException(
-                $"cannot back up the node, because this regatta executable uses a different data format ({mismatch}); "
-                + "run the backup with the same Regatta version as the node");
-        BackedUpTable table = BackedUpTable.Of(name, copy.Files, file => sending.Names.GetValueOrDefault(file, $"{file}-{sending.Id}"));
-        if (sending.HistoryId is { } known)
-            ThrowIfOther(known, table.HistoryId);
-        long done = 0;
-        for (int index = 0; index < table.Files.Length; index++)
-        {
-            BackedUpFile file = table.Files[index];
-            if (sending.Present.GetValueOrDefault(file.Stored, -1) != file.Bytes)
-            {
-                await storage.WriteAsync(PathOf(file), stream => SendAsync(copy, file, index, stream, token), token);
-                sending.Present[file.Stored] = file.Bytes;
-                sending.Bytes += file.Bytes;
-            }
-
-            sending.Progress.Report(new BackupProgress(name, done += file.Bytes, table.Bytes));
-        }
-
-        return table;
-    }
-
-    /// <summary>
-    /// Throws if this location holds another site's backups. If two sites shared it, one site's backups would count as newer and displace
-    /// the other's.
-    /// </summary>
-    private static void ThrowIfOther(string known, string history)
-    {
-        if (known != history)
-            throw new BackupException(
-                $"this location has the backups of another deployment (id {known}); "
-                    + $"use another location for this deployment (id {history})");
-    }
-
-    private static async Task SendAsync(ResumingCopy copy, BackedUpFile file, int index, Stream target, CancellationToken token)
-    {
-        XxHash128 hash = new();
-        for (long offset = 0; offset < file.Bytes;)
-        {
-            uint count = (uint)Math.Min(uint.MaxValue, file.Bytes - offset);
-            ReadOnlyMemory<byte> part = await copy.ReadAsync(
-                new FilePart { File = (uint)index, Offset = (ulong)offset, Count = count }, token);
-            hash.Append(part.Span);
-            await target.WriteAsync(part, token);
-            offset += part.Length;
-        }
-
-        if (Convert.ToHexStringLower(hash.GetCurrentHash()) != file.Hash)
-            throw new BackupException(
-                $"the backup failed: file {file.Name} arrived with a wrong checksum; try again, and use another node if this persists");
-    }
-
-    /// <summary>The state of a backup in progress: which files the storage already has, and how many bytes were uploaded.</summary>
-    private sealed class Sending(string id, IProgress<BackupProgress> progress)
-    {
-        public string Id => id;
-
-        /// <summary>
-        /// Maps each content hash to the file's name in the storage. If the stored file is missing or truncated, it is uploaded again under
-        /// the same name. That also repairs the older backups that reference it.
-        /// </summary>
-        public Dictionary<string, string> Names { get; } = [];
-
-        /// <summary>Sizes of the files in the storage, by their name.</summary>
-        public Dictionary<string, long> Present { get; } = [];
-
-        /// <summary>The manifests of the most recent backups that existed when this backup started.</summary>
-        public List<BackupManifest> Earlier { get; } = [];
-
-        public IProgress<BackupProgress> Progress => progress;
-
-        public long Bytes { get; set; }
-
-        /// <summary>The random id of the deployment that the existing backups came from, or null if there are no backups.</summary>
-        public string? HistoryId { get; set; }
-    }
 }

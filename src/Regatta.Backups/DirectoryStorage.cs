@@ -75,7 +75,9 @@ internal sealed class DirectoryStorage(string root, TimeProvider time) : IBackup
     {
         foreach (FileInfo file in incomplete.EnumerateFiles())
         {
-            if (time.GetUtcNow() - file.LastWriteTimeUtc > LongestWrite)
+            // A file server's clock must agree with ours. It has dated the directory at the latest write.
+            if (time.GetUtcNow() - file.LastWriteTimeUtc > LongestWrite
+                && incomplete.LastWriteTimeUtc - file.LastWriteTimeUtc > LongestWrite)
                 file.Delete();
         }
     }

@@ -11,6 +11,8 @@ internal sealed class EncryptedStorage(IBackupStorage storage, BackupKey key) : 
 {
     private readonly string _suffix = "." + Convert.ToHexStringLower(key.Id);
 
+    public bool HasChecksums => storage.HasChecksums;
+
     public async Task<IReadOnlyList<StoredFile>> ListAsync(string folder, CancellationToken cancellationToken)
     {
         string suffix = folder == BackupSet.Files ? _suffix : "";

@@ -3,6 +3,9 @@ namespace Regatta.Backups;
 /// <summary>Stores backups as immutable files with names such as <c>files/NAME</c>. Thread-safe.</summary>
 public interface IBackupStorage : IDisposable
 {
+    /// <summary>Whether the storage guards its files with checksums of its own, so that they need to be read back less often.</summary>
+    bool HasChecksums => false;
+
     /// <summary>The files in a folder, sorted by name; none if it does not exist.</summary>
     /// <exception cref="IOException">The storage cannot be reached.</exception>
     Task<IReadOnlyList<StoredFile>> ListAsync(string folder, CancellationToken cancellationToken);

@@ -17,6 +17,8 @@ internal sealed class S3Storage(string bucket, string prefix) : IBackupStorage
     // Created on first use, because the client's constructor throws if no AWS region is configured.
     private readonly Lazy<AmazonS3Client> _client = new(MakeClient);
 
+    public bool HasChecksums => true;
+
     public Task<IReadOnlyList<StoredFile>> ListAsync(string folder, CancellationToken cancellationToken) =>
         RunAsync<IReadOnlyList<StoredFile>>(async client =>
         {

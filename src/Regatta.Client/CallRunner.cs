@@ -112,7 +112,8 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
         {
             if (e.StatusCode == StatusCode.Cancelled && cancelled.IsCancellationRequested)
                 return new OperationCanceledException(e.Message, e, cancelled);
-            if (Failure.IsUnavailable(e))
+            // If this node has damaged files, another one may have good ones.
+            if (Failure.IsUnavailable(e) || (e.StatusCode == StatusCode.DataLoss && !isWrite))
                 Leave(attempt, e);
             return FailureOf(attempt, e, isWrite);
         });

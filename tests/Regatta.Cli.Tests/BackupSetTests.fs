@@ -100,6 +100,7 @@ type private Source(draw: Random) =
                 TableFiles(HistoryId = ByteString.CopyFrom(Array.zeroCreate 16), ChainHash = ByteString.CopyFrom(Array.zeroCreate 16))
 
             described.FormatVersion <- Regatta.Core.FormatVersion.Current
+            described.IsChecked <- true
 
             for content in contents do
                 described.Files.Add(TableFile(Name = "file", Bytes = 4UL, Hash = ByteString.CopyFrom(XxHash128.Hash content)))

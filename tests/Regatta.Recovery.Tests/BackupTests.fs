@@ -16,20 +16,20 @@ open Regatta.Testing.Nodes
 open Regatta.Testing.Sites
 
 /// Makes a backup, and returns its id.
-let private create (node: Node) (arguments: string) =
+let create (node: Node) (arguments: string) =
     task {
         let! printed = node.Run $"backup create {arguments}" |> output
         return printed.Split('\n').[0].Split(' ')[1]
     }
 
 /// The rows of `backup list`: backup, table, revision, bytes, staleness, complete, data time.
-let private rows (arguments: string) =
+let rows (arguments: string) =
     task {
         let! printed = regatta $"backup list {arguments} -o simple" |> output
         return [ for line in printed.Split('\n', StringSplitOptions.RemoveEmptyEntries) -> line.Split '\t' ]
     }
 
-let private ids arguments =
+let ids arguments =
     task {
         let! found = rows arguments
         return found |> List.map Array.head |> List.distinct
@@ -42,13 +42,13 @@ let private refused (reason: string) (running: Tasks.Task<Outcome>) =
         Expect.stringContains outcome.Errors reason "why it is refused"
     }
 
-let private shows (expected: string) (running: Tasks.Task<Outcome>) =
+let shows (expected: string) (running: Tasks.Task<Outcome>) =
     task {
         let! printed = output running
         Expect.equal printed expected "output"
     }
 
-let private newKey (path: string) =
+let newKey (path: string) =
     File.WriteAllText(path, Convert.ToBase64String(RandomNumberGenerator.GetBytes 32) + "\n")
     path
 
@@ -91,6 +91,7 @@ let private backUp (place: string) (key: string) (minutesAgo: int) (names: strin
                         member _.Files =
                             V1Ext.TableFiles(
                                 FormatVersion = Regatta.Core.FormatVersion.Current,
+                                IsChecked = true,
                                 Epoch = uint64 site.Epoch,
                                 Revision = uint64 revision,
                                 StalenessMs = uint64 staleness * 60_000UL
@@ -119,13 +120,37 @@ let private pruning =
             backUp place "" 20 [] deposed |> ignore
             let madeLast = backUp place "" 10 [] deposed
 
-            let! verified = regatta $"backup verify {place}" |> output
-            Expect.stringContains verified newestData "the newest backup"
+            let! verified = regatta $"backup verify {place}"
+            Expect.stringContains verified.Errors $"backup {newestData} failed" "the newest backup, whose tables have no files"
             let! mistyped = regatta $"backup prune {place} --keep x"
             Expect.stringContains mistyped.Errors "--keep must be a number" "the error"
             do! regatta $"backup prune {place} --keep 1" |> succeeds
             let! kept = ids place
             Expect.equal kept [ newestData; newestCopy; newestRules; madeLast ] "backups"
+        })
+
+let private wrongClock =
+    testCaseTask "pruning keeps the newest data, whichever clocks have dated the backups" (fun () ->
+        task {
+            for minutesAgo in [ -5_000_000; -720; 720; 5_000_000 ] do
+                use scratch = new Scratch()
+                let place = scratch.Sub "backups"
+                let at revision staleness = { fakeSite with Tables = [ "a", revision, staleness ] }
+
+                let keeps expected =
+                    task {
+                        do! regatta $"backup prune {place} --keep 1" |> succeeds
+                        let! kept = ids place
+                        Expect.equal kept expected $"with a clock that is {minutesAgo} minutes behind"
+                    }
+
+                backUp place "" 9 [] (at 1 0) |> ignore
+                do! keeps [ backUp place "" minutesAgo [] (at 2 0) ]
+                let corrected = backUp place "" 8 [] (at 3 0)
+                do! keeps [ corrected ]
+                let young = backUp place "" minutesAgo [ "young" ] { fakeSite with Tables = [ "young", 1, 0 ] }
+                let stale = backUp place "" (minutesAgo - 5) [] (at 2 1)
+                do! keeps [ corrected; young; stale ]
         })
 
 let private damagedManifest =
@@ -518,4 +543,4 @@ let private tampered =
 
 let tests =
     let withNodes = [ choice; deposed; stale; partial; halfWay; slowReader; rules; encrypted ]
-    testList "backups" ([ tampered; pruning; damagedManifest ] @ List.map Tier.medium withNodes)
+    testList "backups" ([ tampered; pruning; wrongClock; damagedManifest ] @ List.map Tier.medium withNodes)

@@ -46,6 +46,8 @@ internal static class BackupCommands
             await run.PrintFieldsAsync(("backup", created.Backup.Id), ("tables", created.Backup.Manifest.Tables.Length),
                 ("bytes", created.Backup.Manifest.Bytes), ("sent_bytes", created.Sent), ("complete", Complete(created.Backup)),
                 ("data_time", BackupPlace.DataTime(created.Backup)));
+            foreach (string file in created.Repaired)
+                run.Warn($"{file} was damaged or unreadable, and was copied again", "check the storage, and verify older backups");
             if (node is null && created.Backup.Manifest.Created - created.Backup.Manifest.AsOf > StaleAfter)
                 run.Warn(
                     "the site is lagging or disconnected, so this backup may be missing recent "
@@ -84,7 +86,7 @@ internal static class BackupCommands
     {
         BackupPlace place = new();
         Option<string> id = BackupPlace.MakeId();
-        Command command = new("verify", "Check every file in a backup against its hash.") { id };
+        Command command = new("verify", "Check every file and block in a backup against its checksum.") { id };
         place.AddTo(command);
         return common.Runs(command, async (run, token) =>
         {
@@ -93,21 +95,19 @@ internal static class BackupCommands
             StoredBackup backup = run.Get(id).Length > 0
                 ? await backups.FindAsync(run.Get(id), token)
                 : Newest(await backups.ListAsync(token)) ?? throw new CommandException(
-                    ExitCode.Failed, "there are no backups to verify in this location",
-                    "check the location; if it does hold backups, check this machine's clock, "
-                        + "because backups dated in the future are ignored");
+                    ExitCode.Failed, "there are no backups to verify in this location", "check the location");
             IReadOnlyList<string> problems = await BackupProgressDisplay.ShowAsync(
                 run.Context, progress => backups.VerifyAsync(backup, progress, token));
             if (problems.Count > 0)
                 throw new CommandException(ExitCode.Failed, $"backup {backup.Id} failed verification: {string.Join("; ", problems)}",
-                    "delete any damaged files from the backup location, then make a new backup");
+                    "make a new backup, or choose an older one with --backup");
             await run.PrintFieldsAsync(("intact", backup.Id), ("bytes", backup.Manifest.Bytes));
         });
     }
 
     /// <summary>Returns the newest backup that covers all tables. If there is none, returns the newest backup of any kind.</summary>
-    private static StoredBackup? Newest(BackupList backups) =>
-        backups.Certain(backups.NewestFirst.OrderByDescending(static backup => backup.Manifest.IsComplete).FirstOrDefault());
+    private static StoredBackup? Newest(BackupList backups) => backups.Certain(
+        backups.NewestFirst(static backup => backup.IsComplete).Concat(backups.NewestFirst(static _ => true)).FirstOrDefault());
 
     private static Command MakePrune(CommonOptions common)
     {
@@ -131,6 +131,8 @@ internal static class BackupCommands
             using IBackupStorage storage = place.Open(run);
             DeletedBackups deleted = await new BackupSet(storage, run.Context.Clock).DeleteAsync(run.Get(keep), onlyOfNodes: false, token);
             await run.PrintFieldsAsync(("deleted", deleted.Backups), ("bytes", deleted.Bytes));
+            foreach (string problem in deleted.Problems)
+                run.Warn(problem, "make a new backup");
         });
     }
 

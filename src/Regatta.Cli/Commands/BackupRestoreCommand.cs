@@ -82,9 +82,9 @@ internal static class BackupRestoreCommand
     private static StoredBackup Newest(BackupList all, string[] names) =>
         all.Certain(names switch
         {
-            [] => all.NewestFirst.FirstOrDefault(static one => one.Manifest.IsComplete),
+            [] => all.NewestFirst(static backup => backup.IsComplete).FirstOrDefault(),
             [var name] => all.Copies()[name].FirstOrDefault().Backup,
-            _ => all.NewestFirst.FirstOrDefault(one => !names.Except(one.Manifest.Tables.Select(static table => table.Name)).Any()),
+            _ => all.NewestFirst(backup => !names.Except(backup.Tables.Select(static table => table.Name)).Any()).FirstOrDefault(),
         })
         ?? throw new CommandException(
             ExitCode.Failed, names.Length == 0 ? "there is no complete backup" : $"no backup has {string.Join(" and ", names)}",

@@ -31,7 +31,7 @@ internal sealed class SiteBackupSource(RegattaClient client) : ITableSource
         {
             return await call();
         }
-        catch (RegattaException e) when (e.Kind == FailureKind.Unreachable)
+        catch (RegattaException e) when (e.Kind == FailureKind.Unreachable || e.Status == StatusCode.DataLoss)
         {
             throw new TryAgainException(e.Message, e);
         }

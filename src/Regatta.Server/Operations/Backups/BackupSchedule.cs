@@ -26,17 +26,25 @@ internal sealed partial class BackupSchedule(
     private static readonly TimeSpan CloseTime = TimeSpan.FromSeconds(1);
 
     private readonly BackupOptions _options = server.Backup;
-    private readonly DateTimeOffset _start = time.GetUtcNow();
-    private DateTimeOffset _lastOwn = DateTimeOffset.MinValue;
+    private readonly long _started = time.GetTimestamp();
+
+    // The timestamp at which this node began its last successful backup.
+    private long? _lastOwn;
+    private volatile ObservedBackup? _newest;
 
     /// <summary>How old the data in the newest complete backup is. If there is no backup, this is the node's uptime. Thread-safe.</summary>
-    public TimeSpan Age => time.GetUtcNow() - (Newest?.Manifest.AsOf ?? _start);
+    public TimeSpan Age => _newest is { } newest ? newest.Age + time.GetElapsedTime(newest.Timestamp) : Uptime;
 
     /// <summary>The newest complete backup as of this node's last look at the storage, or null if none is known. Thread-safe.</summary>
-    public StoredBackup? Newest { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+    public StoredBackup? Newest => _newest?.Backup;
 
     /// <summary>Why the last attempt failed; null if it did not. Thread-safe.</summary>
     public string? Failure { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+
+    /// <summary>Why old backups were not pruned after this node's backup; null if they were. Thread-safe.</summary>
+    public string? PruningProblem { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+
+    private TimeSpan Uptime => time.GetElapsedTime(_started);
 
     /// <summary>Makes scheduled backups until cancelled. Throws immediately if the backup storage cannot be opened.</summary>
     public Task RunAsync(CancellationToken cancellationToken) =>
@@ -70,11 +78,15 @@ internal sealed partial class BackupSchedule(
                 return left < LongestPause ? left : LongestPause;
             }
 
+            long began = time.GetTimestamp();
             CreatedBackup created = await backups.CreateAsync(tables, [], new Progress<BackupProgress>(), token);
-            _lastOwn = created.Backup.Manifest.Created;
+            _lastOwn = began;
             LogCreated(created.Backup.Id, _options.Storage, created.Sent);
-            if (_options.Keep > 0)
-                await backups.DeleteAsync((int)_options.Keep, onlyOfNodes: true, token);
+            foreach (string file in created.Repaired)
+                LogRepaired(file, _options.Storage);
+            PruningProblem = _options.Keep > 0 ? await PruneAsync(backups, token) : null;
+            if (PruningProblem is { } problem)
+                LogNotPruned(_options.Storage, problem);
             Failure = null;
             return TimeSpan.Zero;
         }
@@ -84,7 +96,20 @@ internal sealed partial class BackupSchedule(
             LogFailed(_options.Storage, e.Message);
             // Retry quickly just after startup, and more slowly later. On a new follower node, backups are expected to fail until the node
             // has fetched its tables.
-            return TimeSpan.FromTicks(Math.Clamp((time.GetUtcNow() - _start).Ticks, FirstRetryPause.Ticks, RetryPause.Ticks));
+            return TimeSpan.FromTicks(Math.Clamp(Uptime.Ticks, FirstRetryPause.Ticks, RetryPause.Ticks));
+        }
+    }
+
+    /// <returns>Why old backups remain, or null.</returns>
+    private async Task<string?> PruneAsync(BackupSet backups, CancellationToken token)
+    {
+        try
+        {
+            return (await backups.DeleteAsync((int)_options.Keep, onlyOfNodes: true, token)).Problems is [var first, ..] ? first : null;
+        }
+        catch (Exception e) when (!token.IsCancellationRequested)
+        {
+            return e.Message;
         }
     }
 
@@ -92,13 +117,21 @@ internal sealed partial class BackupSchedule(
     {
         int rank = site.Nodes.IndexOf(server.RaftNodeId);
         TimeSpan turn = _options.Interval / 4;
-        StoredBackup? last = await backups.LastOfNodesAsync(catalogue.History, token);
-        // Ignore backups whose data predates the current leader site's promotion. If there are no others, the next backup is due one
-        // interval after this node's last one. If this node has made none since it started, one is due at startup, after a delay that
-        // staggers the nodes.
-        if (last is null || await backups.NewestOfNodesAsync((ulong)catalogue.Group.Reader.Epoch.Number, token) is not { } newest)
-            return (_lastOwn > _start ? _lastOwn + _options.Interval : _start + rank * turn) - time.GetUtcNow();
-        Newest = newest;
+        (StoredBackup? last, StoredBackup? newest) =
+            await backups.FindScheduledAsync(catalogue.History, (ulong)catalogue.Group.Reader.Epoch.Number, token);
+        if (last?.Manifest.Node != tables.Node)
+            PruningProblem = null;
+        DateTimeOffset now = time.GetUtcNow();
+        TimeSpan? ownLeft = _lastOwn is { } began ? _options.Interval - time.GetElapsedTime(began) : null;
+        bool isMisdated = last?.Manifest.Created > now + turn;
+        if (isMisdated)
+            LogMisdated(last!.Id, now);
+        // Backups from before the leader site's promotion do not count, and neither does a date in the future. The next backup is then due
+        // one interval after this node's last one. If this node has made none, one is due at startup, with the nodes staggered.
+        if (last is null || newest is null || isMisdated)
+            return ownLeft ?? (rank * turn) - Uptime;
+        if (newest.Id != Newest?.Id)
+            _newest = new(newest, now > newest.Manifest.AsOf ? now - newest.Manifest.AsOf : TimeSpan.Zero, time.GetTimestamp());
         // An up-to-date node schedules by the age of the backed-up data, so that another node's recent backup of old data does not delay
         // it. A stale node schedules by when the last backup was made instead. It has only old data to back up, so the first rule would
         // make it back up continuously.
@@ -107,8 +140,21 @@ internal sealed partial class BackupSchedule(
         DateTimeOffset since = counted.Node == tables.Node
             ? counted.Created
             : (isFresh ? counted.AsOf : counted.Created) + (rank + 1) * turn;
-        return (since > _lastOwn ? since : _lastOwn) + _options.Interval - time.GetUtcNow();
+        TimeSpan left = since + _options.Interval - now;
+        return ownLeft > left ? ownLeft.Value : left;
     }
+
+    /// <summary>A backup, and the age of its data at a timestamp. From then on it ages by the monotonic clock.</summary>
+    private sealed record ObservedBackup(StoredBackup Backup, TimeSpan Age, long Timestamp);
+
+    [LoggerMessage(LogLevel.Warning, "Backup {Backup} is dated in the future, so a clock is or was wrong; this node's shows {Now:u}")]
+    private partial void LogMisdated(string backup, DateTimeOffset now);
+
+    [LoggerMessage(LogLevel.Warning, "Backup file {File} in {Storage} was damaged or unreadable, and was uploaded again")]
+    private partial void LogRepaired(string file, string storage);
+
+    [LoggerMessage(LogLevel.Warning, "Pruning of backups in {Storage} failed: {Reason}")]
+    private partial void LogNotPruned(string storage, string reason);
 
     [LoggerMessage(LogLevel.Information, "Backup {Backup} was made in {Storage}; {Bytes} bytes were new")]
     private partial void LogCreated(string backup, string storage, long bytes);

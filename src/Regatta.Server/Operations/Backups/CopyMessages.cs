@@ -33,6 +33,8 @@ internal static class CopyMessages
             LogTerm = (ulong)state.Term,
             Epoch = (ulong)Math.Max(epoch, CatalogueKeys.EpochOf(state.Incarnation.Number)),
             FormatVersion = FormatVersion.Current,
+            // Running and stopped nodes check all blocks when they take a snapshot.
+            IsChecked = true,
         };
         message.Files.AddRange(manifest.Files.Select(
             static file => new TableFile { Name = file.Name, Bytes = (ulong)file.Bytes, Hash = WireBytes.Hash(file.Hash) }));

@@ -1,0 +1,105 @@
+using Regatta.Storage;
+using Regatta.Storage.Rocks;
+
+namespace Regatta.Backups;
+
+/// <summary>Finds damage in backed-up tables. It remembers its results, so use it for one operation only. Not thread-safe.</summary>
+internal sealed class BackupVerifier(IBackupStorage storage)
+{
+    private readonly Dictionary<string, string?> _files = [];
+    private readonly Dictionary<BackedUpTable, string?> _tables = [];
+
+    /// <summary>Checks a table's files against their hashes. Then opens a temporary copy of the table, and checks every block.</summary>
+    /// <param name="onFile">Called with the size of each file that has been read.</param>
+    /// <returns>One message for each problem.</returns>
+    /// <exception cref="IOException">The check could not run.</exception>
+    public async Task<List<string>> VerifyAsync(BackedUpTable table, Action<long> onFile, CancellationToken token)
+    {
+        List<string> problems = [];
+        // Only this user can read the directory, which gets the plaintext of encrypted backups.
+        DirectoryInfo copy = Directory.CreateTempSubdirectory("regatta-verify-");
+        try
+        {
+            foreach (BackedUpFile file in table.Files)
+            {
+                try
+                {
+                    await DownloadAsync(table, file, copy.FullName, token);
+                }
+                catch (BackupException e)
+                {
+                    problems.Add(e.Message);
+                }
+
+                onFile(file.Bytes);
+            }
+
+            if (problems.Count == 0)
+                TableChecksums.Verify(copy.FullName);
+        }
+        catch (StorageCorruptionException e)
+        {
+            string damage = e.Message.Replace(copy.FullName, table.Name, StringComparison.Ordinal);
+            problems.Add($"table {table.Name} was already damaged when it was backed up: {damage}");
+        }
+        catch (StorageException e)
+        {
+            throw new IOException($"table {table.Name} cannot be checked: {e.Message}", e);
+        }
+        finally
+        {
+            copy.Delete(recursive: true);
+        }
+
+        return problems;
+    }
+
+    /// <summary>Returns damage that makes a table's copy unfit to replace an older one, or null if there is none.</summary>
+    /// <exception cref="IOException">The check could not run.</exception>
+    public async Task<string?> FindDamageAsync(BackedUpTable table, BackedUpTable older, CancellationToken token)
+    {
+        if (!table.IsChecked)
+        {
+            return _tables.TryGetValue(table, out string? known)
+                ? known
+                : _tables[table] = (await VerifyAsync(table, static _ => { }, token)).FirstOrDefault();
+        }
+
+        // Shared files need no check: if one is damaged, the older copy is no better.
+        foreach (BackedUpFile file in table.Files.Except(older.Files))
+        {
+            if (await FindDamageAsync(table, file, token) is { } problem)
+                return problem;
+        }
+
+        return null;
+    }
+
+    /// <summary>Returns why a file cannot be read with the right hash, or null if it can.</summary>
+    public async Task<string?> FindDamageAsync(BackedUpTable table, BackedUpFile file, CancellationToken token)
+    {
+        if (_files.TryGetValue(file.Stored, out string? problem))
+            return problem;
+        try
+        {
+            await using Stream content = await VerifiedFileReader.OpenAsync(storage, table, file, token);
+        }
+        catch (Exception e) when (e is BackupException or IOException)
+        {
+            problem = e.Message;
+        }
+
+        return _files[file.Stored] = problem;
+    }
+
+    private async Task DownloadAsync(BackedUpTable table, BackedUpFile file, string directory, CancellationToken token)
+    {
+        // A forged manifest must not make us write outside the directory.
+        if (Path.GetFileName(file.Name) != file.Name)
+            throw new BackupException($"table {table.Name}: '{file.Name}' is not a plain file name");
+        await using Stream content = await VerifiedFileReader.OpenAsync(storage, table, file, token);
+        await using FileStream target = new(Path.Join(directory, file.Name), FileMode.CreateNew);
+        content.Position = 0;
+        await content.CopyToAsync(target, token);
+    }
+}
