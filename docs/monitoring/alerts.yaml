@@ -160,6 +160,18 @@ groups:
             failing. At a disconnected follower site, even new backups contain stale data.
           runbook: docs/how-to/backup.md#back-up-regularly
 
+      - alert: RegattaClockSkew
+        expr: max by (site) (regatta_clock_skew_seconds{job="regatta"}) > 60
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "A clock at site {{ $labels.site }} or its upstream is off by {{ $value | humanizeDuration }}"
+          description: >-
+            A node with a wrong clock may refuse valid certificates and tokens, and records wrong times. Run `regatta status` to see
+            which clocks differ, and correct the wrong one.
+          runbook: docs/how-to/operations.md#a-clock-is-wrong
+
       - alert: RegattaRevocationPending
         expr: max by (site) (regatta_revocations_pending{job="regatta"}) > 0
         labels:

@@ -49,6 +49,19 @@ tests:
 
   - interval: 2m
     input_series:
+      - series: 'regatta_clock_skew_seconds{job="regatta", site="wrong", instance="1"}'
+        values: "90x10"
+      - series: 'regatta_clock_skew_seconds{job="regatta", site="corrected", instance="1"}'
+        values: "0 0 0 0 90 90 0"
+      - series: 'regatta_clock_skew_seconds{job="regatta", site="close", instance="1"}'
+        values: "50x10"
+    promql_expr_test:
+      - expr: count by (site) (ALERTS{alertname="RegattaClockSkew", alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{ labels: '{site="wrong"}', value: 1 }]
+
+  - interval: 2m
+    input_series:
       - series: 'regatta_backup_age_seconds{job="regatta", site="fails", instance="1"}'
         values: "0+120x100"
       # Another node has made the newest one.

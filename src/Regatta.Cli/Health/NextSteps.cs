@@ -41,6 +41,7 @@ internal sealed class NextSteps(ConnectionHints connection)
             Kind.Diverged => ("To take the leader site's data", $"table adopt {ConnectionHints.Quoted(finding.Table)} --dry-run"),
             Kind.Witnesses => ("See which witnesses answer", "site witnesses"),
             Kind.StandbyUnreachable => ("Check firewalls and replication.advertise-address", "node config"),
+            Kind.ClockSkew => ("Correct the wrong clock, for example with NTP, then", CheckAgain),
             Kind.Access => ("Review the rules", "access list"),
             Kind.Certificate => ("Replace the file; no restart is needed", "certs create --help"),
             Kind.Backup => ("Check backup.storage and the node's log", "node config"),

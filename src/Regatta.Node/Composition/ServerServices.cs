@@ -186,7 +186,7 @@ internal static class ServerServices
             .Add<Readiness>().Add<NodeStatus>().Add<SiteReports>().Add<NodeTables>().Add<TableCopies>().Add<TableRestores>()
             .Add<StagedRestores>().Add<HiddenTables>().Add<TableRetirement>()
             .Add<TablePositions>().Add<RevisionSites>().Add<RecentMetrics>().Add<ElectionLog>().Add<Timeline>()
-            .Add<HealthCheck>().Add<LatestReports>()
+            .Add<HealthCheck>().Add<ClockSkew>().Add<LatestReports>()
             .Add<SiteReporter>().Add<PeerReports>().Add<UpstreamReports>().Add<DownstreamReports>()
             .Add<PurgeAdmin>().Add<TablePurger>().Add<NodeRemnants>()
             .Add<SiteCheck>()

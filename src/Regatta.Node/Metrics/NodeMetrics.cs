@@ -9,6 +9,7 @@ using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Reads;
 using Regatta.Server.Operations.Backups;
+using Regatta.Server.Operations.Health;
 using Regatta.Server.Operations.Repairs;
 using Regatta.Server.Releases;
 using Regatta.Server.Sites;
@@ -38,7 +39,7 @@ internal sealed class NodeMetrics
     public NodeMetrics(IMeterFactory meters, ServedTables served, SiteLeadership leadership, Readiness readiness, StalenessGauge staleness,
         LocalReads reads, ClientConnections clients, NodeCertificates certificates, NodeOptions options, TimeProvider time,
         AccessControl access, ReleaseHealth releases, SiteReports sites, QuotaMetrics quotas, NodeProgress progress,
-        TableRepairs repairs, BackupSchedule? backups = null)
+        TableRepairs repairs, ClockSkew clocks, BackupSchedule? backups = null)
     {
         _served = served;
         _statuses = new Reading<(ServedTable Table, GroupStatus Status)[]>(() => [.. Statuses()], time);
@@ -78,6 +79,8 @@ internal sealed class NodeMetrics
             "1 if this node of the leader site refuses writes, because another site may have been promoted.");
         meter.CreateObservableGauge("regatta_site_epoch", () => leadership.Latest.Number, null,
             "Current site epoch. Increases whenever the leader site changes.");
+        meter.CreateObservableGauge("regatta_clock_skew_seconds", () => clocks.LargestSeconds, null,
+            "Largest difference that this node has recently measured between its clock and that of a peer or its upstream.");
         SiteGauge.Create(meter, sites, leadership);
         meter.CreateObservableGauge("regatta_revocations_pending", () => access.Policy.PendingRevocations.Length, null,
             "Number of tokens and access rules that were revoked at a former leader site but are still valid.");

@@ -6,7 +6,7 @@ import { badge, element, notice, table, twoLines, write } from './page.js'
 import { count, duration, size } from './text.js'
 
 const changes = { JOINING: 'Joining', LEAVING: 'Leaving' }
-const ofNodes = ['NO_MAJORITY', 'NODE_UNREACHABLE', 'NOT_READY', 'DISK_LOW', 'CERTIFICATE']
+const ofNodes = ['NO_MAJORITY', 'NODE_UNREACHABLE', 'NOT_READY', 'DISK_LOW', 'CERTIFICATE', 'CLOCK_SKEW']
 
 function status({ hasAnswered, isConnected, state }) {
   if (hasAnswered) return changes[state] ? badge('late', changes[state]) : badge('good', 'Up')

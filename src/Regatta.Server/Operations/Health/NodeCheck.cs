@@ -26,7 +26,7 @@ namespace Regatta.Server.Operations.Health;
 internal sealed class NodeCheck(
     Func<IEnumerable<(string File, DateTimeOffset NotAfter)>> certificates, Readiness readiness, ServedTables served, Freshness freshness,
     IGroupHost groups, EpochGossip gossip, NodeAddresses addresses, TablePositions positions, ServerOptions options, TimeProvider time,
-    TableRepairs repairs,
+    TableRepairs repairs, ClockSkew clocks,
     ReaderFeedback feedback, StartCheck start, LeaseRenewal renewal, WitnessChanges witnesses, NodeRemnants remnants,
     NodeDirectory directory, NodeProgress progress, SiteLeadership leadership, BackupSchedule? backups = null,
     IssuerKeys? issuer = null)
@@ -44,6 +44,7 @@ internal sealed class NodeCheck(
     {
         NodeHealth health = new() { Endpoint = addresses.Advertised, Findings = { Findings.Ranked(Problems()) } };
         health.AcceptsWrites = start.IsSure;
+        health.TimeMs = time.GetUtcNow().ToUnixTimeMilliseconds();
         health.Details = Details();
         health.Progress = Progress();
         health.Purges = remnants.Report();
@@ -124,6 +125,10 @@ internal sealed class NodeCheck(
             found.Add(Findings.Of(Kind.Witnesses, $"a change of witnesses waits for {waiting}"));
         if (backups?.Failure is { } failure)
             found.Add(Findings.Of(Kind.Backup, "the last scheduled backup failed", failure));
+        if (backups?.PruningProblem is { } pruning)
+            found.Add(Findings.Of(Kind.Backup, "old backups cannot be pruned", pruning));
+        if (clocks.Describe(ClockSkew.Upstream) is { } skew)
+            found.Add(Findings.Of(Kind.ClockSkew, $"its clock is {skew} that of the upstream site"));
         if (issuer?.Problem is { } problem)
         {
             string effect = issuer.Current is null ? "nobody can sign in" : "tokens are checked with the keys fetched earlier";

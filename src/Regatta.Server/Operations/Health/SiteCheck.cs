@@ -33,7 +33,7 @@ internal sealed record CheckedSite(
 /// <summary>Checks the health of this site by asking all its nodes. Waits at most a second, and needs no majority. Thread-safe.</summary>
 internal sealed class SiteCheck(
     NodeCheck self, NodeChanges members, SiteFollowing following, SiteLeadership leadership, TableCatalogue catalogue, ServedTables served,
-    Readiness readiness, SiteRpc rpc, TableSizes sizes, ServerOptions options, ReleaseHealth releases, TimeProvider time)
+    Readiness readiness, SiteRpc rpc, TableSizes sizes, ServerOptions options, ReleaseHealth releases, ClockSkew clocks, TimeProvider time)
 {
     private static readonly TimeSpan PeerTimeout = TimeSpan.FromSeconds(1);
 
@@ -89,7 +89,11 @@ internal sealed class SiteCheck(
         using TimeLimit limit = new(PeerTimeout, time, cancellationToken);
         try
         {
-            return new NodeReply(node, (await rpc.AskAsync(node, new NodeRequest { Health = new HealthRequest() }, limit.Token)).Health);
+            long sent = time.GetTimestamp();
+            NodeHealth? health = (await rpc.AskAsync(node, new NodeRequest { Health = new HealthRequest() }, limit.Token)).Health;
+            if (health is { HasTimeMs: true })
+                clocks.Record(node, sent, health.TimeMs);
+            return new NodeReply(node, health);
         }
         catch (Exception e) when (e is IOException or OperationCanceledException)
         {
@@ -139,6 +143,12 @@ internal sealed class SiteCheck(
             yield return replies.Any(reply => reply.Node == (long)node.NodeId && reply.IsRefused)
                 ? Findings.Of(Kind.NodeUnreachable, $"node {node.NodeId} does not answer: it is starting or stopping (see its /readyz)")
                 : Findings.Of(Kind.Unchecked, $"node {node.NodeId} did not answer in time");
+        }
+
+        foreach (long node in rpc.Others)
+        {
+            if (clocks.Describe(node) is { } skew)
+                yield return Findings.Of(Kind.ClockSkew, $"the clock of node {options.RaftNodeId} is {skew} that of node {node}");
         }
 
         // Warn only if all nodes consider the backup overdue. Nodes take turns, and a node sees the others' backups only when its own turn

@@ -18,7 +18,7 @@ namespace Regatta.Server.Operations.Health;
 internal sealed class SiteReporter(
     ServerOptions options, SiteLeadership leadership, TableCatalogue catalogue, SiteCheck check, LatestReports latest,
     TablePositions positions, GossipRounds gossip, IRemoteSites remote, NodeAddresses addresses, TimeProvider time,
-    RelayConsents consents, StandbyMonitor standbys, ILogger<SiteReporter> logger)
+    RelayConsents consents, StandbyMonitor standbys, ClockSkew clocks, ILogger<SiteReporter> logger)
 {
     private static readonly TimeSpan ReportInterval = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan RelayInterval = TimeSpan.FromSeconds(1);
@@ -93,8 +93,14 @@ internal sealed class SiteReporter(
     {
         try
         {
-            return !remote.UpstreamAddresses.IsEmpty
-                && (await _sender.SendAsync(stopping) is not { } receipt || CommandMessages.Read(receipt.Epoch) == leadership.Latest);
+            if (remote.UpstreamAddresses.IsEmpty)
+                return false;
+            long sent = time.GetTimestamp();
+            if (await _sender.SendAsync(stopping) is not { } receipt)
+                return true;
+            if (receipt.HasTimeMs)
+                clocks.Record(ClockSkew.Upstream, sent, receipt.TimeMs);
+            return CommandMessages.Read(receipt.Epoch) == leadership.Latest;
         }
         catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException)
         {

@@ -15,7 +15,7 @@ namespace Regatta.Server.Sites.Reports;
 /// </remarks>
 internal sealed class DownstreamReports(
     LatestReports latest, SiteReports reports, PeerReports peers, UpstreamReports upstream, TablePositions positions,
-    SiteLeadership leadership, Authorizer access, SitePlacements placements, RelayConsents consents)
+    SiteLeadership leadership, Authorizer access, SitePlacements placements, RelayConsents consents, TimeProvider time)
 {
     // Larger reports are dropped, so that one downstream site cannot push a relay's batch over the upstream's request size limit.
     private const int MostReportBytes = 256 << 10;
@@ -51,6 +51,7 @@ internal sealed class DownstreamReports(
             UnknownSites = { latest.AddPushed(batch, ReportSender.Timeout), unproven },
             Path = ReportDeltas.Of(latest.PathFrom(_site), batch.PathEditions, latest.Now),
             Answered = latest.ReadClock(),
+            TimeMs = time.GetUtcNow().ToUnixTimeMilliseconds(),
         };
         Redact(call, receipt.Path.Reports);
         return receipt;
