@@ -11,6 +11,8 @@ let private missingData = [ ArrivalTests.tests; Tier.medium PromotionTests.tests
 let private commands =
     [ PlanTests.tests
       BackupTests.tests
+      BackupDamageTests.tests
+      ClockTests.tests
       KeyCommandTests.tests
       NodeRemovalTests.tests
       StoredDataTests.tests

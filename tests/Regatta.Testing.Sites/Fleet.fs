@@ -97,6 +97,11 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
     /// Only the tables' files hang. The node still takes part in Raft.
     member _.HangTables() = machine.Simulated.AreTablesHung <- true
 
+    /// Sets the running node's time of day to the true time plus `skew`.
+    member node.SetClock(skew: TimeSpan) =
+        node.ClockSkew <- skew
+        machine.Simulated.Machine.Skew <- skew
+
     /// As by SIGSTOP.
     member _.Freeze() = machine.Simulated.IsPaused <- true
 
