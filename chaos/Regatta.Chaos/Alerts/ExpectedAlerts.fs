@@ -90,7 +90,9 @@ module ExpectedAlerts =
           Silent "The nodes recover by themselves within a minute.", [ "rolling-restart"; "wiped-disk"; "wiped-site"; "restored-disk" ]
           LeftOut "The site is stopped for a minute, to restore its disks by hand.", [ "restored-majority" ]
           LeftOut "These two sites have no relay.", [ "relay-cut"; "relay-stall"; "relay-pause"; "relay-kill" ]
-          Silent "No guarantee depends on the time of day.", [ "clock-forward"; "clock-back"; "clock-flicker"; "clocks-apart" ]
+          Silent "No guarantee depends on the time of day.", [ "clock-flicker" ]
+          MayFire([ "RegattaClockSkew" ], "Clocks may differ by up to a minute."),
+          [ "clock-forward"; "clock-back"; "clocks-apart"; "clock-years" ]
           Silent "Somebody does it on purpose.", [ "move-leader"; "move-leader-site"; "table-incarnations" ] ]
 
     let find (nemesis: string) = all |> List.find (fun (_, nemeses) -> List.contains nemesis nemeses) |> fst

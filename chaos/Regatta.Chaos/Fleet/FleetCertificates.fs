@@ -12,7 +12,7 @@ type FleetCertificates(directory: string, places: Place list) =
     let filesOf (name: string) = CertificateFiles(Certificate = file $"{name}.crt", Key = file $"{name}.key", Authorities = file "ca.crt")
 
     let issueAll () =
-        let from, lifetime = DateTimeOffset.UtcNow.AddDays -1.0, TimeSpan.FromDays 365.0
+        let from, lifetime = DateTimeOffset.UtcNow.AddYears -31, TimeSpan.FromDays(62.0 * 365.0)
         use authority = CertificateAuthority.Create("chaos", from, lifetime)
         File.WriteAllText(file "ca.crt", authority.Certificate)
 
