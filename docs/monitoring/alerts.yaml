@@ -133,6 +133,16 @@ groups:
             that add data. Free up space or give the node a larger disk.
           runbook: docs/how-to/operations.md#a-disk-fills-up
 
+      - alert: RegattaRepairsRepeat
+        expr: regatta_recent_repairs{job="regatta"} >= 3
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Node {{ $labels.instance }} at site {{ $labels.site }} has repaired damaged files {{ $value }} times within a day"
+          description: >-
+            The node's disk is probably failing. Each further repair waits longer, up to an hour. Replace the disk.
+          runbook: docs/how-to/emergencies/node-lost.md#if-only-a-file-is-damaged
+
       - alert: RegattaDiskSlow
         expr: >-
           rate(regatta_raft_log_sync_duration_seconds_sum{job="regatta"}[5m])

@@ -113,12 +113,12 @@ let private directories =
               other.WaitForExit()
               (open' path).Dispose())
 
-          test "a lost or damaged identity is not replaced by a new one" (fun scratch ->
+          test "a lost or damaged identity without a mirror is not replaced by a new one" (fun scratch ->
               let path = scratch.Path "data"
               (open' path).Dispose()
               let file = Path.Combine(path, "node.json")
               let text = File.ReadAllText file
-              File.Delete file
+              MirroredFile.Delete file
               Expect.stringContains (Failing.message<StorageCorruptionException, _>(fun () -> open' path)) "node.json is missing" "missing"
 
               for damage in

@@ -22,6 +22,7 @@ let private all =
           Tier.medium CorruptionTests.tests
           Tier.medium FailureTests.tests
           testSequenced NodeDirectoryTests.tests
+          testSequenced MirrorTests.tests
           TableStatesTests.tests
           ModelTests.tests ]
 

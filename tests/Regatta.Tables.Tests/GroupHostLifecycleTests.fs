@@ -6,10 +6,12 @@ open System.IO
 open System.Threading
 open System.Threading.Tasks
 open Expecto
+open Microsoft.Extensions.Logging.Abstractions
 open Regatta.Core
 open Regatta.RaftLog
 open Regatta.RaftLog.Engines
 open Regatta.RaftLog.Log
+open Regatta.Storage.DataDirectory
 open Regatta.Tables
 open Regatta.Tables.Hosting
 open Regatta.Storage
@@ -135,6 +137,29 @@ let private lifecycle =
                   let! cause = refusal (fun () -> Task.Run(fun () -> new Node(directory.Path)))
                   Expect.isTrue (cause :? InvalidDataException) $"{cause.GetType().Name}: {cause.Message}"
                   Expect.stringContains cause.Message log "names the directory"
+              }
+
+          taskCase "damage that is found in the running log stops a follower's only node, and its next start repairs it"
+          <| fun () ->
+              task {
+                  Regatta.Testing.Needs.unix "changing an open file"
+                  use path = new TemporaryDirectory()
+                  use directory = NodeDirectory.Open(path.Path, NodeRole.Follower, 1L, Nullable history)
+                  do! StoredEntries.withStore directory.LogPath (fun store -> StoredEntries.fill store 7L 4 100_000)
+                  let following = GroupHostOptions(Log = smallLog, ExpectAgain = Action<int64 array> ignore)
+                  let start () = GroupHost.OpenAsync(directory, following, NullLoggerFactory.Instance, TimeProvider.System)
+                  use! host = start ()
+
+                  using (File.OpenWrite(Array.exactlyOne (Directory.GetFiles(directory.LogPath, "*.sst")))) (fun file ->
+                      file.Position <- 250_000L
+                      file.Write(ReadOnlySpan "rotten"B))
+
+                  Expect.throwsT<InvalidDataException> (fun () -> Seq.iter ignore (host.Context.Log.Verify())) "the check"
+                  let! cause = soonResult host.Failure
+                  Expect.stringContains cause "it then repairs the log" "why it stops"
+                  do! host.DisposeAsync()
+                  use! _repaired = start ()
+                  Expect.sequenceEqual (directory.Repairs.Recent DateTimeOffset.UtcNow) [ "the Raft log" ] "the repairs"
               }
 
           taskCase "a drop that a crash interrupted is completed, and the group cannot be started"

@@ -159,6 +159,38 @@ let private damage =
                   Expect.isTrue refused "the database remembers that it had one"
               }
 
+          taskCase "a truncated manifest is refused and no file is deleted, although the write-ahead log has the latest sync"
+          <| fun () ->
+              task {
+                  use directory = new TemporaryDirectory()
+
+                  for group in [ 7L; 8L ] do
+                      do! withStore directory.Path (fun store -> fill store group 2 10)
+
+                  let manifest = Directory.GetFiles(directory.Path, "MANIFEST-*") |> Array.exactlyOne
+                  let whole = File.ReadAllBytes manifest
+
+                  for length in whole.Length - 1 .. -10 .. 0 do
+                      File.WriteAllBytes(manifest, Array.take length whole)
+                      use failStop = new FailStop()
+                      Expect.throwsT<InvalidDataException> (fun () -> (openStore directory.Path failStop None).Dispose()) $"{length} bytes"
+                      Expect.isNonEmpty (Directory.GetFiles(directory.Path, "*.sst")) "the file with group 7"
+              }
+
+          taskCase "a check of the running log finds damage in entries that are deleted"
+          <| fun () ->
+              task {
+                  use directory = new TemporaryDirectory()
+                  do! withStore directory.Path (fun store -> fill store 7L 12 200_000)
+                  use failStop = new FailStop()
+                  use store = openStore directory.Path failStop None
+                  do! soon (store.DropAsync 7L)
+                  Expect.isGreaterThan (Seq.sum (store.Verify())) 2_400_000L "the bytes that are checked"
+                  Needs.unix "changing an open file"
+                  Directory.GetFiles(directory.Path, "*.sst") |> Array.exactlyOne |> flip 1_900_000L
+                  Expect.throwsT<InvalidDataException> (fun () -> Seq.iter ignore (store.Verify())) "the damage"
+              }
+
           taskCase "a missing table file is refused"
           <| fun () ->
               task {

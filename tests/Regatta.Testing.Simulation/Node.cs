@@ -5,6 +5,7 @@ using Regatta.Node.Options;
 using Regatta.Replication.Freshness;
 using Regatta.Storage;
 using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Files;
 using Regatta.Tables.Hosting;
 using Regatta.Testing.Simulation.Groups;
 using Regatta.Testing.Simulation.Networking;
@@ -121,7 +122,7 @@ public sealed class Node
     internal NodeIdentity Identity
     {
         get => NodeIdentityFile.Decode(IdentityFile, File.ReadAllBytes(Path.Combine(Data, IdentityFile)));
-        set => File.WriteAllBytes(Path.Combine(Data, IdentityFile), NodeIdentityFile.Encode(value));
+        set => MirroredFile.Write(Path.Combine(Data, IdentityFile), NodeIdentityFile.Encode(value));
     }
 
     /// <summary>By path.</summary>

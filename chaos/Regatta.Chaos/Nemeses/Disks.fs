@@ -161,12 +161,9 @@ let private damage (change: Random -> FileInfo -> int64 -> unit) (context: Fault
         | Some(file, synced) ->
             change context.Draw file synced
             let name = Path.GetRelativePath(host.DataDirectory, file.FullName)
-            host.Start()
-            // The error must name the log, and the file if possible.
-            host.MayEnd $"The Raft log in '{Path.GetDirectoryName file.FullName}' is damaged"
-            let! ended = host.Ends(TimeSpan.FromSeconds 60.0)
-
-            if not ended then context.Journal.Finds $"{host.Name} started with a damaged {name}"
+            // Forget earlier repairs, which would delay this one.
+            let repairs () = Directory.GetFiles(host.DataDirectory, "repairs*")
+            repairs () |> Array.iter File.Delete
 
             return
                 { Target = $"{name} of {host.Name}"
@@ -174,11 +171,10 @@ let private damage (change: Random -> FileInfo -> int64 -> unit) (context: Fault
                   Heal =
                     fun () ->
                         task {
-                            do! host.Kill()
-                            host.Wipe()
-                            host.Start()
-                            let! _ = host.Ready()
-                            return Inflicted(if ended then "it was refused" else "it was not refused")
+                            let! isReady = host.Ready()
+                            let isRepaired = repairs () |> Array.exists (fun record -> File.ReadAllText(record).Contains "the Raft log")
+                            if isReady && not isRepaired then context.Journal.Finds $"{host.Name} started with a damaged {name}"
+                            return Inflicted(if isRepaired then "it was repaired" else "it was not repaired")
                         } }
     }
 
@@ -189,8 +185,8 @@ let all =
       fault "disk-full" "a node has no disk space: it refuses writes, or stops with the reason" Nemesis.needsOwnDisks (fill 0L)
       fault
           "damaged-log"
-          "a bit of a node's log is flipped while it is down; it must refuse to start with the reason"
+          "a bit of a node's log is flipped while it is down; it must notice that and repair itself"
           Nemesis.needsThree
           (damage flip)
-      fault "truncated-log" "a node's log is truncated; it must refuse to start with the reason" Nemesis.needsThree (damage cutShort)
+      fault "truncated-log" "a node's log is truncated; it must notice that and repair itself" Nemesis.needsThree (damage cutShort)
       fault "sync-hang" "no sync of a node returns until the fault ends" Nemesis.needsStrace hang ]

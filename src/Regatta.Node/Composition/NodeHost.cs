@@ -95,6 +95,8 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
             directory.Dispose();
             return Task.CompletedTask;
         });
+        if (directory.RepairSmallFiles(time.GetUtcNow()) is { } repaired)
+            LogRepaired(directory.Root, repaired);
         if (await _join.StartAsync(directory, cancellationToken) is { } joined)
             options = JoinSettings.Complete(options, joined);
         ThrowUnlessItFits(directory.Identity);
@@ -105,12 +107,12 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
         // Bootstrap a new single-node site now. A new node of a multi-node site must first contact the other nodes.
         if (directory.Identity.State == NodeState.New && !options.HasOtherNodes)
             directory.Found(await NewHistoryAsync(cancellationToken));
-        IGroupHost groups = await environment.OpenGroups(
-            directory, GroupHosting.Options(options, certificates, NewHistoryAsync) with { Progress = _progress }, loggers, time,
-            cancellationToken);
+        ArrivalStore arrivals = new(directory);
+        GroupHostOptions hosting =
+            GroupHosting.Options(options, certificates, NewHistoryAsync) with { Progress = _progress, ExpectAgain = arrivals.ExpectAgain };
+        IGroupHost groups = await environment.OpenGroups(directory, hosting, loggers, time, cancellationToken);
         _close.Push(_ => groups.DisposeAsync().AsTask());
         _diskFailure = groups.Failure;
-        ArrivalStore arrivals = new(directory);
         if (options.Role == NodeRole.Follower && !groups.OnDisk.Contains(CatalogueKeys.CatalogueGroup))
             arrivals.ExpectCatalogue();
         TableCatalogue catalogue =
@@ -201,6 +203,9 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
                 + "start it as a single node, and add the others with `regatta node add`"
             : $"{options.DataDirectory} belongs to a site of several nodes: list all of them in raft.initial-members");
     }
+
+    [LoggerMessage(LogLevel.Warning, "Damaged files repaired in {Directory}: {Files}")]
+    private partial void LogRepaired(string directory, string files);
 
     [LoggerMessage(LogLevel.Warning, "Closing a component failed while the node stopped")]
     private partial void LogCloseFailed(Exception e);

@@ -68,7 +68,11 @@ internal static class ServerServices
 
     private static IServiceCollection AddTables(this IServiceCollection services) => services
         .Add<TablesStart>().Add<GroupLeaders>().Add<AnnouncementStore>().Add<SiteLease>()
-        .AddSingleton(static parts => new ServedTables { CatalogueArrival = parts.Get<ArrivalStore>().Of(CatalogueKeys.CatalogueGroup) })
+        .AddSingleton(static parts => new ServedTables
+        {
+            CatalogueArrival = parts.Get<ArrivalStore>().Of(CatalogueKeys.CatalogueGroup),
+            HadCatalogue = parts.Get<ArrivalStore>().HadCatalogue,
+        })
         .Add<TableReconciler>()
         .AddSingleton(static parts =>
         {

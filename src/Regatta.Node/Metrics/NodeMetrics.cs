@@ -15,6 +15,7 @@ using Regatta.Server.Releases;
 using Regatta.Server.Sites;
 using Regatta.Server.Sites.Reports;
 using Regatta.Server.Sites.Staleness;
+using Regatta.Storage.DataDirectory;
 using Regatta.Storage.Files;
 using Regatta.Tables;
 using Regatta.Tables.Disks;
@@ -39,7 +40,7 @@ internal sealed class NodeMetrics
     public NodeMetrics(IMeterFactory meters, ServedTables served, SiteLeadership leadership, Readiness readiness, StalenessGauge staleness,
         LocalReads reads, ClientConnections clients, NodeCertificates certificates, NodeOptions options, TimeProvider time,
         AccessControl access, ReleaseHealth releases, SiteReports sites, QuotaMetrics quotas, NodeProgress progress,
-        TableRepairs repairs, ClockSkew clocks, BackupSchedule? backups = null)
+        TableRepairs repairs, ClockSkew clocks, NodeDirectory directory, BackupSchedule? backups = null)
     {
         _served = served;
         _statuses = new Reading<(ServedTable Table, GroupStatus Status)[]>(() => [.. Statuses()], time);
@@ -87,6 +88,8 @@ internal sealed class NodeMetrics
         meter.CreateObservableGauge("regatta_tables", () => served.Snapshot.Tables.Count, null, "Tables served.");
         meter.CreateObservableGauge("regatta_tables_damaged", () => repairs.DamagedCount, null, "Tables that wait for a repair.");
         meter.CreateObservableGauge("regatta_tables_faulty", () => served.Snapshot.Faults.Count, null, "Tables that cannot be opened.");
+        meter.CreateObservableGauge("regatta_recent_repairs", () => directory.Repairs.Recent(time.GetUtcNow()).Count, null,
+            "Repairs of damaged files on this node within the last day, up to 32.");
         meter.CreateObservableGauge("regatta_iterations", () => reads.Iterations.Taken, null, "IterateRange calls in progress.");
         meter.CreateObservableGauge(
             "regatta_disk_low",

@@ -14,6 +14,8 @@ internal sealed class RaftLogStore : IDisposable
     private const string Advice =
         "Nothing was changed. Restore the data directory from a copy; or, if other nodes have the data, start the node with an empty one.";
 
+    private const int VerifyStepBytes = 1 << 20;
+
     private static readonly byte[] AfterLast = LogKey.Of(long.MaxValue, long.MaxValue);
 
     private readonly LogDatabase _database;
@@ -26,6 +28,7 @@ internal sealed class RaftLogStore : IDisposable
     /// </summary>
     private readonly CountdownEvent _uses = new(1);
     private volatile bool _isClosing;
+    private volatile string? _damage;
     private bool _disposed;
 
     private RaftLogStore(
@@ -44,6 +47,9 @@ internal sealed class RaftLogStore : IDisposable
     public string Directory { get; }
 
     public RaftLogOptions Options { get; }
+
+    /// <summary>The error of a read that has found a damaged file or record, or null if none has.</summary>
+    public string? Damage => _damage;
 
     /// <summary>The trace of Raft events, or null if tracing is off.</summary>
     public GroupTrace? Trace { get; }
@@ -71,8 +77,8 @@ internal sealed class RaftLogStore : IDisposable
         string directory, RaftLogOptions options, FailStop failStop, Action? beforeWrite = null, GroupTrace? trace = null)
     {
         System.IO.Directory.CreateDirectory(directory);
-        if (RecordHeaders.FindDamage(directory) is { } damage)
-            throw new InvalidDataException($"The Raft log in '{directory}' is damaged: {damage}. {Advice}");
+        if ((RecordHeaders.FindDamage(directory) ?? ManifestSeal.FindDamage(directory)) is { } damage)
+            throw Damaged(directory, damage);
         SyncCounter syncCounter = SyncCounter.Open(directory);
         string? newest = WriteAheadLogs.Newest(directory);
         RaftLogStore? store = null;
@@ -81,6 +87,7 @@ internal sealed class RaftLogStore : IDisposable
             LogDatabase database = new(directory, options.BlockCacheBytes, Settings(options));
             store = new RaftLogStore(database, syncCounter, directory, options, failStop, beforeWrite, trace);
             long groupCommits = store.CheckGroupCommits(newest);
+            ManifestSeal.Write(directory);
             trace?.Began(groupCommits);
             store._writer.Start(groupCommits);
             return store;
@@ -133,7 +140,7 @@ internal sealed class RaftLogStore : IDisposable
         if (record is null)
             return null;
         if (HardState.Decode(record, group, out HardState state) is { } fault)
-            throw Damaged(group, "the record of term, vote and snapshot index", fault);
+            throw Record(Damaged(group, "the record of term, vote and snapshot index", fault));
         return state;
     }
 
@@ -155,8 +162,29 @@ internal sealed class RaftLogStore : IDisposable
         (key, record) => visit(LogKey.Index(key), Verified(record.ToArray(), group, LogKey.Index(key))));
 
     /// <summary>Creates the exception for a damaged log, naming the directory, group and record.</summary>
-    public InvalidDataException Damaged(long group, string what, string fault) =>
-        new($"The Raft log in '{Directory}' is damaged: group {group}, {what}: {fault}. {Advice}");
+    public InvalidDataException Damaged(long group, string what, string fault) => Damaged(Directory, $"group {group}, {what}: {fault}");
+
+    public static InvalidDataException Damaged(string directory, string what) =>
+        new($"The Raft log in '{directory}' is damaged: {what}. {Advice}");
+
+    /// <summary>Removes the advice for operators from an error message, because the node repairs the log itself.</summary>
+    public static string WithoutAdvice(string message) => message.Replace(" " + Advice, "", StringComparison.Ordinal);
+
+    /// <summary>
+    /// Checks all records against their checksums. That includes deleted ones, because a compaction would fail on them. Each step reads
+    /// about a megabyte and returns its size in bytes. Nothing is held between steps, so the caller can pause.
+    /// </summary>
+    /// <exception cref="InvalidDataException">The log is damaged. <see cref="Damage"/> then says so too.</exception>
+    /// <exception cref="StorageException">The log cannot be read for another reason.</exception>
+    public IEnumerable<long> Verify()
+    {
+        for (byte[]? next = LogKey.Of(LogKey.GroupCommits, 0); next is not null;)
+        {
+            (byte[]? after, long bytes) = VerifyFrom(next);
+            next = after;
+            yield return bytes;
+        }
+    }
 
     /// <summary>Returns an error message if a background flush or compaction in RocksDB has failed, or null otherwise.</summary>
     public string? BackgroundError()
@@ -229,7 +257,7 @@ internal sealed class RaftLogStore : IDisposable
         "track_and_verify_wals_in_manifest=true", "track_and_verify_wals=true",
     ];
 
-    private static Exception Refused(string directory, Exception cause) => cause.Message.StartsWith("Corruption", StringComparison.Ordinal)
+    private static Exception Refused(string directory, Exception cause) => cause is StorageCorruptionException
         ? new InvalidDataException($"The Raft log in '{directory}' is damaged: {cause.Message}{InFile(directory, cause)}. {Advice}", cause)
         : new IOException($"The Raft log in '{directory}' cannot be opened: {cause.Message}", cause);
 
@@ -257,6 +285,40 @@ internal sealed class RaftLogStore : IDisposable
             + $". {Advice}");
     }
 
+    private (byte[]? Next, long Bytes) VerifyFrom(byte[] start)
+    {
+        using Use use = new(this);
+        byte[]? next = null;
+        long bytes = 0;
+        try
+        {
+            _database.Scan(start, AfterLast, withDeleted: true, (key, record) =>
+            {
+                (long group, long index) = (LogKey.Group(key), LogKey.Index(key));
+                string? fault = group == LogKey.GroupCommits ? null
+                    : index == LogKey.HardState ? HardState.Decode(record, group, out _)
+                    : LogRecord.Fault(record, group, index);
+                if (fault is not null)
+                    throw Record(Damaged(group, $"index {index}", fault));
+                bytes += key.Length + record.Length;
+                next = bytes < VerifyStepBytes ? null : LogKey.Of(group, index + 1);
+                return next is null;
+            });
+            return (next, bytes);
+        }
+        catch (StorageCorruptionException e)
+        {
+            throw Record(Damaged(Directory, e.Message));
+        }
+    }
+
+    private InvalidDataException Record(InvalidDataException error, StorageException? cause = null)
+    {
+        if (cause is null or StorageCorruptionException)
+            _damage ??= error.Message;
+        return error;
+    }
+
     private byte[]? Get(long group, long index)
     {
         using Use use = new(this);
@@ -266,23 +328,23 @@ internal sealed class RaftLogStore : IDisposable
         }
         catch (StorageException e)
         {
-            throw Damaged(group, $"index {index}", e.Message);
+            throw Record(Damaged(group, $"index {index}", e.Message), e);
         }
     }
 
     private byte[] Verified(byte[] record, long group, long index) =>
-        LogRecord.Fault(record, group, index) is { } fault ? throw Damaged(group, $"entry {index}", fault) : record;
+        LogRecord.Fault(record, group, index) is { } fault ? throw Record(Damaged(group, $"entry {index}", fault)) : record;
 
     private void Scan(string what, byte[] start, byte[] end, Func<ReadOnlySpan<byte>, ReadOnlySpan<byte>, bool> visit)
     {
         using Use use = new(this);
         try
         {
-            _database.Scan(start, end, visit);
+            _database.Scan(start, end, withDeleted: false, visit);
         }
         catch (StorageException e)
         {
-            throw new InvalidDataException($"The Raft log in '{Directory}' is damaged while reading {what}: {e.Message} {Advice}", e);
+            throw Record(new($"The Raft log in '{Directory}' is damaged while reading {what}: {e.Message} {Advice}", e), e);
         }
     }
 

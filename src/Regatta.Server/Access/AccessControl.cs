@@ -48,9 +48,11 @@ internal sealed partial class AccessControl(
 
     /// <summary>
     /// Returns why the given site is not allowed to become the leader site, or null if it is allowed. Always returns null at a new follower
-    /// site that has not received the rules yet, because such a site trusts the nodes in its configuration.
+    /// site that has not received the rules yet, because such a site trusts the nodes in its configuration. A site that catches up
+    /// after the loss of its Raft log uses the rules that it has.
     /// </summary>
-    public ServerError? PromotionObjection(Caller site) => Policy is var policy && policy != AccessPolicy.Pending
+    public ServerError? PromotionObjection(Caller site) =>
+        (served.HadCatalogue ? Current() : Policy) is var policy && policy != AccessPolicy.Pending
         ? policy.Objection(site, RequiredAccess.OfSite(AccessRights.Promote))
             ?? (site.IsKnown ? AccessPolicy.Objection(policy.LimitOf(site), RequiredAccess.OfSite(AccessRights.Promote)) : null)
         : null;

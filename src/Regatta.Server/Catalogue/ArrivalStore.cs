@@ -24,8 +24,8 @@ internal sealed class ArrivalStore
     public ArrivalStore(NodeDirectory directory)
     {
         _path = directory.ArrivalsPath;
-        ArrivalFile stored = File.Exists(_path) ? Read(_path) : new ArrivalFile(IsNew: false, []);
-        _isNew = stored.IsNew;
+        ArrivalFile stored = MirroredFile.Read(_path) is { } content ? Decode(_path, content) : new ArrivalFile(IsNew: false, []);
+        (_isNew, HadCatalogue) = (stored.IsNew, stored.HadCatalogue);
         _groups = stored.Groups.ToDictionary(static group => group.Key, static group => new Arrival(group.Value));
     }
 
@@ -33,6 +33,9 @@ internal sealed class ArrivalStore
     /// True until this node has finished its initial sync of the catalogue and all tables. Tables created later do not reset it.
     /// </summary>
     public bool IsNew => _isNew;
+
+    /// <summary>Whether the catalogue on this node was complete before <see cref="ExpectAgain"/>.</summary>
+    public bool HadCatalogue { get; private set; }
 
     public Arrival Of(long groupId)
     {
@@ -48,8 +51,18 @@ internal sealed class ArrivalStore
     {
         lock (_gate)
         {
-            _isNew = true;
+            (_isNew, HadCatalogue) = (true, false);
             Expect([CatalogueKeys.CatalogueGroup], onDisk: []);
+        }
+    }
+
+    /// <summary>Records that all groups on the disk need another sync, because they lose their latest changes with the Raft log.</summary>
+    public void ExpectAgain(long[] onDisk)
+    {
+        lock (_gate)
+        {
+            (_isNew, HadCatalogue) = (true, HadCatalogue || !_isNew);
+            Expect(onDisk, onDisk);
         }
     }
 
@@ -102,29 +115,31 @@ internal sealed class ArrivalStore
         }
     }
 
-    private static ArrivalFile Read(string path)
+    private static ArrivalFile Decode(string path, byte[] content)
     {
         try
         {
-            return JsonSerializer.Deserialize(File.ReadAllBytes(path), ArrivalJson.Default.ArrivalFile) is { Groups: not null } file
+            return JsonSerializer.Deserialize(content, ArrivalJson.Default.ArrivalFile) is { Groups: not null } file
                 ? file
                 : throw new JsonException("It lists no groups.");
         }
         catch (JsonException e)
         {
-            throw new InvalidDataException($"{path} is damaged. Start the node with an empty data directory.", e);
+            throw new InvalidDataException(
+                $"{path} is damaged, and has no intact mirror. Start the node with an empty data directory. "
+                    + "If it has joined with a token, it needs a new one from `regatta site invite --add`.", e);
         }
     }
 
     private Dictionary<long, long> Revisions() => _groups.ToDictionary(static group => group.Key, static group => group.Value.Revision);
 
-    private void Write(bool isNew, Dictionary<long, long> groups) =>
-        DurableFile.Replace(_path, JsonSerializer.SerializeToUtf8Bytes(new ArrivalFile(isNew, groups), ArrivalJson.Default.ArrivalFile));
+    private void Write(bool isNew, Dictionary<long, long> groups) => MirroredFile.Write(
+        _path, JsonSerializer.SerializeToUtf8Bytes(new ArrivalFile(isNew, groups, HadCatalogue), ArrivalJson.Default.ArrivalFile));
 }
 
 /// <summary>The content of <c>arrivals.json</c>, which tracks the initial sync of tables copied from another site.</summary>
 /// <param name="Groups">For each table, by Raft group id, the revision at which its initial sync is complete.</param>
-internal sealed record ArrivalFile(bool IsNew, Dictionary<long, long> Groups);
+internal sealed record ArrivalFile(bool IsNew, Dictionary<long, long> Groups, bool HadCatalogue = false);
 
 /// <summary>Encodes and decodes <see cref="ArrivalFile"/>.</summary>
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, RespectRequiredConstructorParameters = true)]

@@ -18,6 +18,9 @@ internal sealed class ServedTables
     /// <summary>The revision that this node's copy of the catalogue must reach to finish its initial sync.</summary>
     public Arrival CatalogueArrival { get; init; } = new(0);
 
+    /// <inheritdoc cref="ArrivalStore.HadCatalogue"/>
+    public bool HadCatalogue { get; init; }
+
     /// <summary>
     /// Whether this node has finished its initial sync of the catalogue and opened the tables listed in it. Until then, the node's list of
     /// tables and its access rules are incomplete.

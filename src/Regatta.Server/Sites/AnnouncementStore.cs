@@ -41,7 +41,7 @@ internal sealed partial class AnnouncementStore(NodeDirectory directory, ILogger
             Meeting kept = new(announcement) { Node = null };
             try
             {
-                DurableFile.Replace(directory.AnnouncementPath, Encoding.UTF8.GetBytes(JsonFormatter.Default.Format(kept)));
+                MirroredFile.Write(directory.AnnouncementPath, Encoding.UTF8.GetBytes(JsonFormatter.Default.Format(kept)));
                 Stored = kept;
             }
             catch (Exception e) when (e is IOException or UnauthorizedAccessException)
@@ -49,6 +49,22 @@ internal sealed partial class AnnouncementStore(NodeDirectory directory, ILogger
                 // Do not throw: a replaced leader site must stop accepting writes even if the announcement cannot be stored.
                 LogNotStored(e.Message);
             }
+        }
+    }
+
+    /// <summary>
+    /// Stores that this site leads in an epoch, before it accepts writes. Until the catalogue is flushed, only the Raft log says so
+    /// otherwise, and a node that lost its log would take itself for a follower. That flush also makes up for a failure here.
+    /// </summary>
+    public void KeepPromotion(long epoch)
+    {
+        try
+        {
+            directory.SetPromotedEpoch(epoch);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            LogNotStored(e.Message);
         }
     }
 
@@ -68,7 +84,7 @@ internal sealed partial class AnnouncementStore(NodeDirectory directory, ILogger
         }
         catch (Exception e) when (e is InvalidJsonException or InvalidProtocolBufferException)
         {
-            throw new InvalidDataException($"{path} is damaged. Delete it; the node then asks other sites which one leads.", e);
+            throw new InvalidDataException($"{path} is damaged. Delete it and its mirror; the node then asks which site leads.", e);
         }
     }
 

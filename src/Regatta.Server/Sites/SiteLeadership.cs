@@ -16,6 +16,7 @@ internal sealed partial class SiteLeadership
 {
     private readonly Lock _gate = new();
     private readonly TableCatalogue _catalogue;
+    private readonly AnnouncementStore _announcements;
     private readonly SiteLease _lease;
     private readonly TimeProvider _time;
     private readonly ILogger _logger;
@@ -26,7 +27,7 @@ internal sealed partial class SiteLeadership
         SiteState initial, TableCatalogue catalogue, AnnouncementStore announcements, SiteLease lease, TimeProvider time,
         ILogger<SiteLeadership> logger)
     {
-        (_state, _catalogue, _lease, _time, _logger) = (initial, catalogue, lease, time, logger);
+        (_state, _catalogue, _announcements, _lease, _time, _logger) = (initial, catalogue, announcements, lease, time, logger);
         Step(new SiteEvent.Restart(catalogue.Epoch));
         if (announcements.Stored is { } stored)
             Step(AnnouncementStore.EventOf(stored));
@@ -209,6 +210,8 @@ internal sealed partial class SiteLeadership
         (SiteState next, SiteEffects effects) = _state.Step(happened);
         if (next.Own != _state.Own)
             Volatile.Write(ref _epochBegan, _time.GetTimestamp());
+        if (next.Own != _state.Own && next.Leads)
+            _announcements.KeepPromotion(next.Own.Number);
         _state = next;
         if (effects.HasFlag(SiteEffects.Log))
         {

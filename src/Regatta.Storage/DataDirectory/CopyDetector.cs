@@ -26,6 +26,13 @@ internal static class CopyDetector
             && written.Length > 0 && written != place;
     }
 
+    /// <summary>
+    /// Whether the directory was last opened by 1.0.0-rc.1, which does not update mirrors. That version ends the marker with one line
+    /// break, and later versions with two.
+    /// </summary>
+    public static bool IsMarkedWithoutMirrors(string root) =>
+        SealedFile.TryReadBytes(Path.Combine(root, FileName)) is [.., not (byte)'\n', (byte)'\n'] or [(byte)'\n'];
+
     /// <summary>Durably writes the marker file, so that this directory counts as the original and later copies can be detected.</summary>
     public static void Mark(string root)
     {
@@ -37,7 +44,7 @@ internal static class CopyDetector
         File.WriteAllBytes(staging, []);
         using (var stream = new FileStream(staging, FileMode.Open, FileAccess.Write))
         {
-            stream.Write(Encoding.ASCII.GetBytes((FileSystem.IdentityOf(staging) ?? "") + "\n"));
+            stream.Write(Encoding.ASCII.GetBytes((FileSystem.IdentityOf(staging) ?? "") + "\n\n"));
             stream.Flush();
             DurableFile.Sync(stream.SafeFileHandle, staging);
         }

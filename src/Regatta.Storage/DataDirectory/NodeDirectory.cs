@@ -22,6 +22,8 @@ namespace Regatta.Storage.DataDirectory;
 /// voter.json             what the node has promised as a witness
 /// join/                  key and certificate of a node that has joined with a token
 /// repairs                RepairHistory
+/// promoted               the latest epoch in which this site was promoted
+/// NAME.mirror            MirroredFile, for each of the above except place
 /// lock                   one process per directory
 /// log/                   RaftLogStore
 /// tables/GROUP/NAME/     TableStore; see TableStates
@@ -31,8 +33,10 @@ namespace Regatta.Storage.DataDirectory;
 /// scratch/               emptied at every start
 /// </code>
 /// </remarks>
-public sealed class NodeDirectory : IDisposable
+public sealed partial class NodeDirectory : IDisposable
 {
+    private const string VoterName = "voter.json";
+
     private readonly IDisposable _lock;
     private readonly Lock _changing = new();
     private NodeIdentity _identity;
@@ -45,7 +49,7 @@ public sealed class NodeDirectory : IDisposable
         _lock = @lock;
         IsCopy = CopyDetector.IsCopy(path);
         IsInPlace = !IsCopy;
-        Repairs = new RepairHistory(Path.Combine(path, "repairs"));
+        Repairs = new RepairHistory(RepairsPath);
     }
 
     /// <summary>The node's recent repairs of damaged files.</summary>
@@ -89,7 +93,7 @@ public sealed class NodeDirectory : IDisposable
     public string RefusalsPath => Path.Combine(Root, "refusals");
 
     /// <summary>The file that stores this node's voting state as a witness. It might not exist.</summary>
-    public string VoterPath => Path.Combine(Root, "voter.json");
+    public string VoterPath => Path.Combine(Root, VoterName);
 
     /// <summary>The directory with the key and certificate of a node that joined with a token. It might not exist.</summary>
     public static string JoinPath(string root) => Path.Combine(root, "join");
@@ -138,6 +142,7 @@ public sealed class NodeDirectory : IDisposable
         IDisposable held = Acquire(root);
         try
         {
+            DeleteOutdatedMirrors(root);
             NodeIdentity? stored = ReadIdentity(root);
             NodeIdentity identity = stored ?? FirstStart(root, first(role, nodeId));
             Verify(root, identity, role, nodeId, history);
@@ -176,11 +181,12 @@ public sealed class NodeDirectory : IDisposable
     public static NodeDirectory OpenStopped(string path)
     {
         string root = Path.GetFullPath(path);
-        if (!File.Exists(IdentityPath(root)))
+        if (!MirroredFile.Exists(IdentityPath(root)))
             throw new StorageRefusedException($"{root} is not a data directory: it has no file node.json.");
         IDisposable held = Acquire(root);
         try
         {
+            DeleteOutdatedMirrors(root);
             var directory = new NodeDirectory(root, ReadIdentity(root)!, isNew: false, held);
             directory.Prepare();
             return directory;
@@ -201,7 +207,7 @@ public sealed class NodeDirectory : IDisposable
         string root = Path.Combine(ScratchPath, "clone");
         foreach (string source in (string[])[LogPath, TablesPath])
             DurableFile.CloneTree(source, Path.Combine(root, Path.GetFileName(source)), static file => Path.GetExtension(file) == ".sst");
-        File.Copy(IdentityPath(Root), IdentityPath(root));
+        File.WriteAllBytes(IdentityPath(root), NodeIdentityFile.Encode(Identity));
         return OpenStopped(root);
     }
 
@@ -248,8 +254,13 @@ public sealed class NodeDirectory : IDisposable
     }
 
     /// <summary>Durably marks a recovering node as a full member of its site. Call this once the node has fetched every table.</summary>
-    public void Admit() =>
-        Change(static identity => identity.State == NodeState.Recovering ? identity with { State = NodeState.Member } : identity);
+    public void Admit()
+    {
+        if (Identity.State != NodeState.Recovering)
+            return;
+        TableDirectory.Drop(LostLogPath);
+        Change(static identity => identity with { State = NodeState.Member });
+    }
 
     /// <summary>Durably stores the ids of the site's founding nodes, unless they are already stored.</summary>
     public void SetFirstNodes(ImmutableArray<long> ids) =>
@@ -263,15 +274,15 @@ public sealed class NodeDirectory : IDisposable
     /// Whether the node was started from a restored copy of its directory, which might lack acknowledged writes. At the leader site, the
     /// flag is cleared only once the catalogue requires a history break in every table, so that no revision is reused.
     /// </summary>
-    public bool MayLackWrites => File.Exists(LacksWritesPath);
+    public bool MayLackWrites => MirroredFile.Exists(LacksWritesPath);
 
     /// <summary>Sets <see cref="MayLackWrites"/>. Setting the flag is synced to disk; clearing it is not.</summary>
     public void SetMayLackWrites(bool mayLack)
     {
         if (mayLack)
-            DurableFile.Replace(LacksWritesPath, []);
+            MirroredFile.Write(LacksWritesPath, []);
         else
-            File.Delete(LacksWritesPath);
+            MirroredFile.Delete(LacksWritesPath);
     }
 
     /// <summary>
@@ -280,7 +291,7 @@ public sealed class NodeDirectory : IDisposable
     /// </summary>
     public void TakeCopy()
     {
-        File.Delete(VoterPath);
+        MirroredFile.Delete(VoterPath);
         DurableFile.SyncDirectory(Root);
         CopyDetector.Mark(Root);
         IsInPlace = true;
@@ -293,8 +304,7 @@ public sealed class NodeDirectory : IDisposable
     /// <remarks>Close the log and tables first. If the deletion is interrupted, the next start repeats it.</remarks>
     public void StartOver()
     {
-        // Give the directory a new id, because the votes and log entries recorded under the old id are about to be deleted.
-        Change(static identity => identity with { State = NodeState.Recovering, Founders = identity.AllFounders, Store = Guid.NewGuid() });
+        BeginRecovery();
         foreach (string path in (string[])[LogPath, TablesPath, SnapshotsPath])
         {
             if (Directory.Exists(path))
@@ -309,6 +319,12 @@ public sealed class NodeDirectory : IDisposable
     public void Dispose() => _lock.Dispose();
 
     private string LacksWritesPath => Path.Combine(Root, "restored");
+
+    private string RepairsPath => Path.Combine(Root, "repairs");
+
+    // Gives the directory a new id, because the votes and log entries recorded under the old id are about to be removed.
+    private void BeginRecovery() =>
+        Change(static identity => identity with { State = NodeState.Recovering, Founders = identity.AllFounders, Store = Guid.NewGuid() });
 
     private NodeIdentity ThrowUnlessNew(NodeIdentity identity) =>
         identity.State == NodeState.New
@@ -342,7 +358,7 @@ public sealed class NodeDirectory : IDisposable
     private static NodeIdentity? ReadIdentity(string root)
     {
         string file = IdentityPath(root);
-        return File.Exists(file) ? NodeIdentityFile.Decode(file, File.ReadAllBytes(file)) : null;
+        return MirroredFile.Read(file) is { } content ? NodeIdentityFile.Decode(file, content) : null;
     }
 
     private void Change(Func<NodeIdentity, NodeIdentity> change)
@@ -352,7 +368,7 @@ public sealed class NodeDirectory : IDisposable
             NodeIdentity next = change(_identity);
             if (next.Equals(_identity))
                 return;
-            DurableFile.Replace(IdentityPath(Root), NodeIdentityFile.Encode(next));
+            MirroredFile.Write(IdentityPath(Root), NodeIdentityFile.Encode(next));
             Volatile.Write(ref _identity, next);
         }
     }
@@ -360,16 +376,16 @@ public sealed class NodeDirectory : IDisposable
     private static NodeIdentity FirstStart(string root, NodeIdentity identity)
     {
         // The directory must be empty, except for lost+found and the files that a crashed first start can leave.
-        string? other = Directory.EnumerateFileSystemEntries(root).Select(Path.GetFileName)
-            .FirstOrDefault(name => name is not ("lock" or "node.json.tmp" or "lost+found"));
-        if (other is "log" or "tables")
+        string?[] names = [.. Directory.EnumerateFileSystemEntries(root).Select(Path.GetFileName)];
+        string? other = names.FirstOrDefault(name => name is not ("lock" or "node.json.tmp" or "node.json.mirror.tmp" or "lost+found"));
+        if (names.Any(static name => name is "log" or "tables"))
             throw new StorageCorruptionException(
                 $"{IdentityPath(root)} is missing, but {root} holds a node's data: restore node.json from a copy, "
                     + "or give the node an empty data directory.");
         if (other is not null)
             throw new StorageRefusedException(
                 $"{root} is not a data directory and not empty (it holds {other}): choose an empty directory.");
-        DurableFile.Replace(IdentityPath(root), NodeIdentityFile.Encode(identity));
+        MirroredFile.Write(IdentityPath(root), NodeIdentityFile.Encode(identity));
         return identity;
     }
 
@@ -404,6 +420,7 @@ public sealed class NodeDirectory : IDisposable
         Directory.CreateDirectory(ScratchPath);
         foreach (string path in (string[])[Root, LogPath, TablesPath, ScratchPath])
             FileModes.DenyOthers(path);
+        TableDirectory.CompleteInterrupted(Root);
         TableDirectory.CompleteInterrupted(TablesPath);
     }
 }

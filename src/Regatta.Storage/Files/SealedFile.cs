@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using System.IO.Hashing;
+using Regatta.Platform;
 
 namespace Regatta.Storage.Files;
 
@@ -27,7 +28,10 @@ public static class SealedFile
     {
         try
         {
-            return File.Exists(path) ? File.ReadAllBytes(path) : null;
+            if (!File.Exists(path))
+                return null;
+            FileSystem.DropCache(path);
+            return File.ReadAllBytes(path);
         }
         catch (IOException)
         {

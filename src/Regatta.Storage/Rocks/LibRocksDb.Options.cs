@@ -42,6 +42,9 @@ internal static unsafe partial class LibRocksDb
     internal static partial void rocksdb_readoptions_set_iterate_upper_bound(nint options, byte* key, nuint keyLength);
 
     [LibraryImport(Library)]
+    internal static partial void rocksdb_readoptions_set_ignore_range_deletions(nint options, byte ignores);
+
+    [LibraryImport(Library)]
     internal static partial void rocksdb_readoptions_set_read_tier(nint options, int tier);
 
     [LibraryImport(Library)]

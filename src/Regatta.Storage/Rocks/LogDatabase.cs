@@ -5,7 +5,7 @@ namespace Regatta.Storage.Rocks;
 /// <summary>
 /// The RocksDB database that stores the Raft log. It has one column family and a write-ahead log, and supports one writer and any number of
 /// readers. Do not call it during or after <see cref="Dispose"/>. Failures throw a <see cref="StorageException"/> with RocksDB's error
-/// message.
+/// message, or a <see cref="StorageCorruptionException"/> if a file is damaged.
 /// </summary>
 public sealed unsafe class LogDatabase : IDisposable
 {
@@ -52,12 +52,15 @@ public sealed unsafe class LogDatabase : IDisposable
     }
 
     /// <summary>Visits the keys in [start, end) with their values, in order, until the visitor returns false.</summary>
-    public void Scan(ReadOnlySpan<byte> start, ReadOnlySpan<byte> end, Func<ReadOnlySpan<byte>, ReadOnlySpan<byte>, bool> visit)
+    /// <param name="withDeleted">Whether to also visit the deleted keys that the files still hold.</param>
+    public void Scan(
+        ReadOnlySpan<byte> start, ReadOnlySpan<byte> end, bool withDeleted, Func<ReadOnlySpan<byte>, ReadOnlySpan<byte>, bool> visit)
     {
         fixed (byte* first = start, bound = end)
         {
             nint options = rocksdb_readoptions_create();
             rocksdb_readoptions_set_fill_cache(options, 0);
+            rocksdb_readoptions_set_ignore_range_deletions(options, withDeleted ? (byte)1 : (byte)0);
             rocksdb_readoptions_set_iterate_upper_bound(options, bound, (nuint)end.Length);
             nint records = rocksdb_create_iterator_cf(_database, options, _family);
             try
@@ -143,6 +146,8 @@ public sealed unsafe class LogDatabase : IDisposable
 
     private static void ThrowOn(nint error)
     {
-        if (error != 0) throw new StorageException(RocksError.Text(error));
+        if (error == 0) return;
+        string text = RocksError.Text(error);
+        throw RocksError.IsUnreadable(text) ? new StorageCorruptionException(text) : new StorageException(text);
     }
 }

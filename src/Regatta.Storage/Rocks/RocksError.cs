@@ -49,7 +49,7 @@ internal static class RocksError
         return files.Length == 0 ? "" : $" (in {string.Join(", ", files)})";
     }
 
-    private static bool IsUnreadable(string text) => IsCorruption(text)
+    internal static bool IsUnreadable(string text) => IsCorruption(text)
         || text.Contains("No such file", StringComparison.Ordinal)
         || text.StartsWith("Invalid argument", StringComparison.Ordinal)
         || text.StartsWith("NotFound", StringComparison.Ordinal)

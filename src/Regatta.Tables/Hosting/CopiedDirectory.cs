@@ -33,7 +33,8 @@ internal static partial class CopiedDirectory
         }
     }
 
-    private static async Task<bool> HaveOthersAllDataAsync(
+    /// <inheritdoc cref="SiteBootstrap.HaveOthersAllDataAsync"/>
+    public static async Task<bool> HaveOthersAllDataAsync(
         NodeDirectory directory, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time, CancellationToken cancellationToken)
     {
         if (options.Site is not { } site)

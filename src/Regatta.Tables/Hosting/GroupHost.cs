@@ -31,6 +31,7 @@ public sealed class GroupHost : IGroupHost
     private readonly NodeDirectory _directory;
     private readonly StorageEnvironment _environment;
     private readonly SiteNetwork? _network;
+    private readonly LogRepair _logRepair;
     private readonly GroupLifecycle _lifecycle;
     private readonly SnapshotServer _server;
     private readonly SnapshotFetches _fetches;
@@ -44,9 +45,10 @@ public sealed class GroupHost : IGroupHost
     private int _disposed;
 
     private GroupHost(
-        NodeDirectory directory, GroupHostOptions options, StorageEnvironment environment, GroupContext shared, SiteNetwork? network)
+        NodeDirectory directory, GroupHostOptions options, StorageEnvironment environment, GroupContext shared, SiteNetwork? network,
+        LogRepair logRepair)
     {
-        (_directory, _environment, _network) = (directory, environment, network);
+        (_directory, _environment, _network, _logRepair) = (directory, environment, network, logRepair);
         GroupContext context = Context = shared with
         {
             Site = () => directory.Identity.Site,
@@ -124,7 +126,7 @@ public sealed class GroupHost : IGroupHost
     /// Opens the Raft log and connects to the site's other nodes, if there are any. Completes once this node has joined its site. The
     /// caller then starts the groups, and still owns the directory.
     /// </summary>
-    /// <exception cref="InvalidDataException">The log is damaged. The message identifies the log and says what to do.</exception>
+    /// <exception cref="InvalidDataException">The log is damaged and cannot be repaired. The message says what to do.</exception>
     /// <exception cref="IOException">The log cannot be opened, or the node cannot listen on its peer address.</exception>
     /// <exception cref="OperationCanceledException">The call was cancelled before the node had joined a site.</exception>
     public static async Task<GroupHost> OpenAsync(
@@ -143,8 +145,9 @@ public sealed class GroupHost : IGroupHost
                 await CopiedDirectory.SettleAsync(dir, options, loggers, time, cancellationToken).ConfigureAwait(false);
             environment = new StorageEnvironment(options.Storage, time);
             trace = options.TracePath is { } path ? GroupTrace.Open(path, dir.Identity.NodeId, options.Site?.Members.Count ?? 1) : null;
+            LogRepair logRepair = new(dir, options, loggers, time);
             RaftLogStore log = await Task
-                .Run(() => RaftLogStore.Open(dir.LogPath, options.Log, failStop, beforeWrite: null, trace), CancellationToken.None)
+                .Run(() => logRepair.OpenAsync(failStop, trace, environment, cancellationToken), CancellationToken.None)
                 .ConfigureAwait(false);
             DiskSpaceMonitor disk = new(options.LowWaterBytes, () => FreeSpace.BytesAvailable(dir.Root));
             disk.Measure();
@@ -152,7 +155,7 @@ public sealed class GroupHost : IGroupHost
                 options.Site is { } site ? new SiteNetwork(dir, site, options.Groups.Engine, options.Progress, loggers, time) : null;
             SiteMembers members = network?.Members ?? SiteMembers.Alone(dir.Identity.NodeId);
             GroupContext context = new(dir.Identity.NodeId, members, log, dir.ScratchPath, failStop, disk, options.Groups, loggers, time);
-            host = new GroupHost(dir, options, environment, context, network);
+            host = new GroupHost(dir, options, environment, context, network, logRepair);
             await host.JoinSiteAsync(cancellationToken).ConfigureAwait(false);
             return host;
         }
@@ -277,6 +280,8 @@ public sealed class GroupHost : IGroupHost
     {
         if (Context.Log.BackgroundError() is { } error)
             Context.FailStop.Trigger(error);
+        if (Context.Log.Damage is { } damage)
+            _logRepair.OnDamage(damage, Site, Context.FailStop);
         Maintenance.Tick();
         // Poll for membership changes, because a follower can receive one without an event being raised. Skip this if the site's membership
         // has never changed.

@@ -20,6 +20,12 @@ public sealed record GroupHostOptions
     /// <summary>How this node connects to the other nodes of its site. Null for a single-node site.</summary>
     public SiteOptions? Site { get; init; }
 
+    /// <summary>
+    /// Durably records that these groups must catch up with the upstream before they are served again. Called before the only node of a
+    /// follower site gives up a damaged Raft log. If null, the node keeps that log.
+    /// </summary>
+    public Action<long[]>? ExpectAgain { get; init; }
+
     /// <summary>The rate limit for sending snapshots, both within this site and to follower sites. 0 means no limit.</summary>
     public long SnapshotBytesPerSecond { get; init; }
 

@@ -295,7 +295,7 @@ internal sealed partial class GroupLifecycle(
     }
 
     /// <summary>Returns the ids of the groups that have a subdirectory under the given path.</summary>
-    private static IEnumerable<long> Numbers(string path)
+    public static IEnumerable<long> Numbers(string path)
     {
         if (!Directory.Exists(path))
             yield break;

@@ -73,7 +73,7 @@ internal sealed partial class SiteBootstrap(
 
     /// <summary>
     /// Checks whether enough other nodes have intact disks to supply all committed entries. Used when this node starts from a copied data
-    /// directory. Waits until enough nodes have answered.
+    /// directory, or with a damaged log. Waits until enough nodes have answered.
     /// </summary>
     /// <returns>
     /// False if too many other nodes also have copied or empty data directories, so that the site must continue from the copies.
@@ -90,8 +90,10 @@ internal sealed partial class SiteBootstrap(
                 return true;
             if (known.Length - whole > others - needed)
                 return false;
-            progress.Say(
-                $"its data directory is a copy and may lack acknowledged writes; waiting until {needed} of {others} other nodes confirm "
+            progress.Say(directory.LogDamage is not null
+                ? $"its Raft log is damaged; waiting until {needed} of {others} other nodes confirm that they have all data "
+                    + $"({known.Length} of {others} answer)"
+                : $"its data directory is a copy and may lack acknowledged writes; waiting until {needed} of {others} other nodes confirm "
                     + $"that they have them ({known.Length} of {others} answer). If nothing was written since the copy, "
                     + $"delete the file '{Path.Combine(directory.Root, "place")}' and start the node again");
             await Task.Delay(AskAgain, time, cancellationToken).ConfigureAwait(false);
@@ -102,8 +104,8 @@ internal sealed partial class SiteBootstrap(
     public ReadOnlyMemory<byte> Answer()
     {
         NodeIdentity identity = directory.Identity;
-        return new SiteInfo(identity.History, identity.Store, identity.AllFounders, identity.State == NodeState.Member && !directory.IsCopy)
-            .Encode();
+        bool hasAllData = identity.State == NodeState.Member && !directory.IsCopy && directory.LogDamage is null;
+        return new SiteInfo(identity.History, identity.Store, identity.AllFounders, hasAllData).Encode();
     }
 
     /// <summary>Handles another node's announcement that it has created the site, by joining that site.</summary>

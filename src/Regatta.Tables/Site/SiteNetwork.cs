@@ -232,13 +232,15 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
     public ValueTask DisposeAsync() => _peers.DisposeAsync();
 
     /// <summary>
-    /// Returns this node's term in a group. Null if the node's disk was lost or is a copy, so that the stored term cannot be trusted.
+    /// Returns this node's term in a group. Null if the node's disk was lost, is a copy or has no usable log.
     /// </summary>
     private long? KnownTerm(long group)
     {
         if (Volatile.Read(ref _groups).Find(group) is { } running)
             return running.Term;
-        return _directory.Identity.State == NodeState.Member && _directory.IsInPlace ? _log?.ReadHardState(group)?.Term ?? 0 : null;
+        return _directory.Identity.State == NodeState.Member && _directory.IsInPlace && _log is { } log
+            ? log.ReadHardState(group)?.Term ?? 0
+            : null;
     }
 
     private static ReadOnlyMemory<byte> NotHere(long group, PeerMethod method) => method is PeerMethod.Propose or PeerMethod.ReadIndex

@@ -102,7 +102,7 @@ internal sealed partial class IssuerKeys(
             }
 
             if (!fetched.Stored.Equals(_inFile))
-                DurableFile.Replace(path, Encoding.UTF8.GetBytes(JsonFormatter.Default.Format(fetched.Stored)));
+                MirroredFile.Write(path, Encoding.UTF8.GetBytes(JsonFormatter.Default.Format(fetched.Stored)));
             (_inFile, _problem) = (fetched.Stored, null);
             return Interval;
         }

@@ -118,6 +118,7 @@ internal sealed class NodeCheck(
             .. Findings.Of(Kind.Unchecked, start.Warnings()),
             .. ExpiringCertificates(),
             .. DiscardedWrites(),
+            .. FailingDisk(),
         ];
         if (gossip.MayHaveLostDisks)
             found.Add(Findings.Of(Kind.Other, LostDisks));
@@ -143,6 +144,17 @@ internal sealed class NodeCheck(
         DateTimeOffset now = time.GetUtcNow();
         return certificates().Where(one => one.NotAfter - now < CertificateNotice).Select(one =>
             Findings.Of(Kind.Certificate, $"a certificate {(one.NotAfter < now ? "expired" : "expires")} at {one.NotAfter:u}", one.File));
+    }
+
+    private IEnumerable<HealthFinding> FailingDisk()
+    {
+        if (directory.LogDamage is { } damage)
+            yield return Findings.Of(Kind.DiskFailing, "the Raft log is damaged, and has not been repaired", damage);
+        if (directory.Repairs.Recent(time.GetUtcNow()) is { Count: >= RepairHistory.AlertCount } repairs)
+        {
+            yield return Findings.Of(
+                Kind.DiskFailing, $"damaged files were repaired {repairs.Count} times within a day", string.Join(", ", repairs.Distinct()));
+        }
     }
 
     private IEnumerable<HealthFinding> DiscardedWrites() => groups.Replaced.Where(static one => one.History.HasLostRevisions).Select(

@@ -15,7 +15,7 @@ namespace Regatta.Server.Sites.Joining;
 /// The files that a node stores in its data directory when it joins with a token. Only the node's OS user can read them. Not thread-safe.
 /// </summary>
 /// <remarks>
-/// ID is derived from a hash of the token's secret.
+/// ID is derived from a hash of the token's secret. Each file is a <see cref="MirroredFile"/>.
 /// <code>
 /// join/token         the token in use; written last, so that a failed join leaves the previous token in effect
 /// join/ID/node.key   the private key; written first, so that the node can repeat its join request after a crash
@@ -58,7 +58,7 @@ internal sealed class JoinedFiles(string dataDirectory, JoinToken token)
 
     private string UpstreamPath => PathOf("upstream");
 
-    public static bool Exist(string dataDirectory) => File.Exists(TokenPath(dataDirectory));
+    public static bool Exist(string dataDirectory) => MirroredFile.Exists(TokenPath(dataDirectory));
 
     /// <summary>Finds the certificates and other files that this node stored when it joined with a join token.</summary>
     /// <returns>Null if the node has not joined with a token.</returns>
@@ -124,7 +124,7 @@ internal sealed class JoinedFiles(string dataDirectory, JoinToken token)
     private static void Write(string path, string content)
     {
         if (content.Length > 0)
-            DurableFile.Replace(path, Encoding.UTF8.GetBytes(content));
+            MirroredFile.Write(path, Encoding.UTF8.GetBytes(content));
     }
 
     private string PathOf(string file) => Path.Combine(_directory, file);

@@ -28,6 +28,7 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
     private static readonly TimeSpan RenewalInterval = TimeSpan.FromHours(1);
 
     private JoinedFiles? _joined;
+    private NodeDirectory? _directory;
 
     /// <summary>
     /// Redeems the configured join token if it is new, waiting indefinitely for the leader site. A node that has already joined starts
@@ -37,6 +38,7 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
     /// <exception cref="JoinException">The token is refused. The node's earlier token and certificate, if any, are unchanged.</exception>
     public async Task<JoinedFiles?> StartAsync(NodeDirectory directory, CancellationToken cancellationToken)
     {
+        _directory = directory;
         JoinedFiles? stored = JoinedFiles.Find(directory.Root);
         if ((ConfiguredToken(hasJoined: stored is not null) ?? stored?.Token) is not { } token)
             return null;
@@ -144,6 +146,8 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
     /// <param name="preferred">The nodes to try first. The nodes listed in the token are tried after them.</param>
     private async Task RedeemAsync(JoinedFiles files, IEnumerable<Uri> preferred, CancellationToken cancellationToken)
     {
+        // A damaged key or CA file must not block renewals until the next scrub.
+        _ = _directory!.RepairSmallFiles(time.GetUtcNow());
         // Do not trust the CA that signs the certificates of sites that joined with a token. Otherwise any such site could impersonate the
         // node that we call, receive our token's secret, and reply with its own CAs for this node to trust.
         CertificateStore trusted =

@@ -22,7 +22,7 @@ internal sealed partial class StoredRefusals(NodeDirectory directory, ILogger<St
         Addresses = addresses;
         try
         {
-            DurableFile.Replace(directory.RefusalsPath, Encoding.UTF8.GetBytes(string.Join('\n', addresses)));
+            MirroredFile.Write(directory.RefusalsPath, Encoding.UTF8.GetBytes(string.Join('\n', addresses)));
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {

@@ -84,7 +84,7 @@ internal sealed class Voter(
         try
         {
             if (!record.Equals(_stored))
-                DurableFile.Replace(directory.VoterPath, Encoding.UTF8.GetBytes(JsonFormatter.Default.Format(record)));
+                MirroredFile.Write(directory.VoterPath, Encoding.UTF8.GetBytes(JsonFormatter.Default.Format(record)));
             return _stored = record;
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)

@@ -1,0 +1,85 @@
+using Regatta.Core;
+using Regatta.RaftLog.Log;
+using Regatta.Storage;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Files;
+using Regatta.Storage.Rocks;
+using Regatta.Storage.Stores;
+using Regatta.Tables.Site;
+using Regatta.Tables.State;
+
+namespace Regatta.Tables.Hosting;
+
+/// <summary>
+/// Gives the only node of a follower site a new, empty Raft log that begins where its tables' files end. The upstream sends the rest again.
+/// The tables keep their chain hashes, so a fenced table stays fenced.
+/// </summary>
+internal static class LogRebuild
+{
+    /// <summary>Whether the log is known to hold only changes that came from another site.</summary>
+    public static bool IsSafe(NodeDirectory directory)
+    {
+        NodeIdentity identity = directory.Identity;
+        try
+        {
+            SiteEpoch[] epochs = [.. FlushedEpochs(directory, SiteMembership.CatalogueGroup).DefaultIfEmpty()];
+            if (epochs.Any(MayLead))
+                return false;
+            // After a handover, the new leader site needs this site's writes up to the point at which each table enters the new epoch.
+            SiteEpoch latest = epochs.Max();
+            return latest.By != identity.Site || GroupLifecycle.Numbers(directory.TablesPath)
+                .SelectMany(group => FlushedEpochs(directory, group)).All(epoch => epoch >= latest);
+        }
+        catch (StorageCorruptionException)
+        {
+            return false;
+        }
+
+        bool MayLead(SiteEpoch epoch) => epoch == identity.Succeeds || directory.PromotedEpoch > epoch.Number
+            || (epoch.Number == 0 ? identity.LeadsFirstEpoch : epoch.Site == identity.Site);
+    }
+
+    /// <summary>Replaces the log, which must be closed. Can be repeated after a crash.</summary>
+    /// <exception cref="StorageException">A table is damaged too. The log is unchanged.</exception>
+    public static async Task RunAsync(NodeDirectory directory, RaftLogOptions options, StorageEnvironment environment)
+    {
+        string rebuilt = Path.Combine(directory.ScratchPath, "log");
+        using (FailStop failStop = new())
+        using (RaftLogStore log = RaftLogStore.Open(rebuilt, options, failStop))
+        {
+            foreach (long group in GroupLifecycle.Numbers(directory.TablesPath))
+            {
+                if (ChooseState(directory, group, environment) is { } hard)
+                    await log.Enqueue(LogOp.Put(group, hard)).ConfigureAwait(false);
+            }
+        }
+
+        DurableFile.SyncDirectory(rebuilt);
+        directory.ReplaceLog(rebuilt);
+    }
+
+    private static IEnumerable<SiteEpoch> FlushedEpochs(NodeDirectory directory, long group)
+    {
+        TableStates states = directory.States(group);
+        return states.Names.Select(name => TableStore.ReadFlushed(states.PathOf(name)).Epoch);
+    }
+
+    // A table has several states while a snapshot replaces it, and only the log knew which one was in use. Each is a state that the
+    // upstream had, so take the newest and quarantine the others.
+    private static HardState? ChooseState(NodeDirectory directory, long group, StorageEnvironment environment)
+    {
+        TableStates states = directory.States(group);
+        (UInt128 Name, AppliedState Flushed)[] found =
+        [
+            .. states.Names.Select(name => (Name: name, Flushed: TableStore.ReadFlushed(states.PathOf(name))))
+                .OrderByDescending(static state => (state.Flushed.Epoch, state.Flushed.Revision)),
+        ];
+        if (found is not [var newest, .. var others])
+            return null;
+        using TableStore store = TableStore.Open(states.PathOf(newest.Name), newest.Flushed.Incarnation, environment);
+        foreach ((UInt128 name, _) in others)
+            GroupQuarantine.Keep(directory, group, states.PathOf(name));
+        AppliedState applied = store.Applied;
+        return new HardState(applied.Term, Vote: 0, applied.Index, applied.Term) { State = newest.Name };
+    }
+}

@@ -1,0 +1,115 @@
+using Microsoft.Extensions.Logging;
+using Regatta.RaftLog.Log;
+using Regatta.Storage.DataDirectory;
+using Regatta.Storage.Rocks;
+
+namespace Regatta.Tables.Hosting;
+
+/// <summary>
+/// Checks the Raft log at the start, and replaces a damaged one if other nodes or the upstream have what it held. Otherwise it changes
+/// nothing. See docs/design/decisions/0078.
+/// </summary>
+internal sealed partial class LogRepair(NodeDirectory directory, GroupHostOptions options, ILoggerFactory loggers, TimeProvider time)
+{
+    private readonly ILogger _logger = loggers.CreateLogger<LogRepair>();
+
+    private bool _wasRefused;
+
+    private int SiteSize => directory.Identity.Nodes is { IsEmpty: false } nodes ? nodes.Count : options.Site?.Members.Count ?? 1;
+
+    // The other nodes must form a majority without this one.
+    private bool CanRejoin => SiteSize >= 3;
+
+    // Once the nodes of a site have changed, only the log knows the members of its groups.
+    private bool CanRebuild => SiteSize == 1 && directory.Identity is { Nodes.IsEmpty: true, State: NodeState.Member }
+        && options.ExpectAgain is not null && LogRebuild.IsSafe(directory);
+
+    /// <summary>Opens the log, after a repair if necessary. This can wait indefinitely for the other nodes.</summary>
+    /// <exception cref="InvalidDataException">The log can be neither opened nor repaired.</exception>
+    public async Task<RaftLogStore> OpenAsync(
+        FailStop failStop, GroupTrace? trace, StorageEnvironment environment, CancellationToken cancellationToken)
+    {
+        RaftLogStore? log = null;
+        try
+        {
+            if (!Directory.EnumerateFiles(directory.LogPath).Any() && GroupLifecycle.Numbers(directory.TablesPath).Any())
+                throw RaftLogStore.Damaged(directory.LogPath, "all its files are missing");
+            log = Open();
+            foreach (long _ in log.Verify())
+                cancellationToken.ThrowIfCancellationRequested();
+            return log;
+        }
+        catch (Exception e)
+        {
+            log?.Dispose();
+            if (e is not InvalidDataException)
+                throw;
+            directory.LogDamage = e.Message;
+            _wasRefused = !await TryRepairAsync(e.Message, environment, cancellationToken).ConfigureAwait(false);
+            // A log that opens still serves the tables whose entries are intact.
+            if (_wasRefused && log is null)
+                throw;
+        }
+
+        return Open();
+
+        RaftLogStore Open() => RaftLogStore.Open(directory.LogPath, options.Log, failStop, beforeWrite: null, trace);
+    }
+
+    /// <summary>
+    /// Reports damage that was found while the node runs. Stops the node only if the next start is likely to repair the log: a node that
+    /// keeps running can still be backed up, and counts for the majority.
+    /// </summary>
+    public void OnDamage(string damage, ISiteLink site, FailStop failStop)
+    {
+        directory.LogDamage = damage;
+        if (!_wasRefused && directory.Repairs.Backoff(time.GetUtcNow()) == TimeSpan.Zero
+            && (CanRejoin ? site.Unreachable.IsEmpty : CanRebuild))
+            failStop.Trigger($"{RaftLogStore.WithoutAdvice(damage)} Start the node again: it then repairs the log.");
+    }
+
+    private async Task<bool> TryRepairAsync(string damage, StorageEnvironment environment, CancellationToken cancellationToken)
+    {
+        if (!CanRejoin && !CanRebuild)
+            return false;
+        TimeSpan backoff = directory.Repairs.Backoff(time.GetUtcNow());
+        LogDamaged(backoff.TotalSeconds, RaftLogStore.WithoutAdvice(damage));
+        if (backoff > TimeSpan.Zero)
+        {
+            options.Progress.Say($"its Raft log is damaged. After repeated repairs it waits {backoff.TotalSeconds:0} s: replace its disk");
+            await Task.Delay(backoff, time, cancellationToken).ConfigureAwait(false);
+        }
+
+        if (CanRejoin
+            && !await CopiedDirectory.HaveOthersAllDataAsync(directory, options, loggers, time, cancellationToken).ConfigureAwait(false))
+        {
+            LogRefused();
+            return false;
+        }
+
+        directory.Repairs.Record("the Raft log", time.GetUtcNow());
+        options.Progress.Say("replacing its damaged Raft log");
+        if (CanRejoin)
+        {
+            directory.QuarantineLogAndTables();
+        }
+        else
+        {
+            options.ExpectAgain!([.. GroupLifecycle.Numbers(directory.TablesPath)]);
+            await LogRebuild.RunAsync(directory, options.Log, environment).ConfigureAwait(false);
+        }
+
+        directory.LogDamage = null;
+        LogReplaced(directory.QuarantineRoot);
+        return true;
+    }
+
+    [LoggerMessage(LogLevel.Error, "Raft log repair begins in {Seconds} s: {Damage}")]
+    private partial void LogDamaged(double seconds, string damage);
+
+    [LoggerMessage(LogLevel.Error, "Raft log not repaired: too few other nodes have all their data")]
+    private partial void LogRefused();
+
+    [LoggerMessage(LogLevel.Warning, "Raft log moved to {Directory}. The node fetches what it lacks, and serves nothing until then")]
+    private partial void LogReplaced(string directory);
+}
