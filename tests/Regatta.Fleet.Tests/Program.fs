@@ -22,6 +22,7 @@ let private relays: Test list =
 let private placement: Test list =
     [ Regatta.Fleet.Tests.PlacementTests.tests
       Regatta.Fleet.Tests.PurgeTests.tests
+      Regatta.Fleet.Tests.DamagedFileTests.tests
       Regatta.Fleet.Tests.StolenSiteTests.tests
       Regatta.Fleet.Tests.HostileSiteTests.tests
       Regatta.Fleet.Tests.StrangerTests.tests ]
