@@ -125,7 +125,21 @@ public sealed record BackedUpCatalogue(ulong Revision, ImmutableArray<string> Ru
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
     public string? Quotas { get; init; }
 
-    public AccessCopy Access() => new() { Rules = { Rules }, Tokens = { Tokens.ToDictionary() } };
+    /// <summary>See <see cref="AccessCopy.Invitations"/>. Null if there are none, and in backups of version 1.0.0-rc.1.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
+    public IReadOnlyDictionary<string, string>? Invitations { get; init; }
+
+    /// <summary>See <see cref="AccessCopy.Placements"/>. Null if there are none, and in backups of version 1.0.0-rc.1.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
+    public IReadOnlyList<string>? Placements { get; init; }
+
+    public AccessCopy Access() => new()
+    {
+        Rules = { Rules },
+        Tokens = { Tokens.ToDictionary() },
+        Invitations = { Invitations?.ToDictionary() ?? [] },
+        Placements = { Placements ?? [] },
+    };
 }
 
 /// <summary>A table's entry in a backup manifest: its identity, its revision and its files.</summary>

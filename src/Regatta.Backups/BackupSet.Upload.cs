@@ -35,6 +35,8 @@ public sealed partial class BackupSet
         {
             Epoch = listed.Epoch,
             Quotas = listed.Quotas?.ToString(),
+            Invitations = access.Invitations.Count > 0 ? access.Invitations : null,
+            Placements = access.Placements.Count > 0 ? access.Placements : null,
         };
         return BackupManifest.Of(created, source.Node, [.. copied], catalogue);
     }

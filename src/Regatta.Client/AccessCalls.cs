@@ -38,6 +38,10 @@ public sealed class AccessCalls
     public Task<SiteChange> ForgetSiteAsync(ForgetSiteRequest request, CancellationToken token) =>
         _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).ForgetSiteAsync(request, options), token);
 
+    /// <summary>Lets joined sites connect again after the leader site was rebuilt from a backup.</summary>
+    public Task<SiteChange> AdmitSitesAsync(AdmitSitesRequest request, CancellationToken token) =>
+        _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).AdmitSitesAsync(request, options), token);
+
     /// <summary>Lists the placement rules, which restrict the tables that each site stores.</summary>
     public Task<ListPlacementsResponse> ListPlacementsAsync(CancellationToken token) =>
         _runner.ReadAsync(static (invoker, options) => new Access.AccessClient(invoker).ListPlacementsAsync(new(), options), token);

@@ -136,6 +136,7 @@ let private least =
           "Access.ListPlacements", "admin"
           "Access.ForgetSite", "admin"
           "Access.Invite", "admin"
+          "Access.AdmitSites", "admin"
           "Health.Check", ""
           "Health.Watch", ""
           "Health.List", ""

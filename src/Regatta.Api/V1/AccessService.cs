@@ -49,6 +49,9 @@ internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites, SiteInvi
     public override Task<SiteChange> ForgetSite(ForgetSiteRequest request, ServerCallContext context) =>
         sites.ForgetAsync(GrpcCall.Of(context), request.Name, request.Force, request.DryRun);
 
+    public override Task<SiteChange> AdmitSites(AdmitSitesRequest request, ServerCallContext context) =>
+        sites.AdmitAsync(GrpcCall.Of(context), request.Sites, request.DryRun);
+
     public override async Task<InviteResponse> Invite(InviteRequest request, ServerCallContext context) =>
         new() { Tokens = { await inviter.InviteAsync(GrpcCall.Of(context), request) } };
 

@@ -48,8 +48,8 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
     public override Task<CatalogueCopy> CopyCatalogue(CopyCatalogueRequest request, ServerCallContext context) =>
         copies.CopyCatalogueAsync(GrpcCall.Of(context));
 
-    public override async Task<RestoreAccessResponse> RestoreAccess(RestoreAccessRequest request, ServerCallContext context) =>
-        new() { Installed = await access.RestoreAsync(GrpcCall.Of(context), request.Access, request.DryRun) };
+    public override Task<RestoreAccessResponse> RestoreAccess(RestoreAccessRequest request, ServerCallContext context) =>
+        access.RestoreAsync(GrpcCall.Of(context), request.Access, request.DryRun);
 
     private async IAsyncEnumerable<FilePart> PartsAsync(
         IAsyncStreamReader<CopyRequest> requests, [EnumeratorCancellation] CancellationToken token)

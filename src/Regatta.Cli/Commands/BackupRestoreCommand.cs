@@ -57,9 +57,10 @@ internal static class BackupRestoreCommand
                     "restore under another name with --as, or replace it with --replace");
             await CheckAsync(run, backups, steps.Where(step => step.Replaces && HasDraftOrRing(present, step.Name)), token);
             // Always use the newest access rules. An older backup may contain rights and tokens that have since been revoked.
-            StoredBackup? rules =
-                !run.Get(withoutAccess) && await RestoreAccessAsync(run, all.NewestRules, isDryRun: true, token) ? all.NewestRules : null;
-            string[] caveats = [.. Caveats(all, backup, chosen, isWhole: names.Length == 0)];
+            RestoreAccessResponse access =
+                await RestoreAccessAsync(run, run.Get(withoutAccess) ? null : all.NewestRules, isDryRun: true, token);
+            StoredBackup? rules = access.Installed ? all.NewestRules : null;
+            string[] caveats = [.. Caveats(all, backup, chosen, isWhole: names.Length == 0), .. access.Notes];
             if (run.Get(replace) || confirmation.IsDryRun(run))
             {
                 if (!await confirmation.ConfirmAsync(run, await PlanAsync(run, backup, caveats, rules, steps, token), "replace", token))
@@ -70,9 +71,9 @@ internal static class BackupRestoreCommand
                 run.Warn(string.Join("; ", caveats), "run `regatta backup list` to see what each backup contains");
             }
 
-            bool hasInstalled = await RestoreAccessAsync(run, rules, isDryRun: false, token);
+            bool hasInstalled = (await RestoreAccessAsync(run, rules, isDryRun: false, token)).Installed;
             if (hasInstalled)
-                run.Warn($"the access rules and tokens of backup {rules!.Id} are installed", "run `regatta access list` to see them");
+                run.Warn($"{AccessOf(rules!)} are installed", "see `regatta access list` and `regatta limit list site-tables`");
             await RestoreAsync(run, backups, backup, steps, run.Get(bump), hasInstalled, token);
             if (names.Length == 0 && run.Get(name) is null)
                 await RestoredQuotas.InstallAsync(run, backup, token);
@@ -123,21 +124,29 @@ internal static class BackupRestoreCommand
             yield return "no backup here records access rules: unless this site has rules, everybody can read the tables";
     }
 
-    /// <summary>Installs the backup's access rules, unless the site already has rules.</summary>
-    /// <returns>True if rules were installed or, in a dry run, would be installed.</returns>
-    private static async Task<bool> RestoreAccessAsync(Invocation run, StoredBackup? backup, bool isDryRun, CancellationToken token)
+    private static string AccessOf(StoredBackup backup) =>
+        $"the {(backup.Manifest.Catalogue!.Rules.IsEmpty ? "sites and table limits" : "access rules and tokens")} of backup {backup.Id}";
+
+    /// <summary>Installs the backup's access rules, table limits and joined sites, unless the site has its own.</summary>
+    private static async Task<RestoreAccessResponse> RestoreAccessAsync(
+        Invocation run, StoredBackup? backup, bool isDryRun, CancellationToken token)
     {
-        if (backup?.Manifest.Catalogue is not { Rules.Length: > 0 } catalogue)
-            return false;
+        AccessCopy? copy = backup?.Manifest.Catalogue?.Access();
+        if (copy is null or { Rules.Count: 0, Placements.Count: 0, Invitations.Count: 0 })
+            return new();
         try
         {
-            return (await run.Client.Backups.RestoreAccessAsync(new() { Access = catalogue.Access(), DryRun = isDryRun }, token)).Installed;
+            return await run.Client.Backups.RestoreAccessAsync(new() { Access = copy, DryRun = isDryRun }, token);
+        }
+        catch (RegattaException e) when (e.Status == StatusCode.InvalidArgument && copy.Rules.Count == 0 && isDryRun)
+        {
+            return new() { Notes = { "the node runs an older version, which does not restore joined sites and their table limits" } };
         }
         catch (RegattaException e) when (e.Status == StatusCode.PermissionDenied)
         {
             // A site without rules allows everything, so this site already has rules and there is nothing to install. Continue, because the
             // caller may still restore the tables that it administers.
-            return false;
+            return new();
         }
     }
 
@@ -163,7 +172,7 @@ internal static class BackupRestoreCommand
             .. caveats,
         ];
         if (rules is not null)
-            plan.Add($"first install the access rules and tokens of backup {rules.Id}: this site has no rules");
+            plan.Add($"first install {AccessOf(rules)}: this site has no rules");
         foreach (Step step in steps)
             plan.Add(step.Replaces
                 ? $"replace table {step.Name}, which has "

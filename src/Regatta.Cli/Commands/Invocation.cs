@@ -31,6 +31,8 @@ internal sealed class Invocation(ParseResult parsed, CommonOptions common, Comma
     /// <summary>Whether --output was given.</summary>
     public bool HasFormat => Get(common.Output) is not null;
 
+    public bool IsGiven(Option option) => parsed.GetResult(option) is { Implicit: false };
+
     public T Get<T>(Option<T> option) => parsed.GetValue(option)!;
 
     public T Get<T>(Argument<T> argument) => parsed.GetValue(argument)!;

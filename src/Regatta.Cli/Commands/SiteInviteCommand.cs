@@ -1,11 +1,12 @@
 using System.CommandLine;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
+using Regatta.Cli.Running;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Cli.Commands;
 
-/// <summary><c>regatta site invite</c>: prints a join token for each node of a new site.</summary>
+/// <summary><c>regatta site invite</c>: prints a join token for each node of a new site, or admits restored sites.</summary>
 internal static class SiteInviteCommand
 {
     public static Command Create(CommonOptions common)
@@ -23,14 +24,31 @@ internal static class SiteInviteCommand
         Flag forward = new("--forward", "Also grant the right to forward writes and global reads on behalf of any client.");
         Flag add = new("--add", "Invite more nodes to a site that was invited before, or replace a node that has lost its disk.");
         ValueOption<string> ttl = new("--ttl", "DURATION", "How long the tokens can be used, up to 24h.", defaultValue: "1h");
+        Flag admit = new("--admit",
+            "After a restore from a backup, let a joined site return with its old keys, instead of creating tokens. NAME may end with *. "
+                + "Prints a plan and asks for confirmation.");
         Command command = new("invite",
             "Print a join token for each node of a new site. Run this at the leader site, then start each node with `regatta follower "
                 + "--join TOKEN`. A token works only once. To revoke it, use `regatta site forget`.")
         {
-            site, nodes, tables, upstream, forward, add, ttl,
+            site, nodes, tables, upstream, forward, add, ttl, admit,
         };
+        Confirmation confirmation = new(command);
+        Option[] ofTokens = [nodes, tables, upstream, forward, add, ttl];
         return common.Runs(command, async (run, token) =>
         {
+            if (run.Get(admit))
+            {
+                if (ofTokens.FirstOrDefault(run.IsGiven) is { } option)
+                    throw CommandException.Usage($"{option.Name} cannot be used with --admit", "a site returns as it is in the backup");
+                await confirmation.ChangeSitesAsync(
+                    run, run.Get(site),
+                    isDryRun => run.Client.Access.AdmitSitesAsync(new() { Sites = run.Get(site), DryRun = isDryRun }, token), token);
+                return;
+            }
+
+            if (confirmation.IsDryRun(run))
+                throw CommandException.Usage("--dry-run works only with --admit", "omit it to create join tokens");
             string[] hosts = [.. CommaList.Split(run.Get(nodes))];
             InviteRequest request = new()
             {

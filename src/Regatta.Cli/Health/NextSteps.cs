@@ -22,6 +22,7 @@ internal sealed class NextSteps(ConnectionHints connection)
             string there = leaderSite is { Endpoint.Length: > 0 } ? connection.ToSite(leaderSite.Endpoint) : "";
             return (
                 "If the leader site has lost its disks, stop it and promote another site. "
+                    + "If it was rebuilt from a backup, empty this site's data directories except for join/. "
                     + "If it was restored from older copies, and all sites are to take its state, run this there",
                 $"regatta site promote --force --bump-revision 1 --dry-run{there}");
         }
@@ -43,6 +44,7 @@ internal sealed class NextSteps(ConnectionHints connection)
             Kind.Witnesses => ("See which witnesses answer", "site witnesses"),
             Kind.StandbyUnreachable => ("Check firewalls and replication.advertise-address", "node config"),
             Kind.ClockSkew => ("Correct the wrong clock, for example with NTP, then", CheckAgain),
+            Kind.NotAdmitted => ("Forget those that you revoked after the backup, then", "site invite '*' --admit --dry-run"),
             Kind.Access => ("Review the rules", "access list"),
             Kind.Certificate => ("Replace the file; no restart is needed", "certs create --help"),
             Kind.Backup => ("Check backup.storage and the node's log", "node config"),

@@ -71,7 +71,7 @@ internal static class CommandIndex
             new("top", "Show the busiest tables and keys", "--once"),
             new("site", "Add, list, promote and recover sites"),
             new("site list", "List sites and how far they lag", "--problems"),
-            new("site invite", "Print join tokens for a new site", "asia --nodes asia.example.com"),
+            new("site invite", "Print join tokens for a new site", "asia --nodes asia.example.com", "asia --admit"),
             new("site promote", "Make this site the leader site", "--context us", "--context us --force --dry-run"),
             new("site recover", "Rebuild a site from one node's disk", "--data-dir /var/lib/regatta --dry-run"),
             new("site surplus", "Show the writes that a promotion discarded", "-t prices"),

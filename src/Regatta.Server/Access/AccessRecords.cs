@@ -57,7 +57,10 @@ internal sealed record TokenRecord(int Format, string Who, DateTimeOffset Create
 /// key is <c>access/site/WHO</c>.
 /// </summary>
 /// <param name="Format">The version of the record format, currently 1.</param>
-internal sealed record PlacementRecord(int Format, string Who, ImmutableArray<string> Only) : AccessRecord(Format, Who);
+internal sealed record PlacementRecord(
+    int Format, string Who, ImmutableArray<string> Only,
+    [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] ImmutableArray<string>? Former = null)
+    : AccessRecord(Format, Who);
 
 /// <summary>
 /// Encodes and reads the access records in the catalogue. Rules are stored at <c>access/rule/HASH</c>, tokens at <c>access/token/HASH</c>,
@@ -110,14 +113,14 @@ internal sealed partial class AccessRecords : JsonSerializerContext
 
     /// <summary>Returns the put that stores a placement, which limits sites to certain tables.</summary>
     public static TxnOp.Put Put(Placement placement) => new(
-        KeyOfPlacement(placement.Sites), Encode(new PlacementRecord(CurrentFormat, placement.Sites, placement.Tables)),
-        WantPrevious: false);
+        KeyOfPlacement(placement.Sites),
+        Encode(new PlacementRecord(CurrentFormat, placement.Sites, placement.Tables, placement.FormerTables)), WantPrevious: false);
 
     /// <exception cref="InvalidDataException">This version of Regatta cannot decode the record.</exception>
     public static Placement DecodePlacement(ReadOnlySpan<byte> json)
     {
         PlacementRecord record = Decode(json, Default.PlacementRecord);
-        return new Placement(record.Who, record.Only);
+        return new Placement(record.Who, record.Only) { FormerTables = record.Former };
     }
 
     /// <exception cref="InvalidDataException">This version of Regatta cannot decode a record.</exception>
@@ -214,18 +217,21 @@ internal sealed partial class AccessRecords : JsonSerializerContext
         return policy with { Rules = put is null ? kept : kept.Add(DecodeRule(put.Value.Span)) };
     }
 
-    /// <summary>Returns the rules and tokens in the format in which backups store them.</summary>
-    public static AccessCopy Copy(AccessPolicy policy) => new()
+    /// <summary>Returns the policy in the format in which backups store it.</summary>
+    public static AccessCopy Copy(AccessPolicy policy)
     {
-        Rules =
+        AccessCopy copy = new()
         {
-            policy.Rules.Select(static rule => Encoding.UTF8.GetString(Encode(rule))),
-            // A placement limits which tables a site may store. Back up the placements together with the rules, so that a restore never
-            // brings back a site's rights without that limit.
-            policy.Placements.Values.Where(_ => !policy.IsOpen).Select(static one => Encoding.UTF8.GetString(Put(one).Value.Span)).Order(),
-        },
-        Tokens = { policy.Tokens },
-    };
+            Rules = { policy.Rules.Select(static rule => Encoding.UTF8.GetString(Encode(rule))) },
+            Tokens = { policy.Tokens },
+        };
+        // Placements go with the rules, so that no version restores a site's rights without its limit.
+        (policy.IsOpen ? copy.Placements : copy.Rules)
+            .AddRange(policy.Placements.Values.Select(static placement => Encoding.UTF8.GetString(Put(placement).Value.Span)).Order());
+        foreach ((byte[] key, InvitationRecord record) in policy.Invitations.All)
+            copy.Invitations.Add(Encoding.ASCII.GetString(key.AsSpan(Invitations.Length)), Encoding.UTF8.GetString(Encode(record)));
+        return copy;
+    }
 
     /// <exception cref="InvalidDataException">This version of Regatta cannot decode the record.</exception>
     public static AccessRule DecodeRule(ReadOnlySpan<byte> json) => Decode(json, Default.RuleRecord).Rule;

@@ -12,8 +12,17 @@ internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord 
 
     public static SiteInvitations None { get; } = new([]);
 
-    private IEnumerable<(string Site, string KeyHash)> Keys =>
-        _bySite.SelectMany(static site => site).Select(static one => (one.Record.Who, one.Record.KeyHash));
+    public IEnumerable<(byte[] Key, InvitationRecord Record)> All => _bySite.SelectMany(static site => site);
+
+    public IEnumerable<string> Sites => _bySite.Select(static site => site.Key).Order(StringComparer.Ordinal);
+
+    /// <summary>The sites with a key that <see cref="InvitationRecord.AwaitsAdmission"/>.</summary>
+    public IEnumerable<string> Waiting => field ??= [.. Sites.Where(site => Of(site).Any(static record => record.AwaitsAdmission))];
+
+    private IEnumerable<(string Site, string KeyHash)> Keys => All.Select(static one => (one.Record.Who, one.Record.KeyHash));
+
+    public static string NotAdmitted(string site) => $"site '{site}' has not been admitted since the leader site was rebuilt from a "
+        + $"backup; unless it was revoked after that backup, an administrator can run `regatta site invite {site} --admit`";
 
     public IEnumerable<InvitationRecord> Of(string site) => _bySite[site].Select(static one => one.Record);
 
@@ -23,6 +32,10 @@ internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord 
     /// </summary>
     public IEnumerable<TxnOp> Revoke(string site) => _bySite[site].Select(static one => TableCatalogue.Delete(one.Key));
 
+    /// <summary>Returns the operations that make a site's restored keys valid again.</summary>
+    public IEnumerable<TxnOp> Admit(string site) => _bySite[site].Where(static entry => entry.Record.AwaitsAdmission)
+        .Select(static entry => new TxnOp.Put(entry.Key, AccessRecords.Encode(entry.Record.Admitted()), WantPrevious: false));
+
     /// <summary>
     /// Returns why a site's certificate is rejected, or null if it is accepted. Creating a join token reserves the site's name for
     /// certificates that were issued for its join tokens. Any other site certificate with that name is rejected, no matter which CA signed
@@ -31,6 +44,8 @@ internal sealed class SiteInvitations(IEnumerable<(byte[] Key, InvitationRecord 
     /// <param name="site">See <see cref="Call.Site"/>.</param>
     public ServerError? Objection(Caller? site) => site is null || Admits(site)
         ? null
+        : Of(site.Name).Any(record => record.Admitted().KeyHash == site.JoinedKey)
+        ? new ServerError(ErrorKind.PermissionDenied, NotAdmitted(site.Name))
         : new ServerError(
             ErrorKind.PermissionDenied,
             (site.JoinedKey is null

@@ -17,6 +17,9 @@ internal sealed record Placement(string Sites, ImmutableArray<string> Tables)
 
     public bool IsForgotten => Tables.IsEmpty;
 
+    /// <summary>The tables that a forgotten site was limited to, if any. They apply again if its name is invited again.</summary>
+    public ImmutableArray<string>? FormerTables { get; init; }
+
     public static bool Matches(string pattern, string name) =>
         pattern.EndsWith('*') ? name.AsSpan().StartsWith(pattern.AsSpan(0, pattern.Length - 1)) : pattern == name;
 

@@ -375,9 +375,10 @@ public sealed partial class NodeDirectory : IDisposable
 
     private static NodeIdentity FirstStart(string root, NodeIdentity identity)
     {
-        // The directory must be empty, except for lost+found and the files that a crashed first start can leave.
+        // The directory must be empty, except for lost+found, the key of a joined node, and the files that a crashed first start can leave.
         string?[] names = [.. Directory.EnumerateFileSystemEntries(root).Select(Path.GetFileName)];
-        string? other = names.FirstOrDefault(name => name is not ("lock" or "node.json.tmp" or "node.json.mirror.tmp" or "lost+found"));
+        string? other =
+            names.FirstOrDefault(name => name is not ("lock" or "node.json.tmp" or "node.json.mirror.tmp" or "lost+found" or "join"));
         if (names.Any(static name => name is "log" or "tables"))
             throw new StorageCorruptionException(
                 $"{IdentityPath(root)} is missing, but {root} holds a node's data: restore node.json from a copy, "

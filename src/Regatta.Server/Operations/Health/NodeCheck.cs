@@ -28,7 +28,7 @@ internal sealed class NodeCheck(
     IGroupHost groups, EpochGossip gossip, NodeAddresses addresses, TablePositions positions, ServerOptions options, TimeProvider time,
     TableRepairs repairs, ClockSkew clocks,
     ReaderFeedback feedback, StartCheck start, LeaseRenewal renewal, WitnessChanges witnesses, NodeRemnants remnants,
-    NodeDirectory directory, NodeProgress progress, SiteLeadership leadership, BackupSchedule? backups = null,
+    NodeDirectory directory, NodeProgress progress, SiteLeadership leadership, NodeStatus status, BackupSchedule? backups = null,
     IssuerKeys? issuer = null)
 {
     private const string LostDisks =
@@ -114,6 +114,7 @@ internal sealed class NodeCheck(
             .. repairs.Problems(),
             .. Findings.Of(Kind.Lagging, readiness.Cycles().Except(reasons)),
             .. Findings.Of(Kind.Access, gossip.Warnings()),
+            .. Findings.Of(Kind.NotAdmitted, status.WaitingSites()),
             .. Findings.Of(Kind.Witnesses, renewal.Warnings(mayBeOwnFault)),
             .. Findings.Of(Kind.Unchecked, start.Warnings()),
             .. ExpiringCertificates(),

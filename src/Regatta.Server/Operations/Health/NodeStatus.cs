@@ -81,6 +81,11 @@ internal sealed class NodeStatus(
         $"{what} was revoked at a former leader site, but is still valid here, because no administrator would remain without it; "
             + "add an administrator and revoke it again, or grant it again to keep it");
 
+    /// <summary>At the leader site, names the joined sites that are still refused after a restore.</summary>
+    public IEnumerable<string> WaitingSites() => leadership.Leads && control.Policy.Invitations.Waiting.ToArray() is [_, ..] sites
+        ? [$"joined sites wait to be admitted after a restore: {NameList.Names(sites)}"]
+        : [];
+
     private static string GivenUp(string directory, ReplacedHistory history) => string.Create(
         CultureInfo.InvariantCulture,
         $"table '{history.Table}': revisions {history.FirstRevision} to {history.LastRevision} were discarded at {history.At:u}, "

@@ -7,6 +7,7 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
 using Regatta.Server.Sites.Reports;
+using static Regatta.Server.NameList;
 using AccessRule = Regatta.Server.Access.AccessRule;
 
 namespace Regatta.Server.Sites.Joining;
@@ -39,7 +40,8 @@ internal sealed partial class SiteAdmin
             if (Objection(name, named, others, isForced) is { } objection)
                 throw ServerError.Precondition($"cannot forget the site (nothing was changed), because {objection}").ToException();
 
-            Placement forgotten = new(name, []);
+            Placement? limit = policy.Placements.GetValueOrDefault(name);
+            Placement forgotten = new(name, []) { FormerTables = limit is { IsForgotten: true } ? limit.FormerTables : limit?.Tables };
             AccessPolicy after =
                 policy with { Rules = policy.Rules.RemoveRange(revoked), Placements = policy.Placements.SetItem(name, forgotten) };
             if (!revoked.IsEmpty)

@@ -5,11 +5,12 @@ using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites.LeaderSite;
 using Regatta.Server.Sites.Reports;
+using static Regatta.Server.NameList;
 
 namespace Regatta.Server.Sites.Joining;
 
 /// <summary>
-/// Implements the <c>site-tables</c> limit (which tables a site is allowed to have) and <c>regatta site forget</c>. Each change is one
+/// Implements the <c>site-tables</c> limit (which tables a site is allowed to have), and forgets and admits sites. Each change is one
 /// catalogue transaction, and the reply describes its effects. Thread-safe.
 /// </summary>
 internal sealed partial class SiteAdmin(
@@ -24,8 +25,6 @@ internal sealed partial class SiteAdmin(
     LatestReports latest,
     CallDeadlines deadlines)
 {
-    private const int MostNames = 10;
-
     public async Task<IEnumerable<Placement>> ListAsync(Call call)
     {
         access.Authorize(call, RequiredAccess.SiteAdmin);
@@ -57,8 +56,28 @@ internal sealed partial class SiteAdmin(
             return [TableCatalogue.Delete(AccessRecords.KeyOfPlacement(pattern))];
         });
 
-    private static string Names(string[] names) =>
-        string.Join(", ", names.Take(MostNames)) + (names.Length > MostNames ? $" and {names.Length - MostNames} more" : "");
+    /// <summary>Accepts the keys that a restore has brought back for the matching sites. The plan names every one of these sites.</summary>
+    public Task<SiteChange> AdmitAsync(Call call, string pattern, bool isDryRun) =>
+        ChangeAsync(call, $"admit '{pattern}'", isDryRun, (policy, _, change) =>
+        {
+            if (pattern != "*" && !policy.Invitations.Sites.Any(site => Placement.Matches(pattern, site)))
+                throw ServerError.NotFound(
+                    "no invited site matches that name; if the backup lacks the site, give it a new join token").ToException();
+            string[] admitted = [.. policy.Invitations.Waiting.Where(site => Placement.Matches(pattern, site))];
+            change.Plan.AddRange(admitted.Select(site => $"admit {site}, with {Privileges(policy, Caller.OfSiteName(site))}"));
+            change.Plan.Add(admitted.Length == 0
+                ? "no such site waits to be admitted"
+                : "this accepts the keys in the backup: first forget every site that you revoked after it, even if it has joined again");
+            return [.. admitted.SelectMany(policy.Invitations.Admit)];
+        });
+
+    private static string Privileges(AccessPolicy policy, Caller site)
+    {
+        AccessRights granted = policy.Rules.Where(rule => rule.Concerns(site))
+            .Aggregate(AccessRights.None, static (all, rule) => all | (rule.Rights & AccessRights.OfSites));
+        return (policy.LimitOf(site) is { } limit ? $"the tables {string.Join(',', limit.Tables)}" : "all tables") + " and "
+            + (policy.IsOpen ? "all rights" : granted == AccessRights.None ? "no rights" : $"the rights {Access.AccessRule.Text(granted)}");
+    }
 
     private static void ThrowIfLimited(Call call, AccessPolicy after)
     {

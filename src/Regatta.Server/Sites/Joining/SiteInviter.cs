@@ -109,8 +109,13 @@ internal sealed class SiteInviter(
         string name = request.Site;
         InvitationRecord[] earlier = [.. policy.Invitations.Of(name)];
         if (request.Add)
-            return earlier.Length > 0 ? null : ServerError.NotFound(
+            return earlier.Length > 0 || IsKnownOnlyByRules(name, policy) ? null : ServerError.NotFound(
                 $"--add works only for invited sites, and '{name}' has not been invited; check the name, or omit --add for a new site");
+        if (earlier.Any(static record => record.AwaitsAdmission))
+            return new ServerError(ErrorKind.AlreadyExists, $"{SiteInvitations.NotAdmitted(name)}. For a node without its key, use --add");
+        if (earlier.Length == 0 && IsKnownOnlyByRules(name, policy))
+            return new ServerError(ErrorKind.AlreadyExists,
+                $"the name '{name}' is taken by a rule for a site: use --add to invite nodes with that site's rights and tables");
         if (earlier.Any(static one => one.KeyHash.Length > 0))
             return new ServerError(ErrorKind.AlreadyExists,
                 $"the site '{name}' has already joined: use --add to add a node to it. "
@@ -120,6 +125,20 @@ internal sealed class SiteInviter(
                 $"the name '{name}' is taken (sites, identities and groups share one namespace): "
                     + $"choose another name. To reuse the name of a site that no longer exists, run `regatta site forget {name}` first")
             : null;
+    }
+
+    /// <summary>
+    /// Whether a name has the rights of a follower site, but no node or client is known to use it. This is what a backup of version
+    /// 1.0.0-rc.1 keeps of a joined site.
+    /// </summary>
+    private bool IsKnownOnlyByRules(string name, AccessPolicy policy)
+    {
+        AccessPolicy others = policy with
+        {
+            Rules = policy.Rules.RemoveAll(rule =>
+                rule.Who == AccessRule.GroupPrefix + name && (rule.Rights & ~AccessRights.Forward) == AccessRights.Follow),
+        };
+        return others.Rules.Length < policy.Rules.Length && !policy.IsForgotten(name) && !Identities(others).Contains(name);
     }
 
     /// <summary>
@@ -139,6 +158,8 @@ internal sealed class SiteInviter(
             yield return unused;
         if (request.Tables.Count > 0)
             yield return AccessRecords.Put(new Placement(request.Site, [.. request.Tables]));
+        else if (policy.Placements.GetValueOrDefault(request.Site)?.FormerTables is { } former && !former.Contains(AccessRule.AllTables))
+            yield return AccessRecords.Put(new Placement(request.Site, former));
         else if (policy.IsForgotten(request.Site))
             yield return TableCatalogue.Delete(AccessRecords.KeyOfPlacement(request.Site));
         // Skip the site's access rule in two cases. If there are no rules yet, adding the first would lock everybody else out. Without TLS,

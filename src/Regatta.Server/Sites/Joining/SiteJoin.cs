@@ -113,7 +113,8 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
         if (options.ClusterName != ServerOptions.DefaultClusterName && options.ClusterName != token.Site)
             throw new JoinException(
                 $"the join token is for the site '{token.Site}', but site-name is '{options.ClusterName}': remove the site-name setting");
-        if (directory.Identity.State == NodeState.New)
+        // A redeemed token outlives its history id if the leader site is rebuilt from a backup.
+        if (directory.Identity.State == NodeState.New || token.Secret == stored?.Token.Secret)
             return;
         if (directory.Identity.History != CommandMessages.Id(token.HistoryId) || (stored is not null && stored.Token.Site != token.Site))
             throw new JoinException(

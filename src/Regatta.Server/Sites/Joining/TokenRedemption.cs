@@ -52,11 +52,13 @@ internal sealed class TokenRedemption(
     private ServerError? Objection(InvitationRecord? invitation, string keyHash) => invitation switch
     {
         not null when invitation.KeyHash == keyHash => null,
+        // Not a final refusal: a node whose certificate has expired keeps asking until it is admitted.
+        not null when invitation.Admitted().KeyHash == keyHash => ServerError.Unavailable(SiteInvitations.NotAdmitted(invitation.Who)),
         _ when !leadership.Leads => ServerError.Precondition(
             $"the join token was issued by a site that is no longer the leader site: {Remedy}"),
         null => Denied($"the join token is unknown: it was revoked, replaced, or lost in a recovery; {Remedy}"),
         { KeyHash.Length: > 0 } => Denied("the join token has already been used by another node. If that node is not yours, run `regatta "
-            + $"site forget {invitation.Who}`. For a further node, run `regatta site invite {invitation.Who} --add`"),
+            + $"site forget {invitation.Who}`. For a further node or an empty disk, run `regatta site invite {invitation.Who} --add`"),
         _ when invitation.Expires <= time.GetUtcNow() => Denied($"the join token expired at {invitation.Expires:u}: {Remedy}"),
         // A token from a clock that was years ahead must not be valid for years.
         _ when invitation.Expires - time.GetUtcNow() > 2 * SiteInviter.MaxTtl =>

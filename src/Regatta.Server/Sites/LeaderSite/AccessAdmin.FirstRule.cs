@@ -28,7 +28,8 @@ internal sealed partial class AccessAdmin
     /// </summary>
     private AccessRule[] RulesForFollowers(AccessPolicy before, TxnOp[] changes)
     {
-        if (!before.IsOpen || changes.Aggregate(before, AccessRecords.Apply) is not { IsOpen: false } after)
+        if (!before.IsOpen || catalogue.AllSiteNodes().IsEmpty
+            || changes.Aggregate(before, AccessRecords.Apply) is not { IsOpen: false } after)
             return [];
         return
         [

@@ -1,67 +1,66 @@
-using System.Collections.Immutable;
-using System.Text;
 using Regatta.Core;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
+using static Regatta.Server.NameList;
 using AccessCopy = Regatta.Protocol.V1Ext.AccessCopy;
+using RestoreAccessResponse = Regatta.Protocol.V1Ext.RestoreAccessResponse;
 
 namespace Regatta.Server.Sites.LeaderSite;
 
-// Installs the rules and tokens of a backup.
+// Installs the rules, tokens, table limits and joined sites of a backup. See docs/design/decisions/0081.
 internal sealed partial class AccessAdmin
 {
     private static readonly ServerError NoAdministrator = ServerError.Precondition(
         "cannot restore the backup, because you are not an administrator under its access rules; nothing was changed. "
             + "Use the certificate or token of an administrator of the site that was backed up, or restore with --without-access-rules");
 
-    /// <summary>Installs rules and tokens in one revision, if the site has no rules.</summary>
+    /// <summary>Installs all access records of a backup in one revision, unless the site has its own.</summary>
     /// <param name="isDryRun">Whether to run only the checks, without changing anything.</param>
-    /// <returns>False if the site already has rules, in which case nothing is changed.</returns>
-    public async Task<bool> RestoreAsync(Call call, AccessCopy? copy, bool isDryRun)
+    public async Task<RestoreAccessResponse> RestoreAsync(Call call, AccessCopy? copy, bool isDryRun)
     {
         access.AuthorizeAccessChange(call, isDryRun ? "the rules of a backup (dry run)" : "the rules of a backup");
-        if (copy is not { Rules.Count: > 0 })
+        if (copy is null or { Rules.Count: 0, Placements.Count: 0, Invitations.Count: 0 })
             throw ServerError.Invalid("cannot restore access rules, because the backup has no access rules").ToException();
+        if (copy.Rules.Count == 0)
+            access.CheckTablesToken(call);
+        RestoredAccess backup = RestoredAccess.Read(copy);
         using (CallDeadline deadline = deadlines.Start(call))
             await catalogue.Group.BarrierBeforeWriteAsync(deadline);
-        if (!Policy().IsOpen)
-            return false;
-        ImmutableArray<AccessRule> rules = [.. copy.Rules.Where(static one => !AccessRecords.IsPlacement(one)).Select(RuleOf)];
-        TxnOp[] placements = [.. copy.Rules.Where(AccessRecords.IsPlacement)
-            .Select(static one => AccessRecords.Put(AccessRecords.DecodePlacement(Encoding.UTF8.GetBytes(one))))];
+        RestoreAccessResponse response = new();
+        if (Plan(Policy()).Length > 0 && !isDryRun)
+            await ChangeAsync(Plan, call);
+        return response;
+
+        TxnOp[] Plan(AccessPolicy policy)
+        {
+            // A backup without rules leaves the site without rules. It must not undo later changes when it is restored a second time.
+            bool installs = policy.IsOpen
+                && (copy.Rules.Count > 0 || !catalogue.Group.Reader.Get(AccessRecords.VersionKey, withValue: false).Found);
+            TxnOp[] changes = installs ? [.. RuleChanges(call, copy, backup, policy), .. backup.SiteChanges(policy)] : [];
+            response = new() { Installed = installs, Notes = { backup.Notes(policy, installs) } };
+            // Unlike a first rule, a restore grants nothing to the sites that follow: a revoked site can connect while there are no rules.
+            if (RulesForFollowers(policy, changes) is [_, ..] missing)
+                response.Notes.Add($"the backup's rules do not let {Names([.. missing.Select(static rule => rule.Who)])} follow this site");
+            return changes;
+        }
+    }
+
+    private TxnOp[] RuleChanges(Call call, AccessCopy copy, RestoredAccess backup, AccessPolicy policy)
+    {
+        if (copy.Rules.Count == 0)
+            return [];
         Caller caller = call.BearerToken is { } carried && copy.Tokens.TryGetValue(AccessRecords.HashOf(carried), out string? owner)
             ? new Caller(owner, [])
             : access.CallerOf(call);
-        if (AccessPolicy.LockOut(rules, caller) is not null)
+        if (AccessPolicy.LockOut(backup.Rules, caller) is not null)
             throw NoAdministrator.ToException();
-        if (isDryRun)
-            return true;
-
-        TxnOp[] puts =
+        return
         [
-            .. rules.Select(AccessRecords.Put),
-            .. placements,
+            // Delete the existing tokens, because while there were no rules, anybody could create a token for any name.
+            .. Deletions(policy, static _ => true, call),
+            .. backup.Rules.Select(AccessRecords.Put),
             .. copy.Tokens.Select(token => new TxnOp.Put(
                 AccessRecords.KeyOfToken(token.Key), AccessRecords.EncodeToken(token.Value, time.GetUtcNow()), WantPrevious: false)),
         ];
-        bool isOpen = false;
-        // Delete the existing tokens, because while there were no rules, anybody could create a token for any name.
-        await ChangeAsync(policy => (isOpen = policy.IsOpen) ? [.. Deletions(policy, static _ => true, call), .. puts] : [], call);
-        return isOpen;
-    }
-
-    private static AccessRule RuleOf(string stored)
-    {
-        try
-        {
-            AccessRule rule = AccessRecords.DecodeRule(Encoding.UTF8.GetBytes(stored));
-            return rule.Problem() is { } problem ? throw new InvalidDataException(problem) : rule;
-        }
-        catch (InvalidDataException e)
-        {
-            throw ServerError.Invalid(
-                $"cannot restore the backup's access rules, because one is invalid: {e.Message.TrimEnd('.')}; "
-                    + "to skip the rules, restore with --without-access-rules").ToException();
-        }
     }
 }

@@ -48,10 +48,12 @@ internal sealed partial class AccessAdmin(
             policy =>
             {
                 ThrowIfLockedOut([.. policy.Rules.Where(other => !IsSame(other, rule)), rule], call);
-                notes = [.. NotesOn(RulesForFollowers(policy, [AccessRecords.Put(rule)]))];
+                AccessRule[] forFollowers = RulesForFollowers(policy, [AccessRecords.Put(rule)]);
+                notes = [.. NotesOn(forFollowers)];
                 // When adding the first rule, delete the existing tokens. While there were no rules, anybody could create a token for any
                 // name.
-                return [AccessRecords.Put(rule), .. policy.IsOpen ? Deletions(policy, static _ => true, call) : []];
+                TxnOp[] deletions = policy.IsOpen ? Deletions(policy, static _ => true, call) : [];
+                return [AccessRecords.Put(rule), .. deletions, .. forFollowers.Select(AccessRecords.Put)];
             },
             call);
         return new AccessChanged { Revision = (ulong)revision, Notes = { notes } };
@@ -207,7 +209,6 @@ internal sealed partial class AccessAdmin(
             TxnOp[] wanted = changes(policy);
             if (wanted.Length == 0)
                 return catalogue.Group.Reader.Revision;
-            wanted = [.. wanted, .. RulesForFollowers(policy, wanted).Select(AccessRecords.Put)];
             ThrowIfHandoverIsAtRisk(policy, wanted);
             ThrowIfLeaseIsAtRisk(policy, wanted);
             Compare unchanged = new(KeyRange.Single(AccessRecords.VersionKey), CompareOperator.Equal, CompareTarget.ModRevision, default,

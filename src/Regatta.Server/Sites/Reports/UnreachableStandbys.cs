@@ -6,7 +6,6 @@ namespace Regatta.Server.Sites.Reports;
 /// <summary>Tells from the sites' reports which of them cannot reach a standby. Silent sites do not count. Immutable.</summary>
 internal sealed class UnreachableStandbys(IEnumerable<SiteReport> sites)
 {
-    private const int MaxNames = 10;
     private const int MaxLength = 1000;
 
     private readonly ILookup<ByteString, (string Name, string Reason)> _failures = sites.Where(static site => !Diagnosis.IsSilent(site))
@@ -19,10 +18,9 @@ internal sealed class UnreachableStandbys(IEnumerable<SiteReport> sites)
         if (standby.Leads || standby.StandbyChecks is null || Diagnosis.IsSilent(standby)
             || _failures[standby.Id].ToArray() is not [var first, ..] all)
             return null;
-        string names = string.Join(", ", all.Take(MaxNames).Select(static failure => failure.Name));
-        string more = all.Length > MaxNames ? $" and {all.Length - MaxNames} more" : "";
+        string names = NameList.Names([.. all.Select(static failure => failure.Name)]);
         // The names and the reason come from other sites, which might be stolen.
-        string text = $"{names}{more} cannot reach this standby at {first.Reason}";
+        string text = $"{names} cannot reach this standby at {first.Reason}";
         return new string([.. text.Take(MaxLength).Where(static character => !char.IsControl(character))]);
     }
 }

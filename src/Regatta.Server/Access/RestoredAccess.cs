@@ -1,0 +1,86 @@
+using System.Collections.Immutable;
+using System.Text;
+using Regatta.Core;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using static Regatta.Server.NameList;
+using AccessCopy = Regatta.Protocol.V1Ext.AccessCopy;
+
+namespace Regatta.Server.Access;
+
+/// <summary>The access records of a backup, as a restore installs them. No invitation among them admits anybody. Immutable.</summary>
+internal sealed record RestoredAccess(ImmutableArray<AccessRule> Rules, ImmutableArray<Placement> Placements, SiteInvitations Invitations)
+{
+    /// <exception cref="ServerException">A record is invalid.</exception>
+    public static RestoredAccess Read(AccessCopy copy)
+    {
+        try
+        {
+            return new RestoredAccess(
+                [.. copy.Rules.Where(static json => !AccessRecords.IsPlacement(json)).Select(ReadRule)],
+                [.. copy.Rules.Where(AccessRecords.IsPlacement).Concat(copy.Placements).Select(ReadPlacement)],
+                new SiteInvitations(copy.Invitations.Select(static entry => ReadInvitation(entry.Key, entry.Value))));
+        }
+        catch (InvalidDataException e)
+        {
+            // For a backup without rules, INVALID_ARGUMENT tells the command that the node runs 1.0.0-rc.1.
+            string message = $"cannot restore the backup's access rules, because one is invalid: {e.Message.TrimEnd('.')}; "
+                + "to skip the rules, restore with --without-access-rules";
+            throw (copy.Rules.Count > 0 ? ServerError.Invalid(message) : ServerError.Precondition(message)).ToException();
+        }
+    }
+
+    /// <summary>Returns the operations that install the table limits and invitations. A forgotten site stays forgotten.</summary>
+    public IEnumerable<TxnOp> SiteChanges(AccessPolicy present) =>
+    [
+        .. Namesakes(present).SelectMany(present.Invitations.Revoke),
+        .. Placements.Select(limit => AccessRecords.Put(
+            present.IsForgotten(limit.Sites) && !limit.IsForgotten ? limit with { Tables = [], FormerTables = limit.Tables } : limit)),
+        .. Invitations.All.Where(entry => !present.IsForgotten(entry.Record.Who))
+            .Select(static entry => new TxnOp.Put(entry.Key, AccessRecords.Encode(entry.Record), WantPrevious: false)),
+    ];
+
+    /// <summary>Tells the operator what becomes of the sites, if the records are installed or if the site keeps its own.</summary>
+    public IEnumerable<string> Notes(AccessPolicy present, bool isInstalled)
+    {
+        string[] joined = [.. Invitations.Waiting.Where(site => !present.IsForgotten(site))];
+        if (!isInstalled)
+        {
+            if (joined.Except(present.Invitations.Sites).ToArray() is [_, ..] unknown)
+                yield return $"this site keeps its own access settings, so these sites and their limits are not restored: {Names(unknown)}";
+            yield break;
+        }
+
+        if (Namesakes(present).ToArray() is [_, ..] revoked)
+            yield return $"this site's join tokens for {Names(revoked)} are revoked, because the backup uses these names";
+        if (present.Placements.Keys.Where(sites => !present.IsForgotten(sites)).Except(Placements.Select(static limit => limit.Sites))
+            .Order(StringComparer.Ordinal).ToArray() is [_, ..] kept)
+            yield return $"this site keeps its own site-tables limits for {Names(kept)}, which can override those of the backup";
+        if (joined.Length > 0)
+            yield return $"joined sites stay refused until you run `regatta site invite NAME --admit`: {Names(joined)}";
+    }
+
+    /// <summary>The invited sites that would inherit a name's rights. While there were no rules, anybody could invite any name.</summary>
+    private IEnumerable<string> Namesakes(AccessPolicy present) => present.Invitations.Sites.Where(site =>
+        Invitations.Of(site).Any() || Rules.Any(rule => rule.Who != AccessRule.Everybody && rule.Concerns(Caller.OfSiteName(site))));
+
+    private static AccessRule ReadRule(string json)
+    {
+        AccessRule rule = AccessRecords.DecodeRule(Encoding.UTF8.GetBytes(json));
+        return rule.Problem() is { } problem ? throw new InvalidDataException(problem) : rule;
+    }
+
+    private static Placement ReadPlacement(string json) =>
+        AccessRecords.DecodePlacement(Encoding.UTF8.GetBytes(json)) is { Sites.Length: > 0, Tables.IsDefault: false } placement
+            ? placement
+            : throw new InvalidDataException("a table limit is incomplete");
+
+    private static (byte[] Key, InvitationRecord Record) ReadInvitation(string secretHash, string json)
+    {
+        byte[] key = AccessRecords.KeyOfInvitation(secretHash);
+        return AccessRecords.Decode(key, Encoding.UTF8.GetBytes(json))
+            is InvitationRecord { Who.Length: > 0, Hosts: not null, Upstream: not null, KeyHash: not null } record
+            ? (key, record.Restored())
+            : throw new InvalidDataException("the record of a join token is incomplete");
+    }
+}
