@@ -1,3 +1,4 @@
+using System.Buffers.Binary;
 using System.Net.Security;
 using System.Security.Authentication;
 using System.Security.Cryptography;
@@ -21,12 +22,13 @@ public sealed class Certificates
     private readonly X509Certificate2Collection _joinAuthorities;
     private readonly byte[][]? _authorityKeys;
     private readonly TrustedConnections _connections;
+    private readonly CertificateFiles _files;
 
     private Certificates(
         SslStreamCertificateContext? own, X509Certificate2Collection? authorities, X509Certificate2Collection joinAuthorities,
-        TrustedConnections connections)
+        TrustedConnections connections, CertificateFiles files)
     {
-        (_own, _authorities, _joinAuthorities, _connections) = (own, authorities, joinAuthorities, connections);
+        (_own, _authorities, _joinAuthorities, _connections, _files) = (own, authorities, joinAuthorities, connections, files);
         _authorityKeys = authorities?.Concat(joinAuthorities).Select(static authority => authority.GetPublicKey()).ToArray();
         if (authorities?.FirstOrDefault(IsJoinAuthority) is { } both)
             throw new CertificateException(
@@ -46,6 +48,21 @@ public sealed class Certificates
     /// <summary>When this process's certificate expires, or null if it has no certificate.</summary>
     public DateTimeOffset? NotAfter => _own is null ? null : new DateTimeOffset(_own.TargetCertificate.NotAfter.ToUniversalTime());
 
+    /// <summary>Identifies each trusted CA by the first 8 bytes of its certificate's SHA-256 fingerprint.</summary>
+    internal (ulong Fingerprint, bool IsForJoins)[] Fingerprints => field ??=
+    [
+        .. (_authorities ?? []).Concat(_joinAuthorities).Select(authority =>
+            (BinaryPrimitives.ReadUInt64BigEndian(authority.GetCertHash(HashAlgorithmName.SHA256)), IsJoinAuthority(authority))).Distinct(),
+    ];
+
+    /// <summary>For each file, the time at which the first of its certificates expires.</summary>
+    internal (string File, DateTimeOffset NotAfter)[] Expiry => field ??=
+    [
+        .. FirstExpiry(_files.Certificate, OwnChain()),
+        .. FirstExpiry(_files.Authorities, _authorities ?? []),
+        .. FirstExpiry(_files.JoinAuthorities, _joinAuthorities),
+    ];
+
     /// <summary>Loads this process's certificate, its private key and the trusted CAs from PEM files.</summary>
     /// <param name="now">The time at which the process's certificate must be valid.</param>
     /// <exception cref="CertificateException">
@@ -55,7 +72,7 @@ public sealed class Certificates
         files.Certificate.Length > 0 ? Own(files.Certificate, files.Key, now) : null,
         files.Authorities.Length > 0 ? Read(files.Authorities) : null,
         files.JoinAuthorities.Length > 0 ? Read(files.JoinAuthorities) : [],
-        connections);
+        connections, files);
 
     /// <summary>Builds the TLS options for a server.</summary>
     /// <param name="needsClientCertificate">
@@ -182,6 +199,21 @@ public sealed class Certificates
 
     private static string Pem(IEnumerable<X509Certificate2> certificates) =>
         string.Join('\n', certificates.Select(static one => one.ExportCertificatePem()));
+
+    private static IEnumerable<(string, DateTimeOffset)> FirstExpiry(string file, IEnumerable<X509Certificate2> certificates) =>
+        certificates.Select(certificate => (file, new DateTimeOffset(certificate.NotAfter.ToUniversalTime()))).Order().Take(1);
+
+    /// <summary>This process's certificate and its issuers. The root is included only if it comes from the operating system.</summary>
+    private X509Certificate2[] OwnChain()
+    {
+        X509Certificate2[] sent = _own is null ? [] : [_own.TargetCertificate, .. _own.IntermediateCertificates];
+        if (_own is null || _authorities is not null)
+            return sent;
+        using X509Chain chain = new() { ChainPolicy = Policy() };
+        chain.ChainPolicy.ExtraStore.AddRange(sent);
+        _ = chain.Build(_own.TargetCertificate);
+        return [.. sent, .. chain.ChainElements.Select(static element => element.Certificate)];
+    }
 
     private bool IsJoinAuthority(X509Certificate2 authority) =>
         _joinAuthorities.Any(known => known.GetPublicKey().AsSpan().SequenceEqual(authority.GetPublicKey()));

@@ -142,8 +142,10 @@ internal static class ServerServices
             NodeCertificates certificates = parts.Get<NodeCertificates>();
             return new JoinAuthority(certificates.LeaderSite, certificates.Api?.Certificates, options.Join, parts.Get<TimeProvider>());
         })
-        .AddLoop<IServiceProvider>(static parts => token =>
-            parts.Get<SiteJoin>().RenewAsync(parts.Get<EpochGossip>().TrustedAddresses, parts.Get<ServedTables>().Published, token));
+        .AddSingleton(static parts => parts.Create<TrustedAuthorities>(parts.Get<NodeCertificates>().LeaderSite))
+        .AddLoop<IServiceProvider>(static parts => token => parts.Get<SiteJoin>().RenewAsync(
+            parts.Get<EpochGossip>().TrustedAddresses, parts.Get<ServedTables>().Published,
+            parts.Get<TrustedAuthorities>().DifferFromLeaderSite, token));
 
     private static IServiceCollection AddRelays(this IServiceCollection services) => services
         .Add<UpstreamRoutes>().Add<UpstreamSelector>().Add<Offers>().Add<CycleTrace>()

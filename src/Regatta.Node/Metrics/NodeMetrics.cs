@@ -105,7 +105,7 @@ internal sealed class NodeMetrics
             () => certificates.Expiry.Select(
                 static one => new Measurement<long>(one.NotAfter.ToUnixTimeSeconds(), new KeyValuePair<string, object?>("file", one.File))),
             null,
-            "Expiry time of the certificate in use, in seconds since the Unix epoch.");
+            "Earliest expiry time in a certificate or CA file that is in use, in seconds since the Unix epoch.");
         ReleaseGauges.AddTo(meter, releases);
         if (backups is not null)
             meter.CreateObservableGauge("regatta_backup_age_seconds", () => (long)backups.Age.TotalSeconds, null,

@@ -54,10 +54,9 @@ internal sealed class NodeCertificates
     /// <summary>The certificates for connections to the leader site and other sites.</summary>
     public CertificateStore LeaderSite { get; }
 
-    /// <summary>The certificates in use, each with its file and the time at which it expires.</summary>
-    public IEnumerable<(string File, DateTimeOffset NotAfter)> Expiry =>
-        _stores.Where(static store => store.Key.Certificate.Length > 0).DistinctBy(static store => store.Key.Certificate)
-            .Select(static store => (store.Key.Certificate, store.Value.Current.NotAfter!.Value));
+    /// <summary>The certificate and CA files in use, each with the time at which the first of its certificates expires.</summary>
+    public IEnumerable<(string File, DateTimeOffset NotAfter)> Expiry => _stores.Values.SelectMany(static store => store.Current.Expiry)
+        .OrderBy(static expiry => expiry.NotAfter).DistinctBy(static expiry => expiry.File);
 
     /// <summary>
     /// Periodically closes connections whose certificates are no longer trusted after a CA file has changed. Runs until cancelled.

@@ -65,6 +65,9 @@ internal sealed partial class EpochGossip(
     public bool MayHaveLostDisks =>
         _lastStranger is { } last && time.GetElapsedTime(last.Value) < 2 * Memory && leadership.Leads && Listed().IsEmpty;
 
+    /// <summary>Tells this process apart from a clone of the node, and from its earlier starts.</summary>
+    public ulong ProcessId { get; } = (ulong)Random.Shared.NextInt64(1, long.MaxValue);
+
     /// <summary>The description of this node that is sent to other sites.</summary>
     public SiteNode Self => new()
     {
@@ -332,7 +335,7 @@ internal sealed partial class EpochGossip(
             Epoch = CommandMessages.Of(latest),
             // Do not describe this node until its port is bound. Its address would be empty, and the leader site would erase the address
             // that it has stored.
-            Node = own.AreBound ? Self : null,
+            Node = own.AreBound ? new SiteNode(Self) { ProcessId = ProcessId } : null,
         };
         bool signs = latest.Number > 0 && latest == catalogue.Epoch && rights.Objection(rights.Own) is null;
         if (!signs && _believed is { } believed && believed.Epoch == latest)

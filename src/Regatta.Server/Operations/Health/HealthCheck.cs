@@ -34,10 +34,10 @@ internal sealed class HealthCheck(
         IEnumerable<HealthFinding> revocations = seesAll
             ? Findings.Of(Kind.Access, status.PendingRevocations())
             : [Findings.Of(Kind.NotPermitted, "checking for pending revocations needs the right to read all tables")];
-        own.Findings.Clear();
-        own.Findings.AddRange(Findings.Ranked(site.Report.Findings.Concat(revocations)));
-
         SitesResponse known = reports.Local();
+        own.Findings.Clear();
+        own.Findings.AddRange(Findings.Ranked(site.Report.Findings.Concat(revocations).Concat(CloneDetector.FindingsIn(known.Sites[0]))));
+
         if (!own.Leads)
             own.Upstream = known.Sites[0].Upstream;
         own.StandbyChecks = Diagnosis.IsSilent(known.Sites[0]) ? null : known.Sites[0].StandbyChecks;

@@ -28,8 +28,8 @@ internal sealed class NodeCheck(
     IGroupHost groups, EpochGossip gossip, NodeAddresses addresses, TablePositions positions, ServerOptions options, TimeProvider time,
     TableRepairs repairs, ClockSkew clocks,
     ReaderFeedback feedback, StartCheck start, LeaseRenewal renewal, WitnessChanges witnesses, NodeRemnants remnants,
-    NodeDirectory directory, NodeProgress progress, SiteLeadership leadership, NodeStatus status, BackupSchedule? backups = null,
-    IssuerKeys? issuer = null)
+    NodeDirectory directory, NodeProgress progress, SiteLeadership leadership, NodeStatus status, TrustedAuthorities authorities,
+    BackupSchedule? backups = null, IssuerKeys? issuer = null)
 {
     private const string LostDisks =
         "a site with other data (another history id) is trying to follow this one. If this site has lost its disks, "
@@ -50,6 +50,7 @@ internal sealed class NodeCheck(
         health.Purges = remnants.Report();
         health.WantedTables.AddRange(positions.Wanted());
         health.Feedback.AddRange(feedback.Report());
+        health.Authorities.AddRange(authorities.OfNode());
         TimeSpan?[] staleness = [.. served.Snapshot.Tables.Select(freshness.Staleness)];
         if (!staleness.Contains(null))
             health.StalenessMs = (ulong)Freshness.Milliseconds(staleness.Max() ?? TimeSpan.Zero);

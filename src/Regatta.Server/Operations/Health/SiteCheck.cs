@@ -116,6 +116,7 @@ internal sealed class SiteCheck(
             NodesConnected = (uint)(rpc.Nodes.Length - readiness.UnreachableNodes),
             Tables = (uint)served.Snapshot.Tables.Count,
             SchedulesBackups = all.Any(static node => node.HasIsBackupOverdue),
+            Authorities = { TrustedAuthorities.OfSite(all.Select(static node => node.Authorities)) },
         };
         // Clients can read from any node, so the site's staleness is that of its stalest node.
         if (!report.Leads && report.Tables > 0 && all.All(static node => node.HasStalenessMs))

@@ -18,7 +18,8 @@ namespace Regatta.Server.Operations.Health;
 internal sealed class SiteReporter(
     ServerOptions options, SiteLeadership leadership, TableCatalogue catalogue, SiteCheck check, LatestReports latest,
     TablePositions positions, GossipRounds gossip, IRemoteSites remote, NodeAddresses addresses, TimeProvider time,
-    RelayConsents consents, StandbyMonitor standbys, ClockSkew clocks, ILogger<SiteReporter> logger)
+    RelayConsents consents, StandbyMonitor standbys, ClockSkew clocks, EpochGossip epochs, PromotionRights rights,
+    ILogger<SiteReporter> logger)
 {
     private static readonly TimeSpan ReportInterval = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan RelayInterval = TimeSpan.FromSeconds(1);
@@ -29,6 +30,9 @@ internal sealed class SiteReporter(
     private static readonly TimeSpan ShortestDelay = TimeSpan.FromMilliseconds(10);
 
     private readonly ReportSender _sender = new(latest, remote.SendReportsAsync, time);
+    private readonly ReportingProcess _process =
+        new() { NodeId = (ulong)options.RaftNodeId, Id = epochs.ProcessId, HasJoined = rights.Own?.JoinedKey is not null };
+
     private SiteReport _last = new();
     private Guid _upstream;
     private TimeSpan _due;
@@ -81,6 +85,7 @@ internal sealed class SiteReporter(
         _last.Feedback.AddRange(site.Feedback);
         _last.Purges = site.Purges;
         _last.Consent = consents.Sign();
+        _last.Reporter = _process;
         _last.StandbyChecks = standbys.Checks;
         _sender.AddOwn(_last, began);
     }

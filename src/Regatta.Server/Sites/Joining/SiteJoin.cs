@@ -2,6 +2,7 @@ using Microsoft.Extensions.Logging;
 using Regatta.Protocol.Replication;
 using Regatta.Replication;
 using Regatta.Security;
+using Regatta.Security.Connections;
 using Regatta.Server.Options;
 using Regatta.Storage.DataDirectory;
 
@@ -27,8 +28,14 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
     // Renews far more often than the certificate's lifetime requires, because a renewal also delivers updated CA certificates.
     private static readonly TimeSpan RenewalInterval = TimeSpan.FromHours(1);
 
+    private static readonly TimeSpan CheckInterval = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan MaxBackoff = TimeSpan.FromMinutes(5);
+
     private JoinedFiles? _joined;
     private NodeDirectory? _directory;
+
+    // The timestamp of the last successful redemption since this node started.
+    private long? _redeemedAt;
 
     /// <summary>
     /// Redeems the configured join token if it is new, waiting indefinitely for the leader site. A node that has already joined starts
@@ -52,16 +59,18 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
         return _joined = files;
     }
 
-    /// <summary>Renews the certificate periodically until cancelled. Call this after <see cref="StartAsync"/>.</summary>
+    /// <summary>Renews the certificate and CA files, now and periodically. Call this after <see cref="StartAsync"/>.</summary>
     /// <param name="issuers">
     /// Returns the replication URLs of the current leader site, followed by those of the other promotable sites.
     /// </param>
     /// <param name="changed">Raised when the list of issuers might have changed.</param>
-    public Task RenewAsync(Func<IEnumerable<Uri>> issuers, Signal changed, CancellationToken stopping)
+    /// <param name="hasOtherAuthorities">Whether the leader site seems to have other CAs than this node.</param>
+    public Task RenewAsync(Func<IEnumerable<Uri>> issuers, Signal changed, Func<bool> hasOtherAuthorities, CancellationToken stopping)
     {
         if (_joined is not { UsesTls: true } files)
             return Task.CompletedTask;
-        bool isFirst = true;
+        Backoff backoff = new(CheckInterval, MaxBackoff, Random.Shared);
+        DateTimeOffset notAfter = files.Validity().NotAfter;
         return WorkLoop.RunAllAsync(
             [
                 token => WorkLoop.RunAsync(PassAsync, [], time, logger, token),
@@ -80,21 +89,29 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
 
         async Task<TimeSpan> PassAsync(CancellationToken cancellationToken)
         {
+            if (_redeemedAt is { } last && time.GetElapsedTime(last) < AtMost(RenewalInterval) && !hasOtherAuthorities())
+            {
+                backoff.Reset();
+                return AtMost(CheckInterval);
+            }
+
             try
             {
-                if (!isFirst)
-                    await RedeemAsync(files, issuers().Take(MostIssuers), cancellationToken);
+                await RedeemAsync(files, issuers().Take(MostIssuers), cancellationToken);
+                notAfter = files.Validity().NotAfter;
             }
             catch (JoinException e)
             {
-                LogNotRenewed(files.Validity().NotAfter, e.Message);
+                LogNotRenewed(notAfter, e.Message);
             }
 
-            isFirst = false;
-            // Retry more often the closer the current time is to the certificate's expiry.
-            TimeSpan distance = (files.Validity().NotAfter - time.GetUtcNow()).Duration();
-            return TimeSpan.FromTicks(Math.Clamp(distance.Ticks / 4, RetryDelay.Ticks, RenewalInterval.Ticks));
+            // Back off after a success, too: the CAs still differ while only some nodes of the leader site have a new one.
+            return AtMost(backoff.Next());
         }
+
+        // Delays get shorter the closer the current time is to the certificate's expiry.
+        TimeSpan AtMost(TimeSpan delay) =>
+            TimeSpan.FromTicks(Math.Clamp((notAfter - time.GetUtcNow()).Duration().Ticks / 4, RetryDelay.Ticks, delay.Ticks));
     }
 
     private JoinToken? ConfiguredToken(bool hasJoined) => options.Join switch
@@ -168,6 +185,7 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
                 }
 
                 files.Store(reply);
+                _redeemedAt = time.GetTimestamp();
                 return;
             }
             catch (ServerException e)

@@ -25,7 +25,7 @@ namespace Regatta.Server.Sites.LeaderSite;
 internal sealed class FollowerRequests(
     Authorizer access, Sessions sessions, TableCatalogue catalogue, ServedTables served, SiteLeadership leadership, EpochGossip gossip,
     Promotion promotion, SiteInventory inventory, HistoryBreaks breaks, AccessAdmin rules, SitePlacements placements,
-    Offers offers, CycleTrace cycles, Voter voter,
+    Offers offers, CycleTrace cycles, Voter voter, LatestReports latest,
     DownstreamReports reports, ProbeMessages messages, CallDeadlines deadlines, TimeProvider time)
 {
     /// <summary>
@@ -95,6 +95,14 @@ internal sealed class FollowerRequests(
             // site leads.
             if (request.Node is { } node && !placements.MayClaim(call, node))
                 request.Node = null;
+            if (request.Node is { } caller)
+            {
+                latest.RecordCall(caller);
+                // Two machines that run as one node would overwrite each other's address forever, and every site would get each change.
+                if (latest.IsCloned(caller.Site) && IsListed(caller))
+                    request.Node = null;
+            }
+
             return gossip.AnswerAsync(request, call.Sites, call.Cancellation);
         });
     }
@@ -167,6 +175,9 @@ internal sealed class FollowerRequests(
     });
 
     public Task<TraceResponse> TraceAsync(Call call, TraceRequest request) => cycles.AnswerAsync(request, call.Cancellation);
+
+    private bool IsListed(SiteNode node) =>
+        gossip.Listed().Any(listed => listed.Site == CommandMessages.Id(node.Site) && listed.NodeId == (long)node.NodeId);
 
     private void ThrowUnlessOwnHistory(ByteString history)
     {

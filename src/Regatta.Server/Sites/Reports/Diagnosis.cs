@@ -58,10 +58,13 @@ internal static class Diagnosis
         }
 
         UnreachableStandbys standbys = new(health.Sites);
+        SiteReport? leaderSite = others.Prepend(own).FirstOrDefault(static site => site.Leads && !IsSilent(site));
         foreach (SiteReport site in health.Sites)
         {
             if (standbys.ProblemOf(site) is { } problem)
                 site.Findings.Add(Findings.Of(Kind.StandbyUnreachable, problem));
+            if (leaderSite is not null && !IsSilent(site))
+                site.Findings.AddRange(Findings.Ranked(Findings.Of(Kind.CaMissing, TrustedAuthorities.Missing(site, leaderSite))));
         }
 
         if (isPartial && health.Sites.All(static site => site.Findings.All(static one => one.Kind == Kind.NotPermitted)))

@@ -25,6 +25,7 @@ internal sealed class LatestReports(TimeProvider time)
     private const ulong OldestMs = 1UL << 40;
 
     private readonly ReportStore _known = new();
+    private readonly CloneDetector _clones = new();
     private readonly ByteString _clock = CommandMessages.Id(Guid.NewGuid());
     private readonly long _started = time.GetTimestamp();
 
@@ -109,6 +110,16 @@ internal sealed class LatestReports(TimeProvider time)
         return aged;
     }
 
+    /// <summary>Records a call from a node of another site, whose identity has been checked.</summary>
+    public void RecordCall(Protocol.Replication.SiteNode node)
+    {
+        if (Find(node.Site) is { } known)
+            _clones.RecordCall(known.Report, node, Now);
+    }
+
+    /// <summary>Whether two machines run as one node of the site.</summary>
+    public bool IsCloned(ByteString site) => Find(site) is { } known && IsRecent(known) && CloneDetector.FindingsIn(known.Report).Any();
+
     public DatedReport? Find(ByteString site) => site.Length == 16 ? _known.BySite.GetValueOrDefault(CommandMessages.Id(site)) : null;
 
     private List<ByteString> Add(ReportDelta? delta, TimeSpan asOf, bool goesUp)
@@ -136,7 +147,8 @@ internal sealed class LatestReports(TimeProvider time)
         // because the exception would fail the whole batch of reports.
         if (!report.HasAgeMs || report.AgeMs > OldestMs)
             return;
-        DatedReport dated = new(report, asOf - TimeSpan.FromMilliseconds(report.AgeMs), goesUp);
+        TimeSpan made = asOf - TimeSpan.FromMilliseconds(report.AgeMs);
+        DatedReport dated = new(_clones.Check(report, made, Now), made, goesUp);
         _known.Add(site, dated, isOwn, Now);
     }
 }
