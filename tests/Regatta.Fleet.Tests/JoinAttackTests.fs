@@ -13,7 +13,7 @@ open Regatta.Testing
 open Regatta.Testing.Sites
 
 /// Writes a node's certificate from one of the fleet's CAs.
-let private issue (tls: Secured) (authority: string) (site: string) =
+let issue (tls: Secured) (authority: string) (site: string) =
     use issuer = CertificateAuthority.Load(tls.File $"{authority}.crt", tls.File $"{authority}.key")
     let struct (certificate, key) = issuer.Issue("node", [| "127.0.0.1" |], DateTimeOffset.UtcNow, TimeSpan.FromDays 1., site)
     let file = tls.File $"{authority}-{site}.pem"

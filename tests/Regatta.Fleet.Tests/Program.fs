@@ -28,7 +28,12 @@ let private placement: Test list =
       Regatta.Fleet.Tests.StrangerTests.tests ]
 
 let private joining: Test list =
-    [ Regatta.Fleet.Tests.JoinTests.all; Regatta.Fleet.Tests.JoinAttackTests.all; Regatta.Fleet.Tests.BalancerTests.tests ]
+    [ Regatta.Fleet.Tests.JoinTests.all
+      Regatta.Fleet.Tests.JoinAttackTests.all
+      Regatta.Fleet.Tests.RestoredSiteTests.tests
+      Regatta.Fleet.Tests.AuthorityTests.tests
+      Regatta.Fleet.Tests.CloneTests.tests
+      Regatta.Fleet.Tests.BalancerTests.tests ]
 
 let private reports: Test list =
     [ Regatta.Fleet.Tests.ReportDeltaTests.tests

@@ -146,8 +146,8 @@ let private backups =
     atRehearsalSite "the commands of docs/how-to/backup.md back up a site of three nodes, and restore a table" "docs/how-to/backup.md"
 
 let private restore =
-    atEmptySite
-        "the commands of docs/how-to/emergencies/restore.md build a site with its access rules from an encrypted backup"
+    withExampleNodes
+        "the commands of docs/how-to/emergencies/restore.md build a site with its rules and joined sites from an encrypted backup"
         "docs/how-to/emergencies/restore.md"
 
 let private operations =
