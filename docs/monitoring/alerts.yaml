@@ -201,8 +201,8 @@ groups:
         annotations:
           summary: "The certificate {{ $labels.file }} on node {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: >-
-            Once it expires, clients and other nodes will refuse to connect. Replace the certificate files. The node reloads them
-            automatically.
+            Once it expires, clients and other nodes will refuse to connect. It can be any certificate in that file. Replace it, or
+            remove it if it is a CA that you no longer use. The node reloads the file automatically.
           runbook: docs/how-to/security.md#renew-certificates
 
       - alert: RegattaReleaseStuck
