@@ -1,5 +1,5 @@
 using Regatta.Storage;
-using Regatta.Storage.Rocks;
+using Regatta.Storage.Stores;
 
 namespace Regatta.Backups;
 

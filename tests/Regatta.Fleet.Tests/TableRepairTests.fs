@@ -80,7 +80,7 @@ let private threeNodes (fleet: Fleet) =
     }
 
 let private fromUpstream (name: string) damages (isKept: bool) =
-    drill $"a follower site fetches its table again after {name}" (fun fleet ->
+    drill $"a follower site gets a good copy after {name}" (fun fleet ->
         task {
             let! leader, follower = twoSites fleet
             do! restart damages follower
@@ -180,6 +180,7 @@ let private loseCatalogue (node: Node) = filesOf "1" node "CURRENT" |> Array.exa
 let private slower =
     [ fromUpstream "the loss of its FLUSHED file" [ lose "FLUSHED" ] false
       fromUpstream "the loss of all its files" [ lose "*" ] true
+      fromUpstream "the loss of a file of the catalogue" [ loseCatalogue ] false
       fromPeer "a flipped bit" [ rot ]
       fromPeer "the loss of its SST files" [ lose "*.sst" ]
       fromPeer "the loss of a file of the catalogue" [ loseCatalogue ]

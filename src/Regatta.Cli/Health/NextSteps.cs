@@ -38,7 +38,7 @@ internal sealed class NextSteps(ConnectionHints connection)
             Kind.NodeUnreachable => ("Start, reconnect or replace the node", "node list"),
             Kind.NotReady or Kind.Lagging or Kind.LeaderSiteUnreachable => ("See the affected tables", "table list"),
             Kind.DiskLow => ("Add space, or find large tables and delete keys", "table list"),
-            Kind.DiskFailing => ("Make sure that you have a backup, then replace the node's disk", "node list"),
+            Kind.DiskFailing => ("Check the node's disk. Replace it only if other nodes or sites have all its data", "node list"),
             Kind.Quota => ("Delete keys, or raise the quota", "limit list table-size"),
             Kind.Diverged => ("To take the leader site's data", $"table adopt {ConnectionHints.Quoted(finding.Table)} --dry-run"),
             Kind.Witnesses => ("See which witnesses answer", "site witnesses"),

@@ -13,6 +13,7 @@ using Regatta.Node.Options;
 using Regatta.Node.Startup;
 using Regatta.Security;
 using Regatta.Security.Connections;
+using Regatta.Server;
 using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
@@ -115,8 +116,11 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
         _diskFailure = groups.Failure;
         if (options.Role == NodeRole.Follower && !groups.OnDisk.Contains(CatalogueKeys.CatalogueGroup))
             arrivals.ExpectCatalogue();
-        TableCatalogue catalogue =
-            await TablesStart.OpenCatalogueAsync(groups, directory.Identity.History, _progress, time, cancellationToken);
+        bool hasUpstream = options.ReplicationLeaderAddress.Length > 0 && !GoHistory.Is(directory.Identity.History);
+        TableCatalogue catalogue = await new CatalogueStart(
+            directory, groups,
+            hasUpstream ? calls => GroupHosting.WithUpstreamAsync(options, certificates, time, environment.OpenChannel, calls) : null,
+            _progress, time).OpenAsync(cancellationToken);
 
         IHost host = Build(directory, certificates, groups, catalogue, arrivals);
         _close.Push(_ => ((IAsyncDisposable)host).DisposeAsync().AsTask());

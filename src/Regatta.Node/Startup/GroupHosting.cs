@@ -31,10 +31,19 @@ internal static class GroupHosting
     {
         if (options.Role == NodeRole.Leader)
             return Guid.NewGuid();
+        ILogger<LeaderSiteHistory> logger = loggers.CreateLogger<LeaderSiteHistory>();
+        return await WithUpstreamAsync(
+            options, certificates, time, open, sites => new LeaderSiteHistory(sites, progress, time, logger).AskAsync(cancellationToken));
+    }
+
+    /// <summary>Makes calls to the configured upstream before the node's services exist.</summary>
+    public static async Task<T> WithUpstreamAsync<T>(
+        NodeOptions options, NodeCertificates certificates, TimeProvider time, OpenChannel? open, Func<GrpcRemoteSites, Task<T>> calls)
+    {
         using ChannelSet endpoints = LeaderSiteChannels(options, certificates, isGo: false, time, open);
         using GrpcRemoteSites sites =
             new(endpoints, endpoints, certificates.LeaderSite, options, time, open, isOwnSite: static _ => false);
-        return await new LeaderSiteHistory(sites, progress, time, loggers.CreateLogger<LeaderSiteHistory>()).AskAsync(cancellationToken);
+        return await calls(sites);
     }
 
     /// <summary>Opens gRPC channels to the configured addresses of the leader site.</summary>

@@ -2,10 +2,8 @@ using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Node.Options;
 using Regatta.RaftLog;
-using Regatta.Security.Connections;
 using Regatta.Server;
 using Regatta.Server.Catalogue;
-using Regatta.Server.Operations.Repairs;
 using Regatta.Server.Sites;
 using Regatta.Server.Sites.Gossip;
 using Regatta.Server.Sites.Lifecycle;
@@ -26,31 +24,6 @@ internal sealed partial class TablesStart(
     SiteLeadership leadership, GossipRounds gossip, HiddenTables hidden, NodeOptions options, StartProgress progress,
     HistoryBreaks breaks, StartCheck check, ILogger<TablesStart> logger)
 {
-    /// <summary>
-    /// Starts the catalogue's Raft group, after a repair from another node if it needs one. The group might not have applied its log yet
-    /// when this returns.
-    /// </summary>
-    public static async Task<TableCatalogue> OpenCatalogueAsync(
-        IGroupHost groups, Guid history, StartProgress progress, TimeProvider time, CancellationToken cancellationToken)
-    {
-        GroupSpec spec = TableCatalogue.Spec(history);
-        try
-        {
-            return new(await groups.StartAsync(spec, cancellationToken), history, time);
-        }
-        catch (InvalidDataException e) when (groups.Repairs.DamageOf(spec.GroupId) is not null && groups.Site.Nodes.Length > 1)
-        {
-            Backoff backoff = TableRepairs.NewBackoff();
-            while (await groups.Repairs.RepairAsync(spec.GroupId, upstream: null, cancellationToken) is { } obstacle)
-            {
-                progress.Say($"repairing the catalogue ({e.Message}); the last attempt failed: {obstacle}");
-                await Task.Delay(backoff.Next(), time, cancellationToken);
-            }
-
-            return new(await groups.StartAsync(spec, cancellationToken), history, time);
-        }
-    }
-
     /// <summary>
     /// Opens the tables. A table that cannot be opened is recorded as a fault and does not fail the startup. Without a quorum, the node
     /// serves its local data if that is safe, and <see cref="RunAsync"/> finishes the startup later.

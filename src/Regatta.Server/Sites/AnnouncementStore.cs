@@ -76,7 +76,8 @@ internal sealed partial class AnnouncementStore(NodeDirectory directory, ILogger
             var order => order > 0,
         };
 
-    private static Meeting? Read(string path)
+    /// <summary>Returns the announcement in a file, or null if there is no such file.</summary>
+    public static Meeting? Read(string path)
     {
         try
         {

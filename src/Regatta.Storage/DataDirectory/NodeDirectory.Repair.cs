@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Text;
+using Regatta.Core;
 using Regatta.Storage.Files;
 using Regatta.Storage.Stores;
 
@@ -17,6 +18,10 @@ public sealed partial class NodeDirectory
     private string PromotedPath => Path.Combine(Root, "promoted");
 
     private string LostLogPath => Path.Combine(QuarantineRoot, "damaged-log");
+
+    /// <summary>Whether this site may be the leader site, if the files of its catalogue are in the given epoch.</summary>
+    public bool MayLead(SiteEpoch flushed) => flushed == Identity.Succeeds || PromotedEpoch > flushed.Number
+        || (flushed.Number == 0 ? Identity.LeadsFirstEpoch : flushed.Site == Identity.Site);
 
     /// <summary>Durably raises <see cref="PromotedEpoch"/>.</summary>
     public void SetPromotedEpoch(long epoch)

@@ -1,5 +1,4 @@
 using Regatta.Storage.Files;
-using Regatta.Storage.Rocks;
 
 namespace Regatta.Storage.Stores;
 

@@ -164,7 +164,8 @@ public sealed partial class TableStore : ITableStore, IDisposable
             AppliedState applied = StoredState.Read(database, database.PointOptions);
             FlushedFile.Verify(full, flushed, applied);
             Changelog changelog = Changelog.Load(database, environment, applied.Revision);
-            return new TableStore(database, changelog, new Durability(database, flushed), environment.PointReads, applied) { _damage = damage };
+            Durability durability = new(database, flushed);
+            return new TableStore(database, changelog, durability, environment.PointReads, applied) { _damage = damage };
         }
         catch
         {

@@ -23,7 +23,7 @@ internal static class LogRebuild
         try
         {
             SiteEpoch[] epochs = [.. FlushedEpochs(directory, SiteMembership.CatalogueGroup).DefaultIfEmpty()];
-            if (epochs.Any(MayLead))
+            if (epochs.Any(directory.MayLead))
                 return false;
             // After a handover, the new leader site needs this site's writes up to the point at which each table enters the new epoch.
             SiteEpoch latest = epochs.Max();
@@ -34,9 +34,6 @@ internal static class LogRebuild
         {
             return false;
         }
-
-        bool MayLead(SiteEpoch epoch) => epoch == identity.Succeeds || directory.PromotedEpoch > epoch.Number
-            || (epoch.Number == 0 ? identity.LeadsFirstEpoch : epoch.Site == identity.Site);
     }
 
     /// <summary>Replaces the log, which must be closed. Can be repeated after a crash.</summary>

@@ -23,16 +23,16 @@ public interface IGroupRepairs
     /// <returns>Null if the table is no longer damaged. Otherwise the obstacle; the next attempt resumes any transfer.</returns>
     Task<string?> RepairAsync(long groupId, RepairUpstream? upstream, CancellationToken cancellationToken);
 
-    /// <summary>Checks all open tables at a limited rate if that is due, or resumes an interrupted check. Calls must not overlap.</summary>
+    /// <summary>Checks the node's files at a limited rate if that is due, or resumes an interrupted check. Calls must not overlap.</summary>
     /// <returns>The time until the next call.</returns>
-    /// <exception cref="IOException">The check could not run. Damage is no exception: it shows in <see cref="Damaged"/>.</exception>
+    /// <remarks>Throws only if the check cannot run. A damaged table shows in <see cref="Damaged"/>.</remarks>
     Task<TimeSpan> ScrubAsync(CancellationToken cancellationToken);
 }
 
 /// <summary>The site that a follower site repairs a table from.</summary>
-/// <param name="Files">Fetches the table's snapshot.</param>
+/// <param name="Files">Given the epoch of the damaged copy, returns the calls that fetch a snapshot.</param>
 /// <param name="Confirm">
 /// Returns the lowest revision that a snapshot may have, or null if that site's history lacks the given state. Throws if this site may not
 /// replicate the table now.
 /// </param>
-public sealed record RepairUpstream(RemoteSiteCall Files, Func<AppliedState, CancellationToken, Task<long?>> Confirm);
+public sealed record RepairUpstream(Func<SiteEpoch, RemoteSiteCall> Files, Func<AppliedState, CancellationToken, Task<long?>> Confirm);

@@ -35,6 +35,9 @@ internal sealed partial class Scrub(NodeDirectory directory, GroupContext contex
         long[] ids = [.. groups.Running.Select(static group => group.GroupId).Where(id => id >= _position.Group).Order()];
         foreach (long groupId in ids)
             await ScrubAsync(groupId, groupId == _position.Group ? _position.File : 0, cancellationToken).ConfigureAwait(false);
+        await Task.Run(() => ScrubLogAsync(cancellationToken), cancellationToken).ConfigureAwait(false);
+        if (directory.RepairSmallFiles(context.Time.GetUtcNow()) is { } repaired)
+            LogRepaired(directory.Root, repaired);
         Save(ScrubPosition.Finished(context.Time.GetUtcNow()));
         LogFinished(ids.Length);
         return Interval;
@@ -55,9 +58,23 @@ internal sealed partial class Scrub(NodeDirectory directory, GroupContext contex
         {
             // The store has reported its damage. A closed one was deleted, or replaced by a verified snapshot.
         }
-        catch (Exception e) when (e is StorageException or UnauthorizedAccessException)
+    }
+
+    // The log needs no position, because every start checks all of it.
+    private async Task ScrubLogAsync(CancellationToken cancellationToken)
+    {
+        try
         {
-            throw new IOException(e.Message, e);
+            long began = context.Time.GetTimestamp();
+            foreach (long bytes in context.Log.Verify())
+            {
+                await Task.Delay(PauseAfter(bytes, began), context.Time, cancellationToken).ConfigureAwait(false);
+                began = context.Time.GetTimestamp();
+            }
+        }
+        catch (InvalidDataException)
+        {
+            // The log has reported its damage.
         }
     }
 
@@ -67,6 +84,11 @@ internal sealed partial class Scrub(NodeDirectory directory, GroupContext contex
         long began = context.Time.GetTimestamp();
         long bytes = store.VerifyFile(file, Path.Combine(directory.ScratchPath, "scrub"));
         Save(_position! with { Group = groupId, File = file });
+        return PauseAfter(bytes, began);
+    }
+
+    private TimeSpan PauseAfter(long bytes, long began)
+    {
         double seconds = Math.Max(bytes / MaxBytesPerSecond, PauseFactor * context.Time.GetElapsedTime(began).TotalSeconds);
         return TimeSpan.FromSeconds(Math.Min(seconds, MaxPause.TotalSeconds));
     }
@@ -76,6 +98,9 @@ internal sealed partial class Scrub(NodeDirectory directory, GroupContext contex
         position.Write(directory.ScrubPath);
         _position = position;
     }
+
+    [LoggerMessage(LogLevel.Warning, "Damaged files repaired in {Directory}: {Files}")]
+    private partial void LogRepaired(string directory, string files);
 
     [LoggerMessage(LogLevel.Information, "Scrub finished: {Groups} groups checked")]
     private partial void LogFinished(int groups);

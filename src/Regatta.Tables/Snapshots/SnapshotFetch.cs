@@ -5,7 +5,7 @@ using Regatta.Core;
 using Regatta.Security.Connections;
 using Regatta.Storage;
 using Regatta.Storage.Files;
-using Regatta.Storage.Rocks;
+using Regatta.Storage.Stores;
 using Regatta.Transport;
 
 namespace Regatta.Tables.Snapshots;

@@ -15,8 +15,8 @@ namespace Regatta.Server.Operations.Repairs;
 /// <summary>Finds good copies of a damaged table outside this site. Thread-safe.</summary>
 /// <param name="backups">Null if this node has no scheduled backups.</param>
 internal sealed class RepairSources(
-    TableCatalogue catalogue, SiteLeadership leadership, SiteFollower follower, IRemoteSites sites, LeaderSiteSnapshots snapshots,
-    SiteInventory inventory, TimeProvider time, BackupSchedule? backups = null)
+    TableCatalogue catalogue, SiteLeadership leadership, SiteFollower follower, IRemoteSites sites, SiteInventory inventory,
+    TimeProvider time, BackupSchedule? backups = null)
 {
     private static readonly TimeSpan GateTimeout = TimeSpan.FromSeconds(10);
 
@@ -26,7 +26,9 @@ internal sealed class RepairSources(
         string name = spec.GroupId == CatalogueKeys.CatalogueGroup ? LeaderSiteTables.Catalogue : spec.Name;
         return leadership.Leads || catalogue.FollowsGoRegatta
             ? null
-            : new RepairUpstream(snapshots.Calls(name, spec.Incarnation), (state, token) => ConfirmAsync(name, state, token));
+            : new RepairUpstream(
+                _ => LeaderSiteSnapshots.Calls(sites, name, spec.Incarnation, leadership.Latest),
+                (state, token) => ConfirmAsync(name, state, token));
     }
 
     /// <summary>

@@ -5,6 +5,7 @@ using Regatta.Security.Connections;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites.Lifecycle;
 using Regatta.Server.Sites.Reports;
+using Regatta.Storage.DataDirectory;
 using Regatta.Tables;
 using Regatta.Tables.Hosting;
 using static Regatta.Protocol.V1Ext.HealthFinding.Types;
@@ -15,7 +16,7 @@ namespace Regatta.Server.Operations.Repairs;
 /// Scrubs this node's tables, and repairs damaged ones for as long as it takes. Reports both to the health check. Thread-safe.
 /// </summary>
 internal sealed partial class TableRepairs(
-    IGroupHost groups, ServedTables served, TableReconciler reconciler, RepairSources sources, TimeProvider time,
+    IGroupHost groups, ServedTables served, TableReconciler reconciler, RepairSources sources, NodeDirectory directory, TimeProvider time,
     ILogger<TableRepairs> logger)
 {
     private static readonly TimeSpan ScrubRetryDelay = TimeSpan.FromMinutes(1);
@@ -50,21 +51,27 @@ internal sealed partial class TableRepairs(
     {
         foreach (GroupSpec spec in Damaged)
         {
-            string subject = spec.GroupId == CatalogueKeys.CatalogueGroup ? "the catalogue" : $"table '{spec.Name}'";
+            string subject = Describe(spec);
             string damage = groups.Repairs.DamageOf(spec.GroupId) ?? "";
             yield return _failed.TryGetValue(spec.GroupId, out FailedRepair? failed)
                 ? Findings.Of(
-                    Kind.Other, $"{subject} is damaged, and the node has not got a good copy yet{failed.Advice}",
+                    Kind.DiskFailing, $"{subject} is damaged, and the node has not got a good copy yet{failed.Advice}",
                     $"{failed.Obstacle}; the damage: {damage}")
-                : Findings.Of(Kind.Other, $"{subject} is damaged, and is being repaired", damage);
+                : Findings.Of(Kind.DiskFailing, $"{subject} is damaged, and is being repaired", damage);
         }
 
         if (_scrubFailure is { } failure)
             yield return Findings.Of(Kind.Other, "the weekly check of the node's files cannot run", failure);
     }
 
+    private static string Describe(GroupSpec spec) =>
+        spec.GroupId == CatalogueKeys.CatalogueGroup ? "the catalogue" : $"table '{spec.Name}'";
+
     private async Task<TimeSpan> RepairAllAsync(CancellationToken stopping)
     {
+        if (Damaged.Any() && directory.Repairs.Backoff(time.GetUtcNow()) is { Ticks: > 0 } backoff)
+            return backoff;
+        List<string> repaired = [];
         foreach (GroupSpec spec in Damaged)
         {
             FailedRepair? before = _failed.GetValueOrDefault(spec.GroupId);
@@ -73,6 +80,7 @@ internal sealed partial class TableRepairs(
             if (await RepairAsync(spec, stopping) is not { } obstacle)
             {
                 reconciler.Reopen(spec.GroupId);
+                repaired.Add(Describe(spec));
                 continue;
             }
 
@@ -86,6 +94,9 @@ internal sealed partial class TableRepairs(
 
         foreach (long groupId in _failed.Keys.Except(Damaged.Select(static spec => spec.GroupId)))
             _failed.TryRemove(groupId, out _);
+        // One incident can damage many tables, so a pass counts as one repair.
+        if (repaired.Count > 0)
+            directory.Repairs.Record(string.Join(", ", repaired), time.GetUtcNow());
         if (!_failed.IsEmpty)
             return _backoff.Next();
         _backoff.Reset();
@@ -108,7 +119,7 @@ internal sealed partial class TableRepairs(
             _scrubFailure = null;
             return await groups.Repairs.ScrubAsync(stopping);
         }
-        catch (IOException e)
+        catch (Exception e) when (!stopping.IsCancellationRequested)
         {
             _scrubFailure = e.Message;
             return ScrubRetryDelay;

@@ -29,7 +29,7 @@ internal sealed class LeaderSiteSnapshots(IGroupHost groups, IRemoteSites sites,
             await _turns.WaitAsync(cancellationToken);
         try
         {
-            return await FetchAsync(group.GroupId, Calls(table, incarnation), leastRevision, cancellationToken);
+            return await FetchAsync(group.GroupId, Calls(sites, table, incarnation, leadership.Latest), leastRevision, cancellationToken);
         }
         catch (InvalidDataException)
         {
@@ -73,14 +73,14 @@ internal sealed class LeaderSiteSnapshots(IGroupHost groups, IRemoteSites sites,
     }
 
     /// <summary>Returns the calls of one fetch from the upstream.</summary>
-    public RemoteSiteCall Calls(string table, Incarnation incarnation)
+    public static RemoteSiteCall Calls(IRemoteSites sites, string table, Incarnation incarnation, SiteEpoch followed)
     {
         FilesRequest all = new()
         {
             Table = ByteString.CopyFromUtf8(table),
             HistoryId = CommandMessages.Id(incarnation.History),
             Incarnation = (ulong)incarnation.Number,
-            FollowedEpoch = CommandMessages.Of(leadership.Latest),
+            FollowedEpoch = CommandMessages.Of(followed),
             Fetch = ByteString.CopyFrom(Guid.NewGuid().ToByteArray()),
         };
         return async (call, request, cancellationToken) =>

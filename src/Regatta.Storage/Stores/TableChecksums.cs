@@ -1,10 +1,10 @@
 using Regatta.Core;
 using Regatta.Platform;
 using Regatta.Storage.Formats;
-using Regatta.Storage.Stores;
+using Regatta.Storage.Rocks;
 using static Regatta.Storage.Rocks.LibRocksDb;
 
-namespace Regatta.Storage.Rocks;
+namespace Regatta.Storage.Stores;
 
 /// <summary>
 /// Checks a table's files against the checksums that RocksDB wrote them with. A hash that is computed while a file is copied cannot do

@@ -4,11 +4,11 @@ using Regatta.Storage;
 using Regatta.Storage.DataDirectory;
 using Regatta.Storage.Rocks;
 using Regatta.Tables.Groups;
-using Regatta.Tables.Hosting;
+using Regatta.Tables.Repairs;
 using Regatta.Tables.Snapshots;
 using Regatta.Transport;
 
-namespace Regatta.Tables.Repairs;
+namespace Regatta.Tables.Hosting;
 
 /// <summary>Tries each source for a damaged table in turn.</summary>
 internal sealed partial class GroupRepairs(

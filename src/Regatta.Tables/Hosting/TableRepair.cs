@@ -8,13 +8,13 @@ using Regatta.Storage.Files;
 using Regatta.Storage.Rocks;
 using Regatta.Storage.Stores;
 using Regatta.Tables.Groups;
-using Regatta.Tables.Hosting;
+using Regatta.Tables.Repairs;
 using Regatta.Tables.Site;
 using Regatta.Tables.Snapshots;
 using Regatta.Tables.State;
 using Regatta.Transport;
 
-namespace Regatta.Tables.Repairs;
+namespace Regatta.Tables.Hosting;
 
 /// <summary>
 /// Replaces a damaged copy of a table with a snapshot. Nothing changes until the snapshot is on this disk, is verified, and is no older
@@ -51,8 +51,8 @@ internal sealed class TableRepair(
     /// <summary>Only for a site of one node. The snapshot takes the place of all entries that the node has applied.</summary>
     public async Task FromUpstreamAsync(RepairUpstream upstream, CancellationToken cancellationToken)
     {
-        RemoteSitePeer peer = new(upstream.Files);
         AppliedState known = Inspect().State ?? new AppliedState(0, 0, 0, _spec.Incarnation, default);
+        RemoteSitePeer peer = new(upstream.Files(known.Epoch));
         long min = await upstream.Confirm(known, cancellationToken).ConfigureAwait(false) ?? throw Reject(OtherHistory(known));
         await FetchAsync(peer, new SnapshotOpenRequest(0, min), cancellationToken).ConfigureAwait(false);
         await WhileSuspendedAsync(async copy =>

@@ -1,0 +1,69 @@
+using Regatta.Core;
+using Regatta.Replication;
+using Regatta.Replication.Pull;
+using Regatta.Security.Connections;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Operations.Repairs;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.FollowerSite;
+using Regatta.Storage.DataDirectory;
+using Regatta.Tables;
+using Regatta.Tables.Hosting;
+using Regatta.Tables.Repairs;
+
+namespace Regatta.Node.Startup;
+
+/// <summary>
+/// Opens the catalogue, after a repair if it needs one. The node serves nothing until then, because the catalogue has the access rules.
+/// </summary>
+/// <param name="withUpstream">Makes calls to the configured upstream. Null if the node has none that sends files.</param>
+internal sealed class CatalogueStart(
+    NodeDirectory directory, IGroupHost groups, Func<Func<IRemoteSites, Task<TableCatalogue>>, Task<TableCatalogue>>? withUpstream,
+    StartProgress progress, TimeProvider time)
+{
+    private readonly GroupSpec _spec = TableCatalogue.Spec(directory.Identity.History);
+
+    /// <summary>Starts the catalogue's Raft group. The group might not have applied its log yet when this returns.</summary>
+    public async Task<TableCatalogue> OpenAsync(CancellationToken cancellationToken)
+    {
+        try
+        {
+            return await StartAsync(cancellationToken);
+        }
+        catch (InvalidDataException e)
+            when (groups.Repairs.DamageOf(_spec.GroupId) is not null && (groups.Site.Nodes.Length > 1 || withUpstream is not null))
+        {
+            return await (withUpstream?.Invoke(sites => RepairAsync(e.Message, UpstreamAt(sites), cancellationToken))
+                ?? RepairAsync(e.Message, upstream: null, cancellationToken));
+        }
+    }
+
+    private async Task<TableCatalogue> StartAsync(CancellationToken cancellationToken) =>
+        new(await groups.StartAsync(_spec, cancellationToken), _spec.Incarnation.History, time);
+
+    private async Task<TableCatalogue> RepairAsync(string damage, RepairUpstream? upstream, CancellationToken cancellationToken)
+    {
+        progress.Say($"repairing the catalogue ({damage})");
+        await Task.Delay(directory.Repairs.Backoff(time.GetUtcNow()), time, cancellationToken);
+        Backoff backoff = TableRepairs.NewBackoff();
+        while (await groups.Repairs.RepairAsync(_spec.GroupId, upstream, cancellationToken) is { } obstacle)
+        {
+            progress.Say($"repairing the catalogue ({damage}); the last attempt failed: {obstacle}");
+            await Task.Delay(backoff.Next(), time, cancellationToken);
+        }
+
+        directory.Repairs.Record("the catalogue", time.GetUtcNow());
+        return await StartAsync(cancellationToken);
+    }
+
+    // The catalogue is small, so its history is compared only after the transfer.
+    private RepairUpstream UpstreamAt(IRemoteSites sites)
+    {
+        SiteEpoch announced = CommandMessages.Read(AnnouncementStore.Read(directory.AnnouncementPath)?.Epoch);
+        return new RepairUpstream(
+            own => LeaderSiteSnapshots.Calls(sites, LeaderSiteTables.Catalogue, _spec.Incarnation, own > announced ? own : announced),
+            (state, _) => directory.MayLead(state.Epoch)
+                ? throw new IOException("it may lack writes, because this site was the leader site; promote another site")
+                : Task.FromResult<long?>(0));
+    }
+}
