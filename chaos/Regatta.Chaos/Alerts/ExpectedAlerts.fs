@@ -38,7 +38,8 @@ module ExpectedAlerts =
             "power-loss-node"
             "sync-error"
             "damaged-log"
-            "truncated-log" ]
+            "truncated-log"
+            "bit-rot" ]
           FiresAll [ "RegattaNodeNotReady"; "RegattaNodeStalled" ],
           [ "partition-halves"
             "partition-one-way"

@@ -12,6 +12,7 @@ module Nemeses =
         @ Power.all
         @ Copies.all
         @ Disks.all
+        @ BitRot.all
         @ Clocks.all
         @ Leaders.all
         @ LeaderSites.all

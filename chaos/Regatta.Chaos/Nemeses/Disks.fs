@@ -10,7 +10,7 @@ let private megabyte = 1024L * 1024L
 
 let private fault name what obstacle inflict = { Name = name; What = what; Lane = Nodes; Obstacle = obstacle; Inflict = inflict }
 
-let private nothing (host: Host) why = { Target = host.Name; Lasts = TimeSpan.Zero; Heal = Nemesis.over (NotInflicted why) }
+let nothing (host: Host) why = { Target = host.Name; Lasts = TimeSpan.Zero; Heal = Nemesis.over (NotInflicted why) }
 
 let private withSyncs (fault: SyncFault) (context: FaultContext) (over: Host -> FaultySyncs -> ActiveFault) =
     task {
@@ -134,7 +134,8 @@ let private syncedLog (host: Host) =
             return if hasSynced then Some(file, length) else None
     }
 
-let private flip (draw: Random) (file: FileInfo) (synced: int64) =
+/// Flips a bit in the first half of the synced bytes.
+let flip (draw: Random) (file: FileInfo) (synced: int64) =
     use stream = file.Open(FileMode.Open, FileAccess.ReadWrite)
     let at = draw.NextInt64(synced / 2L)
     stream.Position <- at
@@ -146,11 +147,20 @@ let private cutShort (draw: Random) (file: FileInfo) (synced: int64) =
     use stream = file.Open(FileMode.Open, FileAccess.ReadWrite)
     stream.SetLength(draw.NextInt64(synced / 2L))
 
+/// A node of a site whose nodes are all ready.
+let ofReadySite (context: FaultContext) =
+    task {
+        let site = context.Fleet.Site(Nemesis.anySite context)
+        let! _ = site |> List.map _.Ready() |> Task.WhenAll
+        return Nemesis.one context.Draw site
+    }
+
+/// The files that list a node's repairs. A fault deletes them, because earlier repairs would delay the next one.
+let repairRecords (host: Host) = Directory.GetFiles(host.DataDirectory, "repairs*")
+
 let private damage (change: Random -> FileInfo -> int64 -> unit) (context: FaultContext) =
     task {
-        let site = Nemesis.anySite context
-        let! _ = context.Fleet.Site site |> List.map _.Ready() |> Task.WhenAll
-        let host = Nemesis.one context.Draw (context.Fleet.Site site)
+        let! host = ofReadySite context
         let! log = syncedLog host
         do! host.Kill()
 
@@ -161,9 +171,7 @@ let private damage (change: Random -> FileInfo -> int64 -> unit) (context: Fault
         | Some(file, synced) ->
             change context.Draw file synced
             let name = Path.GetRelativePath(host.DataDirectory, file.FullName)
-            // Forget earlier repairs, which would delay this one.
-            let repairs () = Directory.GetFiles(host.DataDirectory, "repairs*")
-            repairs () |> Array.iter File.Delete
+            repairRecords host |> Array.iter File.Delete
 
             return
                 { Target = $"{name} of {host.Name}"
@@ -172,7 +180,7 @@ let private damage (change: Random -> FileInfo -> int64 -> unit) (context: Fault
                     fun () ->
                         task {
                             let! isReady = host.Ready()
-                            let isRepaired = repairs () |> Array.exists (fun record -> File.ReadAllText(record).Contains "the Raft log")
+                            let isRepaired = repairRecords host |> Array.exists (fun record -> File.ReadAllText(record).Contains "the Raft log")
                             if isReady && not isRepaired then context.Journal.Finds $"{host.Name} started with a damaged {name}"
                             return Inflicted(if isRepaired then "it was repaired" else "it was not repaired")
                         } }

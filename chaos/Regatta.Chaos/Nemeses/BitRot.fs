@@ -1,0 +1,57 @@
+/// Silent damage to the files of tables.
+module Regatta.Chaos.BitRot
+
+open System
+open System.IO
+
+let private largestTableFile (host: Host) =
+    DirectoryInfo(Path.Combine(host.DataDirectory, "tables")).EnumerateFiles("*.sst", SearchOption.AllDirectories)
+    |> Seq.filter (fun file -> file.Length > 10_000L)
+    |> Seq.sortByDescending _.Length
+    |> Seq.tryHead
+
+/// Starts the node as a supervisor would, until it has got rid of the file.
+let private repair (context: FaultContext) (host: Host) (file: FileInfo) =
+    task {
+        let deadline = context.Journal.Clock.Seconds + 120.0
+
+        while File.Exists file.FullName && context.Journal.Clock.Seconds < deadline do
+            host.Start()
+            host.MayEnd "The files of this table are damaged"
+            let! _ = host.Ends(TimeSpan.FromMilliseconds 200.0)
+            ()
+
+        if File.Exists file.FullName then context.Journal.Finds $"{host.Name} has kept the damaged {file.FullName} for two minutes"
+        let! _ = host.Ready()
+        // A node that was far behind replaces the table anyway.
+        return if Disks.repairRecords host |> Array.isEmpty then NotInflicted "the file was not needed" else Inflicted "it was repaired"
+    }
+
+let private rot (context: FaultContext) =
+    task {
+        let! host = Disks.ofReadySite context
+        // A clean stop flushes the tables.
+        do! host.Terminate()
+
+        match largestTableFile host with
+        | None ->
+            host.Start()
+            return Disks.nothing host "its tables were too small"
+        | Some file ->
+            Disks.flip context.Draw file file.Length
+            Disks.repairRecords host |> Array.iter File.Delete
+            // Makes a scrub due.
+            File.Delete(Path.Combine(host.DataDirectory, "scrub.json"))
+
+            return
+                { Target = $"{Path.GetRelativePath(host.DataDirectory, file.FullName)} of {host.Name}"
+                  Lasts = TimeSpan.Zero
+                  Heal = fun () -> repair context host file }
+    }
+
+let all =
+    [ { Name = "bit-rot"
+        What = "a bit of a table's file is flipped while its node is down; the node must replace the table"
+        Lane = Nodes
+        Obstacle = Nemesis.needsThree
+        Inflict = rot } ]
