@@ -51,8 +51,15 @@ public static class FileSystem
     {
         if (!OperatingSystem.IsLinux())
             return;
-        using SafeFileHandle handle = LibC.OpenToRead(path);
-        _ = LibC.LinuxAdvise(handle, 0, 0, LibC.LinuxDontNeed);
+        try
+        {
+            using SafeFileHandle handle = LibC.OpenToRead(path);
+            _ = LibC.LinuxAdvise(handle, 0, 0, LibC.LinuxDontNeed);
+        }
+        catch (IOException)
+        {
+            // The read reports any error that matters.
+        }
     }
 
     /// <summary>Opens a directory for <see cref="Sync"/>.</summary>

@@ -23,7 +23,7 @@ public interface IGroupRepairs
     /// <returns>Null if the table is no longer damaged. Otherwise the obstacle; the next attempt resumes any transfer.</returns>
     Task<string?> RepairAsync(long groupId, RepairUpstream? upstream, CancellationToken cancellationToken);
 
-    /// <summary>Checks the node's files at a limited rate if that is due, or resumes an interrupted check. Calls must not overlap.</summary>
+    /// <summary>Checks the node's files at a limited rate if that is due, or resumes that check. Calls must not overlap.</summary>
     /// <returns>The time until the next call.</returns>
     /// <remarks>Throws only if the check cannot run. A damaged table shows in <see cref="Damaged"/>.</remarks>
     Task<TimeSpan> ScrubAsync(CancellationToken cancellationToken);

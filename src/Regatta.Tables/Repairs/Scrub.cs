@@ -1,5 +1,6 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
+using Regatta.Platform;
 using Regatta.Storage;
 using Regatta.Storage.DataDirectory;
 using Regatta.Storage.Stores;
@@ -65,6 +66,7 @@ internal sealed partial class Scrub(NodeDirectory directory, GroupContext contex
     {
         try
         {
+            Array.ForEach(Directory.GetFiles(directory.LogPath, "*.sst"), FileSystem.DropCache);
             long began = context.Time.GetTimestamp();
             foreach (long bytes in context.Log.Verify())
             {
