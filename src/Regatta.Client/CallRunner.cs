@@ -209,6 +209,8 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
             headers.Add("regatta-message", Uri.EscapeDataString(options.WriteMessage));
         if (options.Application.Length > 0)
             headers.Add("regatta-application", Uri.EscapeDataString(options.Application));
+        if (options.SiteId is { } site)
+            headers.Add("regatta-expected-site", site.ToBase64());
         return headers.Count > 0 ? headers : null;
     }
 

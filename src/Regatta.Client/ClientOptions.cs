@@ -1,3 +1,4 @@
+using Google.Protobuf;
 using Regatta.Protocol.Channels;
 using Regatta.Security;
 
@@ -81,6 +82,9 @@ public sealed record ClientOptions
 
     /// <summary>If set, supplies the bearer token for each call, and overrides <see cref="Token"/>. Can be called on any thread.</summary>
     internal Func<string>? TokenSource { get; init; }
+
+    /// <summary>If set, nodes of other sites refuse the calls that change a site.</summary>
+    internal ByteString? SiteId { get; init; }
 
     /// <summary>Creates options with the given endpoints and default values for everything else.</summary>
     /// <param name="endpoints">A comma-separated list of nodes, each as <c>HOST:PORT</c> or <c>https://HOST:PORT</c>.</param>

@@ -373,6 +373,11 @@ type SiteService(state: State) =
             return reply
         }
 
+    override _.Sites(_, _) =
+        let reply = SitesResponse()
+        reply.Sites.Add(SiteReport(Id = ByteString.CopyFromUtf8 "fake", Name = "fake"))
+        Task.FromResult reply
+
     override _.Following(_, _) =
         task {
             do! state.Enter("Following", ByteString.Empty)

@@ -15,6 +15,7 @@ let private relays: Test list =
     [ Regatta.Fleet.Tests.RelayRuleTests.tests
       Regatta.Fleet.Tests.RelayTests.tests
       Regatta.Fleet.Tests.ProgressTests.tests
+      Regatta.Fleet.Tests.SitePinTests.tests
       Regatta.Fleet.Tests.RelayedCallTests.tests
       Regatta.Fleet.Tests.LockRightsTests.tests
       Regatta.Fleet.Tests.ForwardedTableTests.tests ]

@@ -92,6 +92,9 @@ internal sealed class GrpcCall : Call
         set => (_session, _isSessionRead) = (value, true);
     }
 
+    /// <summary>The header <see cref="SiteMetadata.ExpectedSite"/>, or null.</summary>
+    public string? ExpectedSite => Headers[SiteMetadata.ExpectedSite];
+
     private IHeaderDictionary Headers => _http.Request.Headers;
 
     /// <summary>The token in <c>authorization: Bearer TOKEN</c>, or null if there is none.</summary>

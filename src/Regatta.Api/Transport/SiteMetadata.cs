@@ -34,6 +34,9 @@ internal static class SiteMetadata
     /// </summary>
     public const string Application = "regatta-application";
 
+    /// <summary>The header in which a client names the site that it wants to change: the site's id in base64.</summary>
+    public const string ExpectedSite = "regatta-expected-site";
+
     // The header that identifies the original client of a forwarded call. It is binary, because names can contain any character. It is
     // trusted only on the replication port.
     private const string CallerName = "regatta-caller-bin";

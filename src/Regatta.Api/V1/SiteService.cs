@@ -2,12 +2,14 @@ using Grpc.Core;
 using Regatta.Api.Messages;
 using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
+using Regatta.Replication;
 using Regatta.Replication.Watch;
 using Regatta.Server;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Operations.Admin;
 using Regatta.Server.Operations.Health;
+using Regatta.Server.Sites;
 using Regatta.Server.Sites.Members;
 using Regatta.Server.Sites.Promotions;
 using Regatta.Server.Sites.Reports;
@@ -21,12 +23,13 @@ namespace Regatta.Api.V1;
 /// </summary>
 internal sealed class SiteService(
     TableMaintenance maintenance, Promotion promotion, NodeChanges changes, SiteReports reports, HealthCheck health, NodeStatus status,
-    RevisionSites revisions, RecentMetrics metrics, Timeline timeline, WitnessAdmin witnesses, Authorizer access)
+    RevisionSites revisions, RecentMetrics metrics, Timeline timeline, WitnessAdmin witnesses, Authorizer access,
+    SiteLeadership leadership)
     : Site.SiteBase
 {
     public override async Task<MoveLeaderResponse> MoveLeader(MoveLeaderRequest request, ServerCallContext context) => new()
     {
-        Header = V1Replies.Header(await maintenance.MoveLeaderAsync(GrpcCall.Of(context), request.Table, request.NodeId)),
+        Header = V1Replies.Header(await maintenance.MoveLeaderAsync(CallToThisSite(context), request.Table, request.NodeId)),
         Leader = request.NodeId,
     };
 
@@ -37,29 +40,29 @@ internal sealed class SiteService(
     }
 
     public override Task<FollowingResponse> Following(FollowingRequest request, ServerCallContext context) =>
-        maintenance.FollowingAsync(GrpcCall.Of(context));
+        maintenance.FollowingAsync(CallToThisSite(context));
 
     public override async Task<AdoptResponse> Adopt(AdoptRequest request, ServerCallContext context) =>
-        new() { Header = V1Replies.Header(await maintenance.AdoptAsync(GrpcCall.Of(context), request.Table, request.Wait)) };
+        new() { Header = V1Replies.Header(await maintenance.AdoptAsync(CallToThisSite(context), request.Table, request.Wait)) };
 
     public override Task<PromoteResponse> Promote(PromoteRequest request, ServerCallContext context) =>
-        promotion.PromoteAsync(GrpcCall.Of(context), request);
+        promotion.PromoteAsync(CallToThisSite(context), request);
 
     public override Task<PromotionPlan> PlanPromotion(PlanPromotionRequest request, ServerCallContext context) =>
-        promotion.PlanAsync(GrpcCall.Of(context), request);
+        promotion.PlanAsync(CallToThisSite(context), request);
 
     public override Task<WitnessesResponse> Witnesses(WitnessesRequest request, ServerCallContext context) =>
         witnesses.RunAsync(GrpcCall.Of(context), request);
 
     public override async Task<ChangeNodeResponse> ChangeNode(ChangeNodeRequest request, ServerCallContext context)
     {
-        await changes.ChangeAsync(GrpcCall.Of(context), request);
+        await changes.ChangeAsync(CallToThisSite(context), request);
         return new ChangeNodeResponse { Nodes = { changes.List() } };
     }
 
     public override Task<NodesResponse> Nodes(NodesRequest request, ServerCallContext context)
     {
-        access.AuthorizeListing(GrpcCall.Of(context));
+        access.AuthorizeListing(CallToThisSite(context));
         return Task.FromResult(new NodesResponse { Nodes = { changes.List() } });
     }
 
@@ -96,6 +99,17 @@ internal sealed class SiteService(
             page.Writes.AddRange(writes.Select(write => Write(table, write)));
             await responseStream.WriteAsync(page, context.CancellationToken);
         }
+    }
+
+    /// <summary>For the calls that change this site, and those that plan such a change.</summary>
+    /// <exception cref="ServerException">The caller expects another site.</exception>
+    private GrpcCall CallToThisSite(ServerCallContext context)
+    {
+        GrpcCall call = GrpcCall.Of(context);
+        return call.ExpectedSite is not { } expected || expected == CommandMessages.Id(leadership.Site).ToBase64()
+            ? call
+            : throw ServerError.Precondition("the call is meant for another site; use an address that leads to only one site")
+                .ToException();
     }
 
     private static SurplusWrite Write(string table, WatchEvent write)

@@ -10,11 +10,12 @@ namespace Regatta.Cli.Commands;
 internal sealed class Invocation(ParseResult parsed, CommonOptions common, CommandContext context) : IDisposable
 {
     private RegattaClient? _client;
+    private ClientOptions? _pinned;
 
     public CommandContext Context => context;
 
     /// <exception cref="CommandException">The value of a connection option is wrong.</exception>
-    public ClientOptions Connection => common.Connection(parsed) with { TokenSource = TokenSource };
+    public ClientOptions Connection => _pinned ?? common.Connection(parsed) with { TokenSource = TokenSource };
 
     /// <summary>Supplies the current OpenID Connect ID token. Null unless the command uses a sign-in from <c>regatta login</c>.</summary>
     public Func<string>? TokenSource { get; init; }
@@ -36,6 +37,15 @@ internal sealed class Invocation(ParseResult parsed, CommonOptions common, Comma
     public T Get<T>(Option<T> option) => parsed.GetValue(option)!;
 
     public T Get<T>(Argument<T> argument) => parsed.GetValue(argument)!;
+
+    /// <summary>Restricts all further calls to one site, and returns its name; see <see cref="SitePin"/>.</summary>
+    public async Task<string> PinSiteAsync(CancellationToken token)
+    {
+        SitePin pin = await SitePin.FindAsync(Connection, token);
+        _client?.Dispose();
+        (_pinned, _client) = (pin.Restrict(Connection), null);
+        return pin.Site.Name;
+    }
 
     /// <summary>Returns the format selected with --output, or the given default.</summary>
     public OutputFormat Format(OutputFormat otherwise = OutputFormat.Simple) => common.Format(parsed, otherwise);

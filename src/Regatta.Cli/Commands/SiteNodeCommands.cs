@@ -51,6 +51,7 @@ internal static class SiteNodeCommands
         };
         return common.Runs(command, async (run, token) =>
         {
+            await run.PinSiteAsync(token);
             NodeAddress node = run.Get(added);
             if (run.Get(replaced) is { } old)
             {
@@ -74,6 +75,7 @@ internal static class SiteNodeCommands
         Confirmation confirmation = new(command);
         return common.Runs(command, async (run, token) =>
         {
+            await run.PinSiteAsync(token);
             ulong id = run.Get(removed);
             if (!await confirmation.ConfirmAsync(run, RemovalPlan(id, await NodesAsync(run, token)), $"{id}", token))
                 return;

@@ -79,7 +79,7 @@ internal static class SitePromoteCommand
                 throw CommandException.Usage(
                     "--without-witnesses needs --force",
                     "for a planned promotion, omit --without-witnesses; to stop using witnesses, run `regatta site witnesses --off`");
-            string site = (await run.Client.Site.SitesAsync(token)).Sites[0].Name;
+            string site = await run.PinSiteAsync(token);
             if (hasPlan && !await ConfirmAsync(run, confirmation, request, site, token))
                 return ExitCode.Ok;
             using RegattaClient client = PatientClient.Of(run, hasPlan ? PatientClient.FetchTimeout : LeastPlanTimeout);

@@ -76,6 +76,7 @@ internal static class TableCommands
             "move-leader", "Move the leadership of a table to another node, and wait until it leads.") { name, to };
         return common.Runs(command, async (run, token) =>
         {
+            await run.PinSiteAsync(token);
             MoveLeaderResponse reply = await run.Client.Site.MoveLeaderAsync(run.Get(name), run.Get(to), token);
             await run.PrintFieldsAsync(("table", run.Get(name)), ("leader", reply.Leader));
         });
@@ -96,6 +97,7 @@ internal static class TableCommands
         return common.Runs(command, async (run, token) =>
         {
             string table = run.Get(name);
+            await run.PinSiteAsync(token);
             if (!await confirmation.ConfirmAsync(run, await AdoptPlanAsync(run, table, token), table, token))
                 return;
             using RegattaClient client = PatientClient.Of(run, PatientClient.FetchTimeout);
