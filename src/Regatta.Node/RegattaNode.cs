@@ -75,8 +75,9 @@ public sealed partial class RegattaNode : IAsyncDisposable
     /// <param name="loggers">The logger factory. The node does not dispose it.</param>
     /// <exception cref="NodeStartException">The node cannot start with these options; the message says what to change.</exception>
     public static Task<RegattaNode> StartAsync(
-        NodeOptions options, ILoggerFactory loggers, TimeProvider time, CancellationToken cancellationToken) =>
-        StartAsync(options, new NodeEnvironment(), loggers, time, cancellationToken);
+        NodeOptions options, ReloadableSettings settings, ILoggerFactory loggers, TimeProvider time,
+        CancellationToken cancellationToken) =>
+        StartAsync(options, new NodeEnvironment { Settings = settings }, loggers, time, cancellationToken);
 
     /// <summary>
     /// Stops accepting calls, waits for running calls, and closes all files. This takes at most 10 seconds; cancel

@@ -14,6 +14,8 @@ internal static partial class LibC
     internal const int BrokenPipe = 32;
     internal const int LockExclusiveNow = 2 | 4;
     internal const short Writable = 4;
+    internal const int Hangup = 1;
+    internal const nint DefaultAction = 0;
 
     internal const int LinuxDontNeed = 4;
     internal const int MacFullSync = 51;
@@ -62,6 +64,12 @@ internal static partial class LibC
 
     [LibraryImport("libc", EntryPoint = "write", SetLastError = true)]
     internal static partial nint Write(int descriptor, ReadOnlySpan<byte> buffer, nuint count);
+
+    [LibraryImport("libc", EntryPoint = "signal")]
+    internal static partial nint SetSignalAction(int signal, nint action);
+
+    [LibraryImport("libc", EntryPoint = "_exit")]
+    internal static partial void Exit(int code);
 
     [LibraryImport("libc", EntryPoint = "poll")]
     internal static partial int Poll(ref PollEntry entries, nuint count, int timeout);

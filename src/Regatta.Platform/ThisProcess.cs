@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using System.Runtime.InteropServices;
 using System.Text;
 
@@ -25,6 +26,30 @@ public static class ThisProcess
         return LibC.GetLimit(LibC.OpenFilesResource, out LibC.ResourceLimit limit) == 0
             ? (long)Math.Min(limit.Soft, long.MaxValue)
             : throw SystemError.Last("getrlimit", "open files");
+    }
+
+    /// <summary>Handles SIGHUP instead of ending the process. Call it only once.</summary>
+    /// <returns>Null on Windows, where the signal means that the console has closed.</returns>
+    public static PosixSignalRegistration? OnHangup(Action handle)
+    {
+        if (OperatingSystem.IsWindows())
+            return null;
+        // .NET installs no handler for a signal that the parent ignores, as nohup does.
+        _ = LibC.SetSignalAction(LibC.Hangup, LibC.DefaultAction);
+        return PosixSignalRegistration.Create(PosixSignal.SIGHUP, context =>
+        {
+            context.Cancel = true;
+            handle();
+        });
+    }
+
+    /// <summary>Ends the process without its exit handlers, in which RocksDB waits for its threads. On Windows the code is -1.</summary>
+    public static void ExitNow(int code)
+    {
+        if (OperatingSystem.IsWindows())
+            Process.GetCurrentProcess().Kill();
+        else
+            LibC.Exit(code);
     }
 
     /// <summary>Makes a Windows console show UTF-8 until the process exits.</summary>

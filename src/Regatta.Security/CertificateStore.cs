@@ -43,6 +43,9 @@ public sealed partial class CertificateStore
             LogClosed();
     }
 
+    /// <inheritdoc cref="ReloadedFiles{T}.Reload"/>
+    internal void Reload() => _files.Reload();
+
     [LoggerMessage(LogLevel.Warning, "Connections closed: their certificates come from a CA that is no longer trusted")]
     private partial void LogClosed();
 

@@ -55,6 +55,16 @@ public sealed class ReloadedFiles<T>
         }
     }
 
+    /// <summary>Checks the files now. Reports invalid files even if they were reported before.</summary>
+    internal void Reload()
+    {
+        lock (_gate)
+        {
+            _refusedHash = null;
+            Check();
+        }
+    }
+
     private void Check()
     {
         ulong hash = Hash();

@@ -115,7 +115,9 @@ let private strangersAt apiPort (directory: string) =
 
 let private strangers directory = strangersAt (fun _ -> 0) directory
 
-let private start options = StartedNodes.StartAsync(options, NullLoggerFactory.Instance, TimeProvider.System, CancellationToken.None)
+let private start options =
+    let settings = ReloadableSettings Microsoft.Extensions.Logging.LogLevel.None
+    StartedNodes.StartAsync(options, settings, NullLoggerFactory.Instance, TimeProvider.System, CancellationToken.None)
 
 let private inDirectory (body: string -> Task<unit>) =
     task {

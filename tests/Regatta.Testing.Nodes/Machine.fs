@@ -92,6 +92,7 @@ module Machine =
 
 /// Signals by their numbers on Linux.
 module Signal =
+    let hangup = 1
     let kill = 9
     let terminate = 15
     let resume = 18

@@ -89,7 +89,7 @@ internal static class DevCommand
                 Publish(sites);
                 return sites.Describe();
             }, running));
-        return await NodeRunner.RunAsync(network.Connect(options), context, supervisor, stop);
+        return await NodeRunner.RunAsync(network.Connect(options), context, supervisor, readSettings: null, stop);
 
         void Publish(DevSites sites) =>
             new DevManifest(control.Port, control.RunId, sites.Contexts(), size.Nodes, string.Join(',', size.Names)).Save(root);

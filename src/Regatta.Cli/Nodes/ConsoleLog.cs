@@ -3,6 +3,7 @@ using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Console;
 using Regatta.Cli.Running;
 using Regatta.Node.Options;
+using Regatta.Node.Startup;
 
 namespace Regatta.Cli.Nodes;
 
@@ -19,17 +20,19 @@ internal static class ConsoleLog
         console.QueueFullMode = ConsoleLoggerQueueFullMode.DropWrite;
     };
 
-    /// <param name="node">Supplies the minimum log level and the log format.</param>
+    /// <param name="node">Supplies the log format.</param>
+    /// <param name="settings">Supplies the minimum log level.</param>
     /// <param name="context">Tells whether there is a terminal and whether colours are allowed.</param>
     /// <param name="holdsWarnings">Called for each warning; returns true to drop it. Only used if the log level is exactly Warning.</param>
-    public static ILoggerFactory Open(NodeOptions node, CommandContext context, Func<bool> holdsWarnings) =>
+    public static ILoggerFactory Open(NodeOptions node, ReloadableSettings settings, CommandContext context, Func<bool> holdsWarnings) =>
         LoggerFactory.Create(builder => Format(builder, node.LogsJson, context)
             // Silence the .NET host's logger. It would log web server errors that the node already reports itself.
             .AddFilter("Microsoft.Extensions.Hosting", LogLevel.None)
             .Services.Configure(Options)
             .Configure<LoggerFilterOptions>(filter => filter.Rules.Add(new LoggerFilterRule(
-                providerName: null, categoryName: null, node.LogLevel,
-                (_, _, message) => message != LogLevel.Warning || node.LogLevel < LogLevel.Warning || !holdsWarnings()))));
+                providerName: null, categoryName: null, LogLevel.Debug,
+                (_, _, message) => message >= settings.LogLevel
+                    && (message != LogLevel.Warning || settings.LogLevel < LogLevel.Warning || !holdsWarnings())))));
 
     private static ILoggingBuilder Format(ILoggingBuilder builder, bool isJson, CommandContext context) => isJson
         ? builder

@@ -39,9 +39,10 @@ internal static class NodeCommand
         NodeFlags flags = new(command);
         command.SetAction((parsed, token) =>
         {
-            EffectiveSettings settings = EffectiveSettings.Resolve(
+            return parsed.GetValue(print) ? PrintAsync(name, Read(), context) : RunAsync(name, Read, context, token);
+
+            EffectiveSettings Read() => EffectiveSettings.Resolve(
                 defaults, FileLayer(parsed.GetValue(config), context), EnvironmentSettings.Read(context.Environment), flags.Read(parsed));
-            return parsed.GetValue(print) ? PrintAsync(name, settings, context) : RunAsync(name, settings, context, token);
         });
         return command;
     }
@@ -57,10 +58,13 @@ internal static class NodeCommand
         return Refused(name, settings, context) ? ExitCode.Usage : ExitCode.Ok;
     }
 
-    private static async Task<int> RunAsync(string name, EffectiveSettings settings, CommandContext context, CancellationToken token) =>
-        Refused(name, settings, context)
+    private static async Task<int> RunAsync(string name, Func<EffectiveSettings> read, CommandContext context, CancellationToken token)
+    {
+        EffectiveSettings settings = read();
+        return Refused(name, settings, context)
             ? ExitCode.Usage
-            : await NodeRunner.RunAsync([settings.Options], context, supervisor: null, token);
+            : await NodeRunner.RunAsync([settings.Options], context, supervisor: null, read, token);
+    }
 
     private static bool Refused(string name, EffectiveSettings settings, CommandContext context)
     {

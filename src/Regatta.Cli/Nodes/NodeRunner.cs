@@ -1,6 +1,7 @@
 using Microsoft.Extensions.Hosting.Systemd;
 using Microsoft.Extensions.Logging;
 using Regatta.Cli.Running;
+using Regatta.Cli.Settings;
 using Regatta.Node;
 using Regatta.Node.Options;
 using Regatta.Node.Startup;
@@ -30,24 +31,30 @@ internal static class NodeRunner
     /// <param name="options">The options of each node. Logging and telemetry for the whole process use the first node's options.</param>
     /// <param name="context">Provides the output streams and the environment.</param>
     /// <param name="supervisor">Work to run alongside the nodes, or null for none.</param>
+    /// <param name="readSettings">Reads the only node's settings again at a SIGHUP. Null if they cannot change.</param>
     /// <param name="stop">Cancelled to stop the nodes.</param>
     /// <returns>0 after a requested stop, 1 if a node could not start or failed.</returns>
     public static async Task<int> RunAsync(
-        IReadOnlyList<NodeOptions> options, CommandContext context, NodeSupervisor? supervisor, CancellationToken stop)
+        IReadOnlyList<NodeOptions> options, CommandContext context, NodeSupervisor? supervisor, Func<EffectiveSettings>? readSettings,
+        CancellationToken stop)
     {
         NativeHeap.Configure();
         // Replace the system clock with BootClock, which keeps counting while the machine is suspended.
         TimeProvider clock = context.Clock == TimeProvider.System ? BootClock.Instance : context.Clock;
         long begun = clock.GetTimestamp();
         bool areStarted = options.Count == 1;
+        ReloadableSettings settings = new(options[0].LogLevel);
         // Nodes that start together cannot reach each other at first, so hide warnings unless startup takes unusually long.
         using ILoggerFactory loggers = ConsoleLog.Open(
-            options[0], context, () => !Volatile.Read(ref areStarted) && clock.GetElapsedTime(begun) < UsualStart);
+            options[0], settings, context, () => !Volatile.Read(ref areStarted) && clock.GetElapsedTime(begun) < UsualStart);
+        await using SettingsReloader? reloader = context.Hangups is { } hangups && readSettings is not null
+            ? new(hangups, readSettings, options[0], settings, loggers.CreateLogger<SettingsReloader>())
+            : null;
         using Telemetry? telemetry = Telemetry.Open(options[0]);
         using ManagedHeap? heap = clock is BootClock ? new(clock) : null;
         try
         {
-            await using StartedNodes nodes = await StartedNodes.StartAsync(options, loggers, clock, stop);
+            await using StartedNodes nodes = await StartedNodes.StartAsync(options, settings, loggers, clock, stop);
             Volatile.Write(ref areStarted, true);
             await context.PrintLineAsync(string.Join('\n', supervisor?.Introduce(nodes) ?? nodes.All.SelectMany(Addresses)));
             using CancellationTokenSource running = CancellationTokenSource.CreateLinkedTokenSource(stop);

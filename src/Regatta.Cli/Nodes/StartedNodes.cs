@@ -12,12 +12,13 @@ namespace Regatta.Cli.Nodes;
 /// </summary>
 internal sealed class StartedNodes : IAsyncDisposable
 {
+    private readonly ReloadableSettings _settings;
     private readonly ILoggerFactory _loggers;
     private readonly TimeProvider _clock;
     private volatile TaskCompletionSource _restarted = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-    private StartedNodes(ImmutableArray<StartedNode> all, ILoggerFactory loggers, TimeProvider clock) =>
-        (All, _loggers, _clock) = (all, loggers, clock);
+    private StartedNodes(ImmutableArray<StartedNode> all, ReloadableSettings settings, ILoggerFactory loggers, TimeProvider clock) =>
+        (All, _settings, _loggers, _clock) = (all, settings, loggers, clock);
 
     /// <summary>All nodes, in the same order as the options passed to <c>StartAsync</c>.</summary>
     public ImmutableArray<StartedNode> All { get; private set; }
@@ -39,8 +40,9 @@ internal sealed class StartedNodes : IAsyncDisposable
     /// <summary>Starts all nodes concurrently, and waits until they have started. If one fails to start, stops the others.</summary>
     /// <exception cref="NodeStartException">A node cannot start. If there are several nodes, the message says which one.</exception>
     public static async Task<StartedNodes> StartAsync(
-        IReadOnlyList<NodeOptions> options, ILoggerFactory loggers, TimeProvider clock, CancellationToken stop) =>
-        new([.. await StartTogetherAsync(options, options.Count, loggers, clock, stop)], loggers, clock);
+        IReadOnlyList<NodeOptions> options, ReloadableSettings settings, ILoggerFactory loggers, TimeProvider clock,
+        CancellationToken stop) =>
+        new([.. await StartTogetherAsync(options, options.Count, settings, loggers, clock, stop)], settings, loggers, clock);
 
     /// <summary>Returns the name to use for a node in messages, such as "node 2", or "the node" if the process runs only one.</summary>
     public static string Name(NodeOptions options, int nodes) =>
@@ -69,7 +71,7 @@ internal sealed class StartedNodes : IAsyncDisposable
     public async Task RestartAsync(Func<NodeOptions, bool> isChosen, CancellationToken stop)
     {
         NodeOptions[] killed = [.. All.Where(static node => node.IsKilled).Select(static node => node.Options).Where(isChosen)];
-        StartedNode[] started = await StartTogetherAsync(killed, All.Length, _loggers, _clock, stop);
+        StartedNode[] started = await StartTogetherAsync(killed, All.Length, _settings, _loggers, _clock, stop);
         All = [.. All.Select(node => started.FirstOrDefault(again => ReferenceEquals(again.Options, node.Options), node))];
         Interlocked.Exchange(ref _restarted, new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)).SetResult();
     }
@@ -85,12 +87,13 @@ internal sealed class StartedNodes : IAsyncDisposable
     /// <summary>Starts the given nodes concurrently. If one fails to start, stops the others and throws.</summary>
     /// <param name="total">The number of nodes in the process, including those that this call does not start.</param>
     private static async Task<StartedNode[]> StartTogetherAsync(
-        IReadOnlyList<NodeOptions> options, int total, ILoggerFactory loggers, TimeProvider clock, CancellationToken stop)
+        IReadOnlyList<NodeOptions> options, int total, ReloadableSettings settings, ILoggerFactory loggers, TimeProvider clock,
+        CancellationToken stop)
     {
         using CancellationTokenSource starting = CancellationTokenSource.CreateLinkedTokenSource(stop);
         Task<RegattaNode>[] starts = [.. options.Select(one => RegattaNode.StartAsync(
             one with { OpenFiles = one.OpenFiles.DividedAmong(total) },
-            Named(loggers, one, total), clock, starting.Token))];
+            settings, Named(loggers, one, total), clock, starting.Token))];
         Task<RegattaNode>? failed = null;
         await foreach (Task<RegattaNode> start in Task.WhenEach(starts))
         {

@@ -30,6 +30,9 @@ internal sealed record CommandContext
 
     public TimeProvider Clock { get; init; } = TimeProvider.System;
 
+    /// <summary>Null if the process does not handle SIGHUP.</summary>
+    public Hangups? Hangups { get; init; }
+
     /// <inheritdoc cref="ChannelSettings.OpenChannel"/>
     public OpenChannel? OpenChannel { get; init; }
 

@@ -3,16 +3,17 @@ using System.Runtime.InteropServices;
 namespace Regatta.Cli.Running;
 
 /// <summary>Converts Ctrl-C and SIGTERM to a cancellation. After the first signal, Ctrl-C ends the process at once.</summary>
-internal sealed class Interruption : IDisposable
+internal sealed class Interruption(bool hasDeadline) : IDisposable
 {
     private readonly CancellationTokenSource _source = new();
     private readonly List<PosixSignalRegistration> _registrations = [];
 
     public CancellationToken Token => _source.Token;
 
-    public static Interruption Listen()
+    /// <param name="hasDeadline">Whether the first signal starts the <see cref="StopDeadline"/>.</param>
+    public static Interruption Listen(bool hasDeadline)
     {
-        Interruption interruption = new();
+        Interruption interruption = new(hasDeadline);
         interruption._registrations.Add(PosixSignalRegistration.Create(PosixSignal.SIGINT, interruption.OnSignal));
         interruption._registrations.Add(PosixSignalRegistration.Create(PosixSignal.SIGTERM, interruption.OnSignal));
         return interruption;
@@ -29,7 +30,11 @@ internal sealed class Interruption : IDisposable
     {
         bool again = _source.IsCancellationRequested;
         context.Cancel = !(again && context.Signal == PosixSignal.SIGINT);
-        if (!again)
-            _source.Cancel();
+        if (again)
+            return;
+        // Start the deadline first, because cancellation runs callbacks that can block.
+        if (hasDeadline)
+            StopDeadline.Start();
+        _source.Cancel();
     }
 }

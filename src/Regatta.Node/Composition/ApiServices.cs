@@ -25,8 +25,9 @@ internal static class ApiServices
         .Add<QuotaService>()
         .Add<ReleaseService>()
         .Add<InvitationsService>()
-        .AddSingleton(parts => parts.Create<ClusterService>(() => OptionCatalog.Effective(options)
-            .Select(static option => new OptionValue(option.Key, OptionCatalog.Find(option.Key)!.Type, option.Value))))
+        .AddSingleton(parts => parts.Create<ClusterService>(
+            () => OptionCatalog.Effective(options with { LogLevel = parts.Get<ReloadableSettings>().LogLevel })
+                .Select(static option => new OptionValue(option.Key, OptionCatalog.Find(option.Key)!.Type, option.Value))))
         .Add<EtcdServices>().Add<EtcdForwardedService>().Add<LogService>().Add<SnapshotService>().Add<MetadataService>()
         .AddSingleton(parts => new SiteChannels(
             GroupHosting.LeaderSiteChannels(options, parts.Get<NodeCertificates>(), followsGoRegatta, parts.Get<TimeProvider>(), open),

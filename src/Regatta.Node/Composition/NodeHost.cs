@@ -40,6 +40,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
 {
     private readonly Stack<Func<CancellationToken, Task>> _close = new();
     private readonly StartProgress _progress = new();
+    private readonly ReloadableSettings _settings = environment.Settings ?? new(options.LogLevel);
     private readonly AllowedHosts _hosts = new(options.RestAllowedHosts);
     private readonly PortFactory _ports = new(options, environment, time, loggers);
     private readonly SiteJoin _join =
@@ -103,6 +104,12 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
         ThrowUnlessItFits(directory.Identity);
 
         NodeCertificates certificates = new(options, time, loggers.CreateLogger<CertificateStore>());
+        _settings.CertificateReloadRequested += certificates.Reload;
+        _close.Push(_ =>
+        {
+            _settings.CertificateReloadRequested -= certificates.Reload;
+            return Task.CompletedTask;
+        });
         ListenAddress rest = environment.ServesHttp ? await StartRestAsync(certificates, cancellationToken) : options.RestAddress;
 
         // Bootstrap a new single-node site now. A new node of a multi-node site must first contact the other nodes.
@@ -163,7 +170,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
             // Checks never use the proxy, because its failure would count against the release.
             .AddWithHttp<ReleaseChecks>(() => environment.NewHttpHandler(null))
             .AddWithHttp<WebhookClient>(() => environment.NewHttpHandler(HttpsProxy.OfEnvironment))
-            .Add<LoopFailure>()
+            .Add<LoopFailure>().AddSingleton(_settings)
             .AddLoop<NodeCertificates>(static stores => stores.RunAsync)
             .AddNodeMetrics()
             .AddServer(options)

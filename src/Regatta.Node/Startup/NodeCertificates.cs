@@ -65,6 +65,13 @@ internal sealed class NodeCertificates
         ? Task.CompletedTask
         : WorkLoop.RunAsync(CloseUntrustedAsync, [], _time, _logger, cancellationToken);
 
+    /// <summary>Reads all certificate files now.</summary>
+    public void Reload()
+    {
+        foreach (CertificateStore store in _stores.Values)
+            store.Reload();
+    }
+
     private Task<TimeSpan> CloseUntrustedAsync(CancellationToken cancellationToken)
     {
         foreach (CertificateStore store in _stores.Values)

@@ -18,6 +18,9 @@ internal delegate IPortServer BuildGrpcServer(
 /// </summary>
 internal sealed record NodeEnvironment
 {
+    /// <summary>Null if the hosting process never reloads anything.</summary>
+    public ReloadableSettings? Settings { get; init; }
+
     public OpenGroups OpenGroups { get; init; } = GroupHosting.OpenAsync;
 
     /// <inheritdoc cref="ChannelSettings.OpenChannel"/>
