@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Diagnostics.Metrics;
 using System.Globalization;
 using System.Text.Json;
@@ -29,9 +28,6 @@ namespace Regatta.Node.Metrics;
 internal sealed class NodeMetrics
 {
     public const string MeterName = "Regatta.Node";
-
-    // Read the start time only once: it is derived from the wall clock, so it would change whenever the clock is adjusted.
-    private static readonly long ProcessStart = ReadProcessStart();
 
     private readonly ServedTables _served;
     private readonly Reading<(ServedTable Table, GroupStatus Status)[]> _statuses;
@@ -112,16 +108,7 @@ internal sealed class NodeMetrics
                 "Age of the data in the newest scheduled backup in backup.storage, or the node's uptime if there is no backup.");
         meter.CreateObservableGauge("regatta_disk_free_bytes", () => FreeSpace.BytesAvailable(options.DataDirectory), null,
             "Free bytes on the file system of the data directory.");
-        meter.CreateObservableGauge(
-            "process_resident_memory_bytes", static () => Environment.WorkingSet, null, "Resident memory of the process, in bytes.");
-        meter.CreateObservableGauge(
-            "process_start_time_seconds", static () => ProcessStart, null, "Start time of the process, in seconds since the Unix epoch.");
-        meter.CreateObservableCounter(
-            "regatta_allocated_bytes_total", static () => GC.GetTotalAllocatedBytes(), null,
-            "Bytes that the process has allocated on the managed heap.");
-        meter.CreateObservableCounter(
-            "regatta_work_items_total", static () => ThreadPool.CompletedWorkItemCount, null,
-            "Work items run by the thread pool, including handoffs between threads and timers.");
+        ProcessMetrics.AddTo(meter);
 
         void Gauge(string name, string help, Func<GroupStatus, long> read) =>
             meter.CreateObservableGauge(name, () => _statuses.Latest.Select(one => Measure(one.Table, read(one.Status))), null, help);
@@ -129,12 +116,6 @@ internal sealed class NodeMetrics
 
     /// <inheritdoc cref="Reading{T}.Renew"/>
     public void Renew() => _statuses.Renew();
-
-    private static long ReadProcessStart()
-    {
-        using Process self = Process.GetCurrentProcess();
-        return new DateTimeOffset(self.StartTime).ToUnixTimeSeconds();
-    }
 
     private static IEnumerable<Measurement<int>> Stalls(NodeProgress progress)
     {
