@@ -20,4 +20,11 @@ public sealed class ClusterCalls
     /// <param name="token">Cancels the call.</param>
     public Task<StatusResponse> StatusAsync(bool config, CancellationToken token) =>
         _runner.ReadAsync((invoker, options) => new Cluster.ClusterClient(invoker).StatusAsync(new() { Config = config }, options), token);
+
+    /// <summary>Gets the status of the node that answers, with its settings, metrics and recent log.</summary>
+    internal Task<StatusResponse> DiagnosticsAsync(CancellationToken token)
+    {
+        StatusRequest request = new() { Config = true, Diagnostics = true };
+        return _runner.ReadAsync((invoker, options) => new Cluster.ClusterClient(invoker).StatusAsync(request, options), token);
+    }
 }

@@ -119,4 +119,12 @@ public sealed class SiteCalls
     /// <summary>Gets the replication status of a follower site's tables.</summary>
     public Task<FollowingResponse> FollowingAsync(CancellationToken token) =>
         _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).FollowingAsync(new(), options), token);
+
+    /// <summary>Lists the elections, promotions and releases that the answering node knows.</summary>
+    internal Task<TimelineResponse> TimelineAsync(CancellationToken token) =>
+        _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).TimelineAsync(new(), options), token);
+
+    /// <summary>Gets the answering node's load during the last hour.</summary>
+    internal Task<RecentMetricsResponse> RecentMetricsAsync(CancellationToken token) =>
+        _runner.ReadAsync(static (invoker, options) => new Site.SiteClient(invoker).RecentMetricsAsync(new(), options), token);
 }

@@ -93,9 +93,10 @@ public sealed partial class RegattaNode : IAsyncDisposable
         string[] problems = [.. OptionRules.Problems(options)];
         if (problems.Length > 0)
             throw new NodeStartException(string.Join("; ", problems));
-        NodeHost host = new(options, environment, loggers, time);
+        RecentLog log = new(loggers, time);
+        NodeHost host = new(options, environment, log, time);
         (IServiceProvider parts, ListenAddress rest) = await host.StartAsync(cancellationToken);
-        RegattaNode node = new(host, parts, rest, loggers.CreateLogger<RegattaNode>());
+        RegattaNode node = new(host, parts, rest, log.CreateLogger<RegattaNode>());
         node.LogStarted(options.RaftNodeId, node.ApiAddress, rest, node._served.Snapshot.Tables.Count);
         return node;
     }

@@ -14,9 +14,14 @@ namespace Regatta.Api.V1;
 /// <param name="Type">The type of the value, such as "flag" or "number".</param>
 internal sealed record OptionValue(string Name, string Type, string Text);
 
+/// <summary>The sources of the metrics and the log in a status reply.</summary>
+/// <param name="ReadMetricsAsync">Returns null if the exporter fails.</param>
+internal sealed record NodeDiagnostics(Func<Task<string?>> ReadMetricsAsync, Func<string[]> ReadLog);
+
 /// <summary>Implements the gRPC service regatta.v1.Cluster: the member list of the site, and the status of this node.</summary>
 internal sealed class ClusterService(
-    SiteNodes nodes, NodeStatus status, Authorizer access, ServerOptions options, Func<IEnumerable<OptionValue>> config)
+    SiteNodes nodes, NodeStatus status, Authorizer access, ServerOptions options, Func<IEnumerable<OptionValue>> config,
+    NodeDiagnostics diagnostics)
     : Cluster.ClusterBase
 {
     public override async Task<MemberListResponse> MemberList(MemberListRequest request, ServerCallContext context)
@@ -25,12 +30,18 @@ internal sealed class ClusterService(
         return new() { Cluster = options.ClusterName, Members = { await nodes.DescribeAllAsync(context.CancellationToken) } };
     }
 
-    public override Task<StatusResponse> Status(StatusRequest request, ServerCallContext context)
+    public override async Task<StatusResponse> Status(StatusRequest request, ServerCallContext context)
     {
         StatusResponse reply = status.Describe(GrpcCall.Of(context));
         if (request.Config)
             reply.Config = new Struct { Fields = { config().ToDictionary(static option => option.Name, Typed) } };
-        return Task.FromResult(reply);
+        if (request.Diagnostics)
+        {
+            reply.Metrics = await diagnostics.ReadMetricsAsync() ?? "";
+            reply.Log.AddRange(diagnostics.ReadLog());
+        }
+
+        return reply;
     }
 
     private static Value Typed(OptionValue option) => option.Type switch

@@ -21,19 +21,25 @@ internal sealed class StatusCommand(Invocation run, NextSteps steps, bool showsA
         Flag watch = new("--watch", "Repeat every second, until Ctrl-C.", "-w");
         ValueOption<string?> sites = new("--sites", "SITES",
             "Check only the site that answers and these: names, or prefixes followed by *, separated by commas.");
+        ValueOption<string?> bundle = new("--bundle", "FILE",
+            "First write a ZIP file for a bug report, with the health, options, metrics and recent log of each node of the site. It has "
+                + "no keys, values or secrets.");
         Command command = new(
             "status",
             "Check sites, nodes, tables, replication, backups and certificates. Exits with 0 if all are healthy, "
-                + "1 if there is a problem, 4 if no node answers, and 7 if something could not be checked.") { all, sites, wait, watch };
-        return common.Runs(common.Connected(command), (run, token) =>
+                + "1 if there is a problem, 4 if no node answers, and 7 if something could not be checked.")
+        {
+            all, sites, wait, watch, bundle,
+        };
+        return common.Runs(common.Connected(command), async (run, token) =>
         {
             StatusCommand status = new(run, new NextSteps(run.Hints), run.Get(all), CommaList.Split(run.Get(sites) ?? ""));
-            return (run.Get(watch), run.Get(wait)) switch
-            {
-                (true, null) => status.WatchAsync(token),
-                (true, _) => throw CommandException.Usage("--wait and --watch cannot be combined", "use one of them"),
-                (false, var limit) => status.CheckAsync(limit is null ? TimeSpan.Zero : Duration.Parse(limit, "--wait"), token),
-            };
+            if (run.Get(watch) && run.Get(wait) is not null)
+                throw CommandException.Usage("--wait and --watch cannot be combined", "use one of them");
+            TimeSpan timeout = run.Get(wait) is { } limit ? Duration.Parse(limit, "--wait") : TimeSpan.Zero;
+            if (run.Get(bundle) is { } path)
+                await StatusBundle.WriteAsync(run, path, token);
+            return run.Get(watch) ? await status.WatchAsync(token) : await status.CheckAsync(timeout, token);
         });
     }
 

@@ -67,7 +67,7 @@ internal static class CommandIndex
         ]),
         ("Operate",
         [
-            new("status", "Check that all sites are healthy", "", "--wait 1m"),
+            new("status", "Check that all sites are healthy", "", "--wait 1m", "--bundle report.zip"),
             new("top", "Show the busiest tables and keys", "--once"),
             new("site", "Add, list, promote and recover sites"),
             new("site list", "List sites and how far they lag", "--problems"),

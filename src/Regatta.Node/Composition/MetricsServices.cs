@@ -3,6 +3,7 @@ using Microsoft.AspNetCore.Http;
 using Microsoft.Extensions.DependencyInjection;
 using Regatta.Api.Http;
 using Regatta.Api.Transport;
+using Regatta.Api.V1;
 using Regatta.Node.Metrics;
 
 namespace Regatta.Node.Composition;
@@ -18,7 +19,8 @@ internal static class MetricsServices
         .AddSingleton(static parts => new CallStatistics(parts.Get<IMeterFactory>().Create(CallStatistics.MeterName)))
         .AddSingleton(static parts => parts.Create<NodeMetrics>(parts.Get<GrpcPorts>().Clients))
         // Resolve MetricsEndpoint on each request to break a dependency cycle: the metrics depend on the ports, which depend on
-        // EtcdHttpApi.
+        // EtcdHttpApi and NodeDiagnostics.
         .AddSingleton(static parts => parts.Create<EtcdHttpApi>(new RequestDelegate(http => parts.Get<MetricsEndpoint>().ServeAsync(http))))
+        .AddSingleton(static parts => new NodeDiagnostics(() => parts.Get<MetricsEndpoint>().ReadAsync(), parts.Get<RecentLog>().Read))
         .Add<StalenessGauge>().Add<FollowingMetrics>().Add<QuotaMetrics>().Add<MetricsEndpoint>();
 }

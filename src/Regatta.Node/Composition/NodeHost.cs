@@ -36,7 +36,7 @@ namespace Regatta.Node.Composition;
 /// HTTP port, the Raft groups, and finally a .NET host with the server and its gRPC ports. If startup fails, everything that has already
 /// started is closed.
 /// </summary>
-internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment environment, ILoggerFactory loggers, TimeProvider time)
+internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment environment, RecentLog loggers, TimeProvider time)
 {
     private readonly Stack<Func<CancellationToken, Task>> _close = new();
     private readonly StartProgress _progress = new();
@@ -170,7 +170,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
             // Checks never use the proxy, because its failure would count against the release.
             .AddWithHttp<ReleaseChecks>(() => environment.NewHttpHandler(null))
             .AddWithHttp<WebhookClient>(() => environment.NewHttpHandler(HttpsProxy.OfEnvironment))
-            .Add<LoopFailure>().AddSingleton(_settings)
+            .Add<LoopFailure>().AddSingleton(_settings).AddSingleton(loggers)
             .AddLoop<NodeCertificates>(static stores => stores.RunAsync)
             .AddNodeMetrics()
             .AddServer(options)

@@ -35,19 +35,27 @@ internal sealed partial class MetricsEndpoint(
 
     public async Task ServeAsync(HttpContext http)
     {
-        node.Renew();
-        following.Renew();
-        TouchCounters();
-        using MemoryStream text = new();
-        if (!await TryWriteObservedAsync(text) || !await recorded.TryWriteAsync(text))
+        if (await ReadAsync() is not { } text)
         {
             http.Response.StatusCode = StatusCodes.Status500InternalServerError;
             return;
         }
         http.Response.ContentType = "text/plain; version=0.0.4; charset=utf-8";
-        byte[] body = Encoding.UTF8.GetBytes(EmptyLabels().Replace(Encoding.UTF8.GetString(text.GetBuffer(), 0, (int)text.Length), "$1"));
+        byte[] body = Encoding.UTF8.GetBytes(text);
         http.Response.ContentLength = body.Length;
         await http.Response.Body.WriteAsync(body, http.RequestAborted);
+    }
+
+    /// <summary>Returns the text of /metrics, or null if an exporter fails.</summary>
+    public async Task<string?> ReadAsync()
+    {
+        node.Renew();
+        following.Renew();
+        TouchCounters();
+        using MemoryStream text = new();
+        return await TryWriteObservedAsync(text) && await recorded.TryWriteAsync(text)
+            ? EmptyLabels().Replace(Encoding.UTF8.GetString(text.GetBuffer(), 0, (int)text.Length), "$1")
+            : null;
     }
 
     // Matches the empty braces in the exporter's "name{} 1", so that we can remove them. Simple parsers, such as the one in `etcdctl check
