@@ -99,7 +99,8 @@ internal sealed partial class EpochGossip(
         if (_unrecorded is { Answers: >= PromptRegistrations } && !leadership.Leads)
         {
             yield return "the leader site has not recorded this node's address: check that its certificate names the site, that no other "
-                + "site has the address, and that each relay on the way has all tables and the right 'forward' ('promote' for a standby)";
+                + "site has the address, that no second machine runs as this node, "
+                + "and that each relay on the way has all tables and the right 'forward' ('promote' for a standby)";
         }
 
         if (leadership.Upstream.Relay is { } relay && rights.Own is { } self && rights.Objection(self) is null
