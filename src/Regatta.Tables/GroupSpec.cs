@@ -31,8 +31,11 @@ public sealed record GroupSpec(long GroupId, string Name, Incarnation Incarnatio
     /// <summary>Whether the changelog is compacted only by size, and never by age.</summary>
     public bool KeepsOldChanges { get; init; }
 
+    /// <summary>Whether a node with a full disk still takes the group's entries and snapshots. Meant for the catalogue.</summary>
+    public bool IgnoresFullDisk { get; init; }
+
     /// <summary>
-    /// Selects the commands that are still accepted when disk space is low, because they add no data. Must be the same on all nodes.
+    /// Given a command and the table's bytes on disk, returns the worst disk level at which the command is accepted.
     /// </summary>
-    public Func<TableCommand, bool> UsesReserve { get; init; } = DiskReserve.Admits;
+    public Func<TableCommand, long, DiskLevel> WorstDiskLevel { get; init; } = DiskReserve.WorstLevel;
 }

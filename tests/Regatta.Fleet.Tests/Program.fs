@@ -44,7 +44,8 @@ let private reports: Test list =
       Regatta.Fleet.Tests.StandbyTests.tests
       Regatta.Fleet.Tests.LogTests.tests ]
 
-let private quotas: Test list = [ Regatta.Fleet.Tests.QuotaRuleTests.tests; Regatta.Fleet.Tests.QuotaTests.tests ]
+let private quotas: Test list =
+    [ Regatta.Fleet.Tests.QuotaRuleTests.tests; Regatta.Fleet.Tests.QuotaTests.tests; Regatta.Fleet.Tests.FullDiskTests.tests ]
 
 let private contracts: Test list =
     List.map Tier.medium [ Regatta.Fleet.Tests.GroupContractTests.tests; Regatta.Fleet.Tests.ChannelContractTests.tests ]

@@ -42,11 +42,15 @@ type Replica(node: int, group: int64) =
     /// How often a leader has said that a snapshot is needed.
     member val Offers = 0 with get, set
 
+    member val IsDiskFull = false with get, set
+
     member _.Propose(number: int64) = waiting.Enqueue number
 
     interface IReplica with
         member _.IsPreferredLeader = int (group % 3L) + 1 = node
         member _.DefersElection = false
+        member replica.RefusesData _ = replica.IsDiskFull
+        member _.IsData record = BitConverter.ToInt64(record, 0) <> 0L
 
         member replica.TakeTurn core =
             while waiting.Count > 0 do

@@ -36,6 +36,26 @@ let private agree (site: LoopSite) group =
 
     logs.Head
 
+let private fullFollower =
+    testCase "a follower with a full disk stores no writes, keeps its leader, and catches up when it has room" (fun () ->
+        let site = started 1
+        let leader = leaderOf site 1
+        let full = site.Replica(leader % 3 + 1, 1)
+        let before = full.Entries
+        full.IsDiskFull <- true
+
+        for number in 1L .. 5L do
+            propose site 1 number
+            site.Run 1000
+
+        Expect.equal (full.Entries, full.Committed) (before, int64 before.Length) "the full node's log"
+        Expect.equal (site.Replica(leader, 1).Committed) (int64 before.Length + 5L) "the others commit"
+        Expect.equal (leaderOf site 1) leader "the leader"
+        Expect.isGreaterThan full.Offers 0 "it asks for a snapshot that might fit"
+        full.IsDiskFull <- false
+        site.Run 1000
+        Expect.equal (agree site 1) (before @ [ 1L .. 5L ]) "without a further write")
+
 let private random seed =
     let draw = Random(seed: int)
     let site = started 5
@@ -120,7 +140,9 @@ let private frame number message = frameWith number message [||]
 let tests =
     testList
         "loop"
-        [ testCase "leaders are spread over the nodes" (fun () ->
+        [ fullFollower
+
+          testCase "leaders are spread over the nodes" (fun () ->
               let site = started 30
               let led = site.Groups |> List.countBy (leaderOf site) |> List.map snd
               Expect.equal led.Length 3 "nodes that lead"

@@ -73,6 +73,8 @@ public sealed class Site
 
     public Task KillAsync() => Task.WhenAll(Nodes.Select(static node => node.KillAsync()));
 
+    public void SetDiskSpace(DiskSpace space) => Cluster.DiskSpace = space;
+
     /// <summary>Every group that has a leader elects another one.</summary>
     public void ForceElections()
     {

@@ -102,6 +102,9 @@ type Node internal (hosting: NodeHosting, machine: IMachine, command: string, op
         node.ClockSkew <- skew
         machine.Simulated.Machine.Skew <- skew
 
+    /// For all nodes of this node's site.
+    member _.SetDiskSpace space = machine.Simulated.Site.SetDiskSpace space
+
     /// As by SIGSTOP.
     member _.Freeze() = machine.Simulated.IsPaused <- true
 

@@ -132,7 +132,7 @@ public sealed partial class ConsensusLoop
 
     private void Send(LoopGroup group, Message message)
     {
-        if (PeerOf(message.To) is not { } peer)
+        if (PeerOf(message.To) is not { } peer || (message.Kind == MessageKind.AppendReply && _paused.ContainsKey(group)))
             return;
         if (message is { Kind: MessageKind.AppendReply, IsGranted: true })
         {

@@ -36,6 +36,7 @@ public sealed partial class ConsensusLoop
         bool isOffering = now >= _nextOffer;
         if (isOffering)
             _nextOffer = After(now, _options.ElectionTimeout);
+        CheckPaused(isOffering);
         _timed.RemoveWhere(group => !IsRunning(group) || !CheckTimeouts(group, isOffering, now));
     }
 

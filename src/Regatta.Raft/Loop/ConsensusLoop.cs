@@ -309,6 +309,8 @@ public sealed partial class ConsensusLoop
 
         if (message is { Kind: MessageKind.AppendReply, IsGranted: true } && core.Role == Role.Leader && message.Term == core.Term)
             _trace?.Counted(group.Id, core.Term, message.From, message.Index);
+        if (message.Kind == MessageKind.Append && message.Term >= core.Term && TryPause(group, message, item.Records))
+            message = message with { Entries = [] };
         bool isLeaders = message.Kind is MessageKind.Append or MessageKind.Snapshot;
         group.OwesReply |= isLeaders && item.NeedsReply;
         (HardState before, bool led) = (core.HardState, core.Role == Role.Leader);

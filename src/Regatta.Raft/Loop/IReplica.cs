@@ -68,6 +68,13 @@ public interface IReplica
     /// needs.
     /// </summary>
     void NeedSnapshot(int leader, long index);
+
+    /// <summary>Whether this node stores no more data for the group now, because its disk is full.</summary>
+    /// <param name="isBehind">Whether the leader has committed entries that this node lacks.</param>
+    bool RefusesData(bool isBehind);
+
+    /// <summary>Whether a record made by <see cref="ConsensusLoopOptions.ToRecord"/> holds a write, and not only Raft's own data.</summary>
+    bool IsData(byte[] record);
 }
 
 /// <summary>

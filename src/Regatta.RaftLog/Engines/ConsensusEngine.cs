@@ -74,6 +74,9 @@ internal sealed record GroupReplica(long GroupId, EntryLog Log, AppliedProgress 
     /// <summary>Called before this node starts an election. Returns true to postpone the election.</summary>
     public required Func<bool> DefersElection { get; init; }
 
+    /// <summary>See <see cref="Raft.Loop.IReplica.RefusesData"/>. Only Regatta's own engine asks.</summary>
+    public required Func<bool, bool> RefusesData { get; init; }
+
     /// <summary>
     /// Called when this node needs a snapshot because the entries that it is missing have been compacted on the leader. The arguments are
     /// the leader's node id and the minimum snapshot index. Can be called repeatedly.

@@ -206,6 +206,10 @@ internal sealed partial class LoopConsensus : IConsensus, IReplica
 
     void IReplica.NeedSnapshot(int leader, long index) => _replica.NeedSnapshot(leader, index);
 
+    bool IReplica.RefusesData(bool isBehind) => _replica.RefusesData(isBehind);
+
+    bool IReplica.IsData(byte[] record) => !LogRecord.IsConfiguration(record) && !LogRecord.Payload(record).IsEmpty;
+
     [LoggerMessage(Level = LogLevel.Information, Message = "Group {Group}: node {Leader} leads in term {Term}")]
     private partial void LogLeader(long group, long leader, long term);
 

@@ -244,7 +244,8 @@ internal sealed class RaftLogStore : IDisposable
         "create_if_missing=true", "paranoid_checks=true", "compression=kNoCompression",
         $"write_buffer_size={options.WriteBufferBytes}", $"max_write_buffer_number={options.WriteBuffers}",
         $"max_total_wal_size={options.MaxTotalWalBytes}", $"max_open_files={options.OpenFiles}",
-        "target_file_size_base=64M", "block_based_table_factory.block_size=32K",
+        // A compaction allocates each file in advance, also on a nearly full disk.
+        "target_file_size_base=16M", "block_based_table_factory.block_size=32K",
         // Each group appends to its own key range. This hint lets RocksDB search for the insert position from the group's last inserted
         // key.
         $"memtable_insert_with_hint_prefix_extractor=fixed:{sizeof(long)}", "allow_concurrent_memtable_write=false",

@@ -15,6 +15,8 @@ public sealed record PullTarget(string Name, Incarnation Incarnation, ITableGrou
 
     /// <summary>A callback that can pause the table's replication. See <see cref="TablePuller.Hold"/>.</summary>
     public Func<long, PullHold?>? Hold { get; init; }
+
+    public PullDisk? Disk { get; init; }
 }
 
 /// <summary>
@@ -113,6 +115,7 @@ public sealed partial class SitePuller(
         {
             Epoch = target.Epoch,
             Hold = target.Hold,
+            Disk = target.Disk,
         };
         CancellationTokenSource ending = new();
         LogStarts(target.Name, target.Group.GroupId, target.Group.Reader.Revision);

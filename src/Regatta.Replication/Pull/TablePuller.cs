@@ -108,6 +108,7 @@ public sealed partial class TablePuller(
             }
 
             StreamEnded?.Invoke();
+            await WaitForRoomAsync(cancellationToken).ConfigureAwait(false);
             if (await Task.WhenAny(retry, PauseAsync(wait, cancellationToken)).ConfigureAwait(false) == retry)
                 backoff.Reset();
         }
@@ -177,9 +178,20 @@ public sealed partial class TablePuller(
 
                 backoff.Reset();
                 ClearFork();
+                ReplicatedBatch? batch = item.Item is FeedItem.Commands { Items: var commands } ? history.Next(commands) : null;
+                if (batch is not null && Disk?.Refusal(batch) is { } shortage)
+                {
+                    await ShrinkAsync(batch, shortage, item, cancellationToken).ConfigureAwait(false);
+                    return TimeSpan.Zero;
+                }
+
                 OnItem(item);
-                if (item.Item is FeedItem.Commands { Items: var commands } && history.Next(commands) is { } batch)
+                if (batch is not null)
+                {
+                    _diskRetries.Reset();
                     await window.AddAsync(batch, ending.Token).ConfigureAwait(false);
+                }
+
 
                 if (item.Compacted > compacted)
                     (compacted, compacting) = (item.Compacted, CompactAsync(compacting, item.Compacted, ending.Token));

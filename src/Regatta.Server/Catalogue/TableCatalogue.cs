@@ -3,6 +3,7 @@ using Regatta.Core;
 using Regatta.Platform;
 using Regatta.Server.Options;
 using Regatta.Tables;
+using Regatta.Tables.Disks;
 
 namespace Regatta.Server.Catalogue;
 
@@ -61,7 +62,8 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
             // Keep old changelog entries. A failed site can return weeks later, and its changelog might be the only record that some access
             // rights were revoked.
             KeepsOldChanges = true,
-            UsesReserve = command => IsDeletion(command) || IsRecovery(command) || spec.UsesReserve(command),
+            IgnoresFullDisk = true,
+            WorstDiskLevel = static (command, _) => AddsTable(command) ? DiskLevel.Normal : DiskLevel.Full,
         };
     }
 
@@ -281,13 +283,6 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     }
 
     /// <summary>
-    /// Whether a command removes a table or a pending restore from the catalogue. Such commands are accepted even if the disk is nearly
-    /// full, because they write little and free the space of a table's files.
-    /// </summary>
-    public static bool IsDeletion(TableCommand command) =>
-        command is TxnCommand transaction && transaction.Success.Any(static operation => operation is TxnOp.DeleteRange);
-
-    /// <summary>
     /// Returns the table with the given name, or null if there is none. This is a local read, so run a read barrier first.
     /// </summary>
     public CatalogueTable? Find(string name)
@@ -385,8 +380,9 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     /// <summary>Reads the registered nodes that have a replication address from the given view of the catalogue.</summary>
     public static ImmutableArray<SiteNodeRecord> SiteNodes(ITableView view) => AllSiteNodes(view).RemoveAll(LacksAddress);
 
-    private static bool IsRecovery(TableCommand command) =>
-        command is PutCommand put && put.Key.Span.SequenceEqual(CatalogueKeys.Recovery.Span);
+    private static bool AddsTable(TableCommand command) =>
+        command is TxnCommand { Success: [TxnOp.Put { Key: var key }] }
+        && (key.Span.StartsWith(CatalogueKeys.Tables.Span) || key.Span.StartsWith(CatalogueKeys.Restores.Span));
 
     private static bool LacksAddress(SiteNodeRecord node) => node.Address.Length == 0;
 

@@ -25,6 +25,7 @@ namespace Regatta.Storage.DataDirectory;
 /// promoted               the latest epoch in which this site was promoted
 /// NAME.mirror            MirroredFile, for each of the above except place
 /// lock                   one process per directory
+/// reserve                ReserveFile
 /// log/                   RaftLogStore
 /// tables/GROUP/NAME/     TableStore; see TableStates
 /// snapshots/GROUP/       a snapshot while it is being fetched
@@ -348,6 +349,8 @@ public sealed partial class NodeDirectory : IDisposable
     {
         // Check the format before taking the lock, because locking writes to the directory.
         ThrowIfUnreadable(root);
+        if (File.Exists(IdentityPath(root)))
+            ReserveFile.ReleaseForStart(root);
         return DirectoryLock.Acquire(LockPath(root));
     }
 
@@ -378,7 +381,8 @@ public sealed partial class NodeDirectory : IDisposable
         // The directory must be empty, except for lost+found, the key of a joined node, and the files that a crashed first start can leave.
         string?[] names = [.. Directory.EnumerateFileSystemEntries(root).Select(Path.GetFileName)];
         string? other =
-            names.FirstOrDefault(name => name is not ("lock" or "node.json.tmp" or "node.json.mirror.tmp" or "lost+found" or "join"));
+            names.FirstOrDefault(name => name is not ("lock" or "node.json.tmp" or "node.json.mirror.tmp" or "lost+found" or "join"
+                or "reserve"));
         if (names.Any(static name => name is "log" or "tables"))
             throw new StorageCorruptionException(
                 $"{IdentityPath(root)} is missing, but {root} holds a node's data: restore node.json from a copy, "

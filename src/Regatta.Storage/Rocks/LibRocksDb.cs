@@ -128,6 +128,16 @@ internal static unsafe partial class LibRocksDb
     internal static partial void rocksdb_disable_manual_compaction(nint database);
 
     [LibraryImport(Library)]
+    internal static partial void rocksdb_abort_all_compactions(nint database);
+
+    [LibraryImport(Library)]
+    internal static partial void rocksdb_resume_all_compactions(nint database);
+
+    [LibraryImport(Library, StringMarshalling = StringMarshalling.Utf8)]
+    internal static partial void rocksdb_set_options_cf(
+        nint database, nint family, int count, string[] names, string[] values, out nint error);
+
+    [LibraryImport(Library)]
     internal static partial void rocksdb_enable_manual_compaction(nint database);
 
     [LibraryImport(Library)]

@@ -63,12 +63,14 @@ internal sealed class TableDatabaseOptions : IDisposable
             "table_cache_numshardbits=0",
             // Sync incrementally, because syncing a large file all at once would delay the Raft log's syncs on the same disk.
             "bytes_per_sync=1M",
+            // A compaction would allocate 70 MB at once, and could fill the disk before the node can abort it.
+            "allow_fallocate=false",
             // Each table has only one writer, so concurrent memtable writes are not needed.
             "allow_concurrent_memtable_write=false",
             $"max_background_jobs={_wanted.CompactionThreads + _wanted.FlushThreads}",
             // Keep idle tables cheap: use little memory and disk space, and run no periodic tasks.
             "info_log_level=WARN_LEVEL", "keep_log_file_num=2", "max_log_file_size=1M", "stats_dump_period_sec=0",
-            "stats_persist_period_sec=0", "manifest_preallocation_size=64K", $"max_manifest_file_size={ManifestBytes}",
+            "stats_persist_period_sec=0", $"max_manifest_file_size={ManifestBytes}",
             $"max_manifest_space_amp_pct={ManifestGrowthPercent}", "skip_stats_update_on_db_open=true",
         ]);
         rocksdb_options_set_env(options, _shared.Env);

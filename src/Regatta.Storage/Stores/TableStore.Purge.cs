@@ -60,7 +60,7 @@ public sealed partial class TableStore
     /// Rewrites all SST files to physically remove what <see cref="DeleteHistory"/> deleted. Blocks the caller, but not reads and writes. A
     /// repeated call does not rewrite them again.
     /// </summary>
-    /// <returns>False if a reader still holds deleted records or old files. Call again later.</returns>
+    /// <returns>False if a reader still holds deleted records or old files, or the disk became full. Call again later.</returns>
     /// <exception cref="StorageException">The rewrite failed, and the node must stop.</exception>
     public bool TryRewriteFiles(CancellationToken cancellationToken)
     {
@@ -69,7 +69,7 @@ public sealed partial class TableStore
         if (purge.FormerFiles is null)
         {
             if (_database.HasSnapshotBefore(purge.Sequence)) return false;
-            _database.RewriteFiles(cancellationToken);
+            if (!_compactions.TryRun(() => _database.RewriteFiles(cancellationToken))) return false;
             // Start a new MANIFEST, because the old one still contains the first and last key of each old file.
             _database.RollManifest(FlushAppliedState);
             purge.FormerFiles = _database.UnusedFiles();

@@ -570,6 +570,7 @@ public sealed partial class TableStore : ITableStore, IDisposable
         bool hasDeleted = _database.Deleted.TryTake(out byte[] first, out byte[] last);
         CompactChangelog(limits);
         Flush();
+        _hasUncompactedDeletes |= hasDeleted;
         if (hasDeleted) _database.CompactDeleted(Family.Data, first, last);
     }
 

@@ -12,6 +12,9 @@ namespace Regatta.Tables.Disks;
 /// <param name="available">Returns the number of free bytes.</param>
 internal sealed class DiskSpaceMonitor(long lowWater, Func<long> available)
 {
+    // Covers the metadata files of a flush, and the compaction of a small table that may follow it.
+    private const long MarginBytes = 4 << 20;
+
     private volatile DiskLevel _level;
     private long _free;
 
@@ -23,6 +26,12 @@ internal sealed class DiskSpaceMonitor(long lowWater, Func<long> available)
     public DiskLevel Level => _level;
 
     public long FreeBytes => Volatile.Read(ref _free);
+
+    /// <summary>Measures the free bytes, without changing the level.</summary>
+    public long ReadFreeBytes() => available();
+
+    /// <summary>Whether a write that can wait, such as a flush, fits on the disk now. Always true above the low-water mark.</summary>
+    public bool HasRoomFor(long bytes) => lowWater == 0 || available() >= Math.Min(lowWater, bytes + MarginBytes);
 
     /// <summary>Measures the free disk space, and sets <c>Level</c> to normal, low or full.</summary>
     /// <returns>True if the level has changed.</returns>

@@ -12,7 +12,7 @@ public enum DiskLevel : byte
     /// </summary>
     Low = 1,
 
-    /// <summary>Free space is below a quarter of the low-water mark. Even deletes are refused.</summary>
+    /// <summary>Free space is below a quarter of the low-water mark. No keys can be written or deleted, except in the catalogue.</summary>
     Full = 2,
 }
 

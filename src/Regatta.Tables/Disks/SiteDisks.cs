@@ -1,5 +1,4 @@
 using System.Collections.Concurrent;
-using Regatta.Core;
 using Regatta.RaftLog.Engines;
 using Regatta.Transport;
 
@@ -32,20 +31,29 @@ internal sealed class SiteDisks(SiteMembers members, DiskSpaceMonitor own, TimeP
     /// <summary>Whether this node should let another node lead, because it is low on disk space and a connected node is not.</summary>
     public bool ShouldYield => own.Level != DiskLevel.Normal && WithSpace.Length > 0;
 
-    /// <summary>
-    /// Returns an error message if the command must be refused for lack of disk space, otherwise null. Cheap while no disk is low.
-    /// </summary>
-    /// <param name="usesReserve">
-    /// Selects the commands that are accepted while space is low. See <see cref="GroupSpec.UsesReserve"/>.
-    /// </param>
-    public string? Refusal(TableCommand command, Func<TableCommand, bool> usesReserve)
+    /// <summary>Whether any node is known to be low on disk space. Cheap enough for every write.</summary>
+    public bool IsAnyLow => own.Level != DiskLevel.Normal || _othersAreLow;
+
+    /// <summary>The bytes that are free on each node of some majority. A node that has not reported is assumed to have enough.</summary>
+    public long MajorityFreeBytes =>
+        members.Ids.Select(id => Find(id)?.FreeBytes ?? long.MaxValue).OrderDescending().ToArray() is [_, _, ..] free
+            ? free[free.Length / 2]
+            : long.MaxValue;
+
+    /// <summary>Whether the other nodes whose disks are not full form a majority.</summary>
+    public bool OthersCanCommit =>
+        members.Ids.Count(id => IsConnected(id) && Find(id) is not { Level: DiskLevel.Full }) > members.Ids.Length / 2;
+
+    /// <summary>Returns an error message if a command must be refused for lack of disk space, otherwise null.</summary>
+    /// <param name="worst">The worst level at which the command is accepted. See <see cref="GroupSpec.WorstDiskLevel"/>.</param>
+    public string? Refusal(DiskLevel worst)
     {
-        if (own.Level == DiskLevel.Normal && !_othersAreLow)
+        if (worst == DiskLevel.Full)
             return null;
-        bool isFreeing = usesReserve(command);
+        bool isFreeing = worst == DiskLevel.Low;
         if (Shortage(isFreeing) is not { } shortage)
             return null;
-        string advice = isFreeing ? "Free disk space by other means" : "Deletes are still accepted";
+        string advice = Shortage(usesReserve: true) is null ? "Deletes are still accepted" : "Delete a table or add disk space";
         return $"Disk space is short: {shortage}; nothing was written. {advice}; writes resume by themselves when there is enough space.";
     }
 

@@ -1,5 +1,6 @@
 using Regatta.Core;
 using Regatta.RaftLog;
+using Regatta.Tables.Disks;
 
 namespace Regatta.Tables.Groups;
 
@@ -60,11 +61,22 @@ internal sealed partial class TableGroup
         }
     }
 
+    /// <summary>
+    /// Whether this node's disk is full, or will be when the group's entries are flushed. Each is written up to four more times: twice to
+    /// the log's files, and to the table's data and changelog. A node that catches up receives them faster than the level follows.
+    /// </summary>
+    public bool IsOutOfSpace => !_spec.IgnoresFullDisk && _context.Disk is { Level: not DiskLevel.Normal } disk
+        && (disk.Level == DiskLevel.Full || disk.FreeBytes - (4 * UnflushedBytes) < disk.LeastBytes);
+
+    /// <summary>Returns why a command would be refused for lack of disk space now, or null. Cheap while no disk is low.</summary>
+    public string? DiskRefusal(TableCommand command) =>
+        _context.Disks.IsAnyLow ? _context.Disks.Refusal(_spec.WorstDiskLevel(command, Inspect().Bytes)) : null;
+
     private ProposalOutcome? Refusal(TableCommand command)
     {
         if (_context.FailStop.Cause is { } cause)
             return ProposalOutcome.Failed(GroupFailure.Stopped, $"The node is stopping after a failure; nothing was written. {cause}");
-        if (_context.Disks.Refusal(command, _spec.UsesReserve) is { } refusal)
+        if (DiskRefusal(command) is { } refusal)
             return ProposalOutcome.Failed(GroupFailure.DiskFull, refusal);
         return _fault is { } fault ? ProposalOutcome.Failed(GroupFailure.NoLeader, fault) : null;
     }

@@ -99,7 +99,7 @@ internal sealed partial class TableGroup
     {
         try
         {
-            if (_state.Store.Applied.Index > _flusher.Flushed)
+            if (_state.Store.Applied.Index > _flusher.Flushed && _state.HasRoomToFlush)
                 _state.Flush();
         }
         catch (StorageException e)

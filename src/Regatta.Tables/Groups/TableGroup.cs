@@ -78,6 +78,8 @@ internal sealed partial class TableGroup : ITableGroup
             Flushed = () => _flusher.Flushed,
             Leaders = _history,
             DefersElection = new CandidacyDelay(context.Disks, context.Options, context.Time).Applies,
+            // A node that is up to date goes on if the majority needs it: the leader then proposes only what a full disk accepts.
+            RefusesData = isBehind => IsOutOfSpace && (isBehind || context.Disks.OthersCanCommit),
             NeedSnapshot = (leader, index) => context.NeedSnapshot(new SnapshotNeed(spec.GroupId, leader, index)),
         });
         _batcher = new Batcher(
@@ -263,8 +265,11 @@ internal sealed partial class TableGroup : ITableGroup
                 Resume();
             // A single-node site retains no flushed entries, because it has no followers that could need them.
             retainsLog &= !_context.Members.IsAlone;
-            await _flusher.RunAsync(flush, (flushed, retain) => _consensus.CompactAsync(flushed, retainsLog ? retain : 0))
-                .ConfigureAwait(false);
+            // Retained entries take space twice when the log's files are compacted. Only a leader sends them to others.
+            int divisor = _context.Disk.Level == DiskLevel.Normal ? 1 : Leads() ? 4 : 16;
+            if (_state.HasRoomToFlush)
+                await _flusher.RunAsync(flush, (flushed, retain) => _consensus.CompactAsync(flushed, retainsLog ? retain / divisor : 0))
+                    .ConfigureAwait(false);
             if (_state.CompactChangelog())
                 _context.Changed(GroupId);
         }

@@ -1,4 +1,5 @@
 using Microsoft.Extensions.Logging;
+using Regatta.Storage.DataDirectory;
 using Regatta.Tables.Disks;
 using Regatta.Tables.Groups;
 using Regatta.Tables.State;
@@ -11,6 +12,9 @@ namespace Regatta.Tables.Hosting;
 /// </summary>
 internal sealed partial class DiskSpaceWatch : IAsyncDisposable
 {
+    // With less free space, the node holds a reserve file and watches its compactions. One compaction writes at most about 1.6 GB.
+    private const long TightBytes = 4L << 30;
+
     private static readonly TimeSpan MoveInterval = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan ReleaseInterval = TimeSpan.FromSeconds(5);
 
@@ -20,19 +24,25 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
     private readonly BackgroundJob _measure;
     private readonly BackgroundJob _move;
     private readonly BackgroundJob _release;
+    private readonly ManualResetEventSlim _stopping = new(initialState: false, spinCount: 0);
+    private readonly Action _guard;
+    private Task? _guarding;
 
     /// <summary>The Raft log's write count when we last asked the log to free disk space. We ask again only after further writes.</summary>
     private long _releasedAt;
 
     /// <param name="interval">The time between two measurements of free space while tables are being written.</param>
-    public DiskSpaceWatch(GroupContext context, GroupSet groups, TimeSpan interval)
+    /// <param name="root">The data directory.</param>
+    public DiskSpaceWatch(GroupContext context, GroupSet groups, TimeSpan interval, string root)
     {
         _context = context;
+        _guard = () => Guard(new CompactionGuard(context, groups), root);
         _logger = context.Loggers.CreateLogger<DiskSpaceWatch>();
         LeadershipMover mover = new(context.Disks, groups, context.Time);
         _measure = new BackgroundJob(interval, _ => Task.FromResult(Measure()), context.Time, _logger);
         _move = new BackgroundJob(MoveInterval, mover.RunAsync, context.Time, _logger);
-        _release = new BackgroundJob(ReleaseInterval, _ => Task.FromResult(ReleaseLogSpace()), context.Time, _logger);
+        _release = new BackgroundJob(ReleaseInterval, _ => Task.FromResult(ReleaseLogSpace(groups)), context.Time, _logger);
+        Measure();
     }
 
     public void OnWrite() => _measure.Schedule();
@@ -50,6 +60,9 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
     public async ValueTask DisposeAsync()
     {
         await _measure.DisposeAsync().ConfigureAwait(false);
+        _stopping.Set();
+        await (_guarding ?? Task.CompletedTask).ConfigureAwait(false);
+        _stopping.Dispose();
         await _move.DisposeAsync().ConfigureAwait(false);
         await _release.DisposeAsync().ConfigureAwait(false);
     }
@@ -64,6 +77,9 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
             {
                 if (disk.Measure())
                     LogLevelChanged(disk.Level, disk.FreeBytes >> 20, disk.LowWaterBytes >> 20);
+                if (disk.LowWaterBytes > 0 && disk.FreeBytes < TightBytes)
+                    _guarding ??= Task.Factory.StartNew(
+                        _guard, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
             }
         }
         catch (IOException e)
@@ -78,13 +94,42 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
         return true;
     }
 
+    /// <summary>Measures often enough for a disk that fills at 1 GB/s. It has its own thread, because a busy pool would be late.</summary>
+    private void Guard(CompactionGuard compactions, string root)
+    {
+        DiskSpaceMonitor disk = _context.Disk;
+        bool hasFailed = false;
+        do
+        {
+            Measure();
+            long free = disk.FreeBytes;
+            try
+            {
+                ReserveFile.Adjust(root, free, disk.LowWaterBytes);
+                hasFailed = false;
+            }
+            catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+            {
+                if (!hasFailed)
+                    LogNotReserved(e);
+                hasFailed = true;
+            }
+
+            compactions.Check(free);
+        }
+        while (!_stopping.Wait((int)Math.Clamp(disk.FreeBytes >> 20, 50, 1000)));
+    }
+
     /// <summary>Frees unused space in the Raft log if disk space is low and the log has changed since the last attempt.</summary>
     /// <returns>True while disk space is low.</returns>
-    private bool ReleaseLogSpace()
+    private bool ReleaseLogSpace(GroupSet groups)
     {
         long groupCommits = _context.Log.GroupCommits;
         bool isLow = _context.Disk.Level != DiskLevel.Normal;
-        if (isLow && groupCommits != _releasedAt && _context.FailStop.Cause is null)
+        // The log writes its memtable to a file, allocates the next write-ahead log and a compaction's output, and copies its entries.
+        if (isLow && groupCommits != _releasedAt && _context.FailStop.Cause is null
+            && _context.Disk.HasRoomFor(
+                (3 * _context.Log.Options.WriteBufferBytes) + groups.Running.Sum(static group => group.Entries.Bounds.Bytes)))
         {
             _releasedAt = groupCommits;
             _context.Log.ReleaseSpace();
@@ -113,10 +158,13 @@ internal sealed partial class DiskSpaceWatch : IAsyncDisposable
     private partial void LogLow(long free, long mark);
 
     [LoggerMessage(Level = LogLevel.Error,
-        Message = "Disk space is nearly used up: {Free} MiB free, below a quarter of disk.low-water-bytes ({Mark} MiB). Free disk space: "
-            + "the node stops when the disk is full")]
+        Message = "Disk space is nearly used up: {Free} MiB free, below a quarter of disk.low-water-bytes ({Mark} MiB). "
+            + "Tables stop changing on this node. Delete a table or add disk space")]
     private partial void LogFull(long free, long mark);
 
     [LoggerMessage(Level = LogLevel.Warning, Message = "Free disk space cannot be measured")]
     private partial void LogNotMeasured(Exception cause);
+
+    [LoggerMessage(Level = LogLevel.Warning, Message = "Reserve file cannot be resized. The node tries again")]
+    private partial void LogNotReserved(Exception cause);
 }

@@ -61,13 +61,14 @@ public sealed class GroupHost : IGroupHost
         Site = network ?? (ISiteLink)new SingleNodeSite(context.NodeId);
         Membership = new SiteMembership(context, network, () => directory.Identity.Store, Groups);
         _lifecycle = new GroupLifecycle(directory, options, environment, context, Groups, Membership, network, _stopping.Token);
-        _server = new SnapshotServer(context, Groups, options.SnapshotBytesPerSecond);
+        _server = new SnapshotServer(
+            context, Groups, new CompactedSnapshots(context, environment, _stopping.Token), options.SnapshotBytesPerSecond);
         _fetches = new SnapshotFetches(context, options.Site?.SnapshotFetches ?? 1);
         _staging = new SnapshotStaging(directory, environment, context, Groups, _fetches, _stopping.Token);
         _catchUp = new SnapshotCatchUp(directory, context, Groups, _lifecycle, _fetches, _staging, _stopping.Token);
         Repairs = new GroupRepairs(directory, environment, context, Groups, _lifecycle, _fetches);
         Purges = new GroupPurges(directory, context, Groups, _server.Source, _catchUp);
-        _disks = new DiskSpaceWatch(context, Groups, options.DiskInterval);
+        _disks = new DiskSpaceWatch(context, Groups, options.DiskInterval, directory.Root);
         Maintenance = new GroupMaintenance(context, options, environment, Groups, _lifecycle);
         ILogger logger = context.Loggers.CreateLogger<GroupHost>();
         _tick = new BackgroundJob(TickInterval, _ => TickAsync(), context.Time, logger);
@@ -201,7 +202,13 @@ public sealed class GroupHost : IGroupHost
 
     public Task<InstallCommand> StageAsync(
         long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken) =>
-        _staging.StageAsync(groupId, remote, leastRevision, copied, cancellationToken);
+        _staging.StageAsync(groupId, remote, new SnapshotOpenRequest(0, leastRevision), copied, cancellationToken);
+
+    public Task<InstallCommand> StageSmallerAsync(
+        long groupId, RemoteSiteCall remote, long leastRevision, CancellationToken cancellationToken) => _staging.StageAsync(
+            groupId, remote, new SnapshotOpenRequest(0, leastRevision, SnapshotOpenRequest.Compacted), copied: null, cancellationToken);
+
+    public string? DiskRefusal(long groupId, TableCommand command) => Groups.Find(groupId)?.DiskRefusal(command);
 
     public Task<ITableFiles> BuildAsync(
         Incarnation incarnation, long revision, SiteEpoch epoch, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages,

@@ -279,6 +279,7 @@ internal sealed partial class GroupLifecycle(
             spec.KeepsOldChanges ? options.Changelog with { Age = null } : options.Changelog, () => context.Disk.Level != DiskLevel.Normal);
         slot.State.Pinned = () => Pins.Oldest(spec.GroupId);
         slot.State.OnDamage = () => DamageFound?.Invoke();
+        slot.State.HasRoomFor = context.Disk.HasRoomFor;
         slot.Spec = spec;
         return await TableGroup.StartAsync(spec, context, slot.State, isLost || spec.IsServedUncompared, first).ConfigureAwait(false);
     }

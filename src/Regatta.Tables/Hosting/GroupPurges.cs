@@ -43,6 +43,8 @@ internal sealed class GroupPurges(
             return "the table is damaged, and must be repaired first";
         if (store.Revision < through)
             return $"the table has not reached revision {through}";
+        if (!slot.State.HasRoomToFlush)
+            return NoRoom;
         await RunBlockingAsync(() => store.DeleteHistory(through, cancellationToken)).ConfigureAwait(false);
         if (!HasRoomToRewrite(store.Directory))
             return NoRoom;

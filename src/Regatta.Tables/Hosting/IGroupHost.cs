@@ -131,6 +131,15 @@ public interface IGroupHost : IAsyncDisposable
         long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken);
 
     /// <summary>
+    /// Like <see cref="StageAsync"/>, but only if that frees disk space: without its history, the other site's table must be at most half
+    /// the size of this node's copy. Otherwise it throws an <see cref="IOException"/>.
+    /// </summary>
+    Task<InstallCommand> StageSmallerAsync(long groupId, RemoteSiteCall remote, long leastRevision, CancellationToken cancellationToken);
+
+    /// <summary>Returns why this node, as the group's leader, would refuse a command for lack of disk space, or null.</summary>
+    string? DiskRefusal(long groupId, TableCommand command);
+
+    /// <summary>
     /// Builds a table's files from records, so that <see cref="StageAsync"/> can fetch them as a snapshot. The caller must dispose the
     /// result.
     /// </summary>

@@ -93,7 +93,9 @@ internal sealed partial class SnapshotCatchUp(
             // triggers another attempt, which resumes the snapshot download.
             fetches.StopIfUnsynced(e);
             slot.CatchUpRetries.RecordFailure(context.Time);
-            LogNotCaughtUp(e, need.GroupId, need.LeaderNodeId);
+            // A full disk is reported already, and a line for each attempt might be written to that disk.
+            if (!IsDiskFullFor(need))
+                LogNotCaughtUp(e, need.GroupId, need.LeaderNodeId);
         }
         finally
         {
@@ -180,7 +182,8 @@ internal sealed partial class SnapshotCatchUp(
         if (need.IsOtherHistory)
             need = BeginOtherHistory(slot, need);
         SnapshotFetch fetch = new(
-            SnapshotPaths.OfLeader(directory, need.GroupId), need.GroupId, spec.Incarnation, fetches.Options, context.Time,
+            SnapshotPaths.OfLeader(directory, need.GroupId), need.GroupId, spec.Incarnation,
+            fetches.OptionsFor(slot, mustShrink: IsDiskFullFor(need), isForMajority: false), context.Time,
             context.Loggers.CreateLogger<SnapshotFetch>());
         if (need.LeaderNodeId == 0)
             return await FetchFromAnyAsync(fetch, need, cancellationToken).ConfigureAwait(false);
@@ -191,14 +194,16 @@ internal sealed partial class SnapshotCatchUp(
 
     private async Task<FetchedSnapshot> RunAsync(SnapshotFetch fetch, IPeer peer, SnapshotNeed need, CancellationToken cancellationToken)
     {
-        FetchedSnapshot fetched = await fetch.RunAsync(peer, new SnapshotOpenRequest(need.LeastIndex), cancellationToken)
-            .ConfigureAwait(false);
+        SnapshotOpenRequest wanted = new(need.LeastIndex, 0, IsDiskFullFor(need) ? SnapshotOpenRequest.Compacted : 0);
+        FetchedSnapshot fetched = await fetch.RunAsync(peer, wanted, cancellationToken).ConfigureAwait(false);
         return fetched with
         {
             Members = await MembersRequest.AskAsync(peer, need.GroupId, fetched.Applied.Index, context.Members, cancellationToken)
                 .ConfigureAwait(false),
         };
     }
+
+    private bool IsDiskFullFor(SnapshotNeed need) => groups.Find(need.GroupId) is { IsOutOfSpace: true };
 
     private async Task<FetchedSnapshot> FetchFromAnyAsync(SnapshotFetch fetch, SnapshotNeed need, CancellationToken cancellationToken)
     {

@@ -1,4 +1,6 @@
 using Regatta.Storage;
+using Regatta.Tables.Disks;
+using Regatta.Tables.Groups;
 using Regatta.Tables.Site;
 using Regatta.Tables.Snapshots;
 
@@ -11,7 +13,28 @@ internal sealed class SnapshotFetches(GroupContext context, int limit) : IDispos
 {
     private readonly SemaphoreSlim _free = new(limit);
 
-    public SnapshotFetchOptions Options => new() { LeastFreeBytes = context.Disk.LeastBytes };
+    /// <summary>For a snapshot that must have its history. It must not make the disk full.</summary>
+    public SnapshotFetchOptions Options => new() { MaxBytes = fetched => fetched + context.Disk.ReadFreeBytes() - context.Disk.LeastBytes };
+
+    /// <summary>
+    /// Limits a snapshot to a size that does not make the disk full. One that halves a large table may use most of the remaining space too.
+    /// </summary>
+    /// <param name="mustShrink">Whether to accept only a snapshot that halves a large table.</param>
+    /// <param name="isForMajority">Whether the snapshot is useless unless a majority of the site can store it.</param>
+    public SnapshotFetchOptions OptionsFor(GroupSlot slot, bool mustShrink, bool isForMajority)
+    {
+        if (slot.Spec!.IgnoresFullDisk)
+            return new();
+        long half = slot.State is { Bytes: >= DiskReserve.LargeTableBytes and var bytes } ? bytes / 2 : 0;
+        string disks = $"the disk of node {context.NodeId}" + (isForMajority && !context.Members.IsAlone ? ", or of most nodes" : "");
+        return new() { MaxBytes = MaxBytes, Disks = disks, AcceptsCompacted = true };
+
+        long MaxBytes(long fetched)
+        {
+            long free = fetched + Math.Min(context.Disk.ReadFreeBytes(), isForMajority ? context.Disks.MajorityFreeBytes : long.MaxValue);
+            return Math.Max(Math.Min(half, free - (context.Disk.LeastBytes / 4)), mustShrink ? 0 : free - context.Disk.LeastBytes);
+        }
+    }
 
     /// <summary>Runs the given fetch. Waits first if the maximum number of fetches are already running.</summary>
     public async Task<T> RunAsync<T>(long groupId, Func<Task<T>> fetch, CancellationToken cancellationToken)

@@ -13,12 +13,13 @@ internal sealed class SnapshotServer : IAsyncDisposable
 {
     private readonly GroupSet _groups;
     private readonly GroupContext _context;
+    private readonly CompactedSnapshots _compacted;
     private long _lastReader = SnapshotSource.FirstBackupReader;
 
     /// <param name="bytesPerSecond">The rate limit for sending snapshots, or 0 for no limit.</param>
-    public SnapshotServer(GroupContext context, GroupSet groups, long bytesPerSecond)
+    public SnapshotServer(GroupContext context, GroupSet groups, CompactedSnapshots compacted, long bytesPerSecond)
     {
-        (_groups, _context) = (groups, context);
+        (_groups, _context, _compacted) = (groups, context, compacted);
         SnapshotSourceOptions options = new() { BytesPerSecond = bytesPerSecond, MinFreeBytes = context.Disk.LowWaterBytes };
         Source = new SnapshotSource(context.ScratchPath, Origin, options, context.Time, context.Loggers.CreateLogger<SnapshotSource>());
     }
@@ -70,6 +71,8 @@ internal sealed class SnapshotServer : IAsyncDisposable
             return null;
         if (staged == 0)
             return new SnapshotOrigin(state.Checkpoint, () => state.Store.Applied, () => group.Term);
+        if (staged == SnapshotOpenRequest.Compacted)
+            return Origin(groupId, 0) is { } whole ? _compacted.Of(state, whole) : null;
         if (state.PathOfStaged(staged) is not { } directory)
             return null;
         AppliedState applied = TableStore.ReadFlushed(directory);

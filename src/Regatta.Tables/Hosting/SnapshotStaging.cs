@@ -40,14 +40,14 @@ internal sealed partial class SnapshotStaging(
 
     /// <inheritdoc cref="IGroupHost.StageAsync"/>
     public async Task<InstallCommand> StageAsync(
-        long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken)
+        long groupId, RemoteSiteCall remote, SnapshotOpenRequest wanted, Incarnation? copied, CancellationToken cancellationToken)
     {
         GroupSlot slot = groups.RunningSlot(groupId);
         CancellationToken dropped = slot.Dropped.Token;
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, dropped);
         try
         {
-            InstallCommand install = await StageHereAsync(slot, remote, leastRevision, copied, ending.Token).ConfigureAwait(false);
+            InstallCommand install = await StageHereAsync(slot, remote, wanted, copied, ending.Token).ConfigureAwait(false);
             await SpreadAsync(slot, install, ending.Token).ConfigureAwait(false);
             return install;
         }
@@ -77,14 +77,13 @@ internal sealed partial class SnapshotStaging(
     }
 
     private async Task<InstallCommand> StageHereAsync(
-        GroupSlot slot, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken)
+        GroupSlot slot, RemoteSiteCall remote, SnapshotOpenRequest wanted, Incarnation? copied, CancellationToken cancellationToken)
     {
         await slot.Staging.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
         {
-            if (slot.State?.NewestStaged is { } staged && staged.Revision >= leastRevision)
+            if (slot.State?.NewestStaged is { } staged && staged.Revision >= wanted.LeastRevision)
                 return staged;
-            SnapshotOpenRequest wanted = new(0, leastRevision);
             return await fetches.RunAsync(
                 slot.Spec!.GroupId, () => FetchStateAsync(slot, new RemoteSitePeer(remote), wanted, copied, Verify, cancellationToken),
                 cancellationToken).ConfigureAwait(false);
@@ -147,10 +146,11 @@ internal sealed partial class SnapshotStaging(
     {
         GroupSpec spec = slot.Spec!;
         SnapshotPaths paths = SnapshotPaths.OfStaged(directory, spec.GroupId);
+        SnapshotFetchOptions options = fetches.OptionsFor(slot, mustShrink: wanted.IsCompacted, isForMajority: peer is RemoteSitePeer);
         // Allow more time for a snapshot of a different table, as in a restore from a backup. In a restore, the client supplies the files
         // and might have to download them first.
-        SnapshotFetchOptions options =
-            copied is null ? fetches.Options : fetches.Options with { CallTimeout = LongestFetchOfFile, IsPaced = false };
+        if (copied is not null)
+            options = options with { CallTimeout = LongestFetchOfFile, IsPaced = false, AcceptsCompacted = false };
         SnapshotFetch fetch = new(
             paths, spec.GroupId, copied ?? spec.Incarnation, options, context.Time, context.Loggers.CreateLogger<SnapshotFetch>());
         FetchedSnapshot fetched = await fetch.RunAsync(peer, wanted, cancellationToken).ConfigureAwait(false);

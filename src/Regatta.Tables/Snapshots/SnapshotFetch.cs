@@ -46,7 +46,11 @@ internal sealed partial class SnapshotFetch(
             manifest = null;
         for (int opens = 0; ; opens++)
         {
-            manifest ??= await OpenAsync(calls, peer.NodeId, least, cancellationToken).ConfigureAwait(false);
+            if (!least.IsCompacted)
+                manifest ??= await OpenAsync(calls, peer.NodeId, least, cancellationToken).ConfigureAwait(false);
+            // The stored manifest of a snapshot that is too large spares the other node from creating it again at each attempt.
+            if (manifest is null || manifest.Bytes > MaxBytes(_files.Bytes))
+                manifest = await OpenCompactedAsync(calls, peer.NodeId, least, manifest, cancellationToken).ConfigureAwait(false);
             if (await PullAsync(calls, peer.NodeId, manifest, cancellationToken).ConfigureAwait(false))
                 break;
             LogGone(group, manifest.Id, peer.NodeId);
@@ -102,14 +106,31 @@ internal sealed partial class SnapshotFetch(
         return manifest;
     }
 
+    /// <param name="whole">The snapshot that does not fit, or null if none was asked for.</param>
+    private async Task<SnapshotManifest> OpenCompactedAsync(
+        SnapshotCalls calls, long node, SnapshotOpenRequest least, SnapshotManifest? whole, CancellationToken cancellationToken)
+    {
+        long max = MaxBytes(_files.Bytes);
+        if (max <= 0 || !options.AcceptsCompacted || (least.Staged != 0 && !least.IsCompacted))
+            throw TooLarge(whole);
+        try
+        {
+            return await OpenAsync(calls, node, least with { Staged = SnapshotOpenRequest.Compacted, MaxBytes = max }, cancellationToken)
+                .ConfigureAwait(false);
+        }
+        catch (IOException e) when (e is not SyncFailedException)
+        {
+            throw TooLarge(whole, e);
+        }
+    }
+
     /// <summary>Downloads the parts of the snapshot that are still missing.</summary>
     /// <returns>False if the serving node has deleted the snapshot.</returns>
     private async Task<bool> PullAsync(SnapshotCalls calls, long node, SnapshotManifest manifest, CancellationToken cancellationToken)
     {
         Dictionary<string, int> damaged = [];
         // Check that the snapshot fits on disk before listing its chunks. For an oversized snapshot, the list itself would be huge.
-        ThrowIfTooLarge(
-            manifest.Files.Where(file => !_files.IsComplete(file)).Sum(file => file.Bytes - Math.Min(file.Bytes, _files.PartBytes(file))));
+        ThrowIfTooLarge(manifest, _files.Bytes);
         while (true)
         {
             List<SnapshotChunk> missing = [];
@@ -138,15 +159,19 @@ internal sealed partial class SnapshotFetch(
         }
     }
 
-    /// <summary>Refuses a snapshot that would fill the disk, because a full disk would stop the node now and after every restart.</summary>
-    private void ThrowIfTooLarge(long bytes)
+    private long MaxBytes(long fetched) => options.MaxBytes?.Invoke(fetched) ?? (fetched + FreeSpace.BytesAvailable(paths.Root));
+
+    private void ThrowIfTooLarge(SnapshotManifest manifest, long fetched)
     {
-        long free = FreeSpace.BytesAvailable(paths.Root);
-        if (free - bytes < options.LeastFreeBytes)
-            throw new IOException(
-                $"Group {group}: a snapshot of {bytes >> 20} MiB does not fit on this node's disk: {free >> 20} MiB are free, "
-                    + $"and {options.LeastFreeBytes >> 20} MiB must stay free. Free disk space.");
+        if (manifest.Bytes > MaxBytes(fetched))
+            throw TooLarge(manifest);
     }
+
+    // The text leaves out the free space, because each new text is logged.
+    private IOException TooLarge(SnapshotManifest? manifest, Exception? cause = null) => new(
+        $"Group {group}: a snapshot{(manifest is null ? "" : $" of {manifest.Bytes >> 20} MiB")} does not fit on {options.Disks}. "
+            + "Free disk space, or make the table smaller.",
+        cause);
 
     /// <summary>
     /// Adds the chunks that a file still lacks to the list. An empty or fully downloaded file gets one zero-length chunk, so that it is
@@ -175,10 +200,14 @@ internal sealed partial class SnapshotFetch(
             .ReadAsync(manifest.Id, chunks.Where(chunk => chunk.Count > 0), cancellationToken)
             .GetAsyncEnumerator(cancellationToken);
         SafeFileHandle? part = null;
+        long fetched = manifest.Bytes - chunks.Sum(static chunk => (long)chunk.Count);
         try
         {
             foreach (SnapshotChunk chunk in chunks)
             {
+                // Other tables and programs use the disk meanwhile.
+                ThrowIfTooLarge(manifest, fetched);
+                fetched += chunk.Count;
                 SnapshotFile file = manifest.Files[chunk.File];
                 part ??= _files.OpenPart(file, chunk.Offset);
                 for (int done = 0; done < chunk.Count;)

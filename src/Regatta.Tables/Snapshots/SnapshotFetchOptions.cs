@@ -23,8 +23,17 @@ internal sealed record SnapshotFetchOptions
     /// <summary>How many times a damaged chunk or file is downloaded again before the fetch fails.</summary>
     public int MaxRepeats { get; init; } = 3;
 
-    /// <summary>The number of bytes that must stay free on the disk. A snapshot that would leave less is not fetched.</summary>
-    public long LeastFreeBytes { get; init; }
+    /// <summary>
+    /// Given the bytes that are fetched already, returns the size of the largest snapshot that fits on the disk now. If null, a snapshot
+    /// may use all free space.
+    /// </summary>
+    public Func<long, long>? MaxBytes { get; init; }
+
+    /// <summary>Names the disks that limit <see cref="MaxBytes"/>, for error messages.</summary>
+    public string Disks { get; init; } = "this node's disk";
+
+    /// <summary>Whether to ask for a snapshot without history if the whole one does not fit.</summary>
+    public bool AcceptsCompacted { get; init; }
 
     /// <summary>Limits how many times a fetch starts over with a new snapshot because the serving node deleted the previous one.</summary>
     public int MaxOpens { get; init; } = 3;

@@ -14,6 +14,10 @@ namespace Regatta.Tables.Snapshots;
 /// </remarks>
 internal sealed class SnapshotFiles(SnapshotPaths paths)
 {
+    /// <summary>The bytes of all complete and incomplete files.</summary>
+    public long Bytes => new[] { paths.Parts, paths.State }.Where(Directory.Exists)
+        .Sum(static directory => new DirectoryInfo(directory).EnumerateFiles().Sum(static file => file.Length));
+
     /// <summary>Reads the manifest of the download in progress. Returns null if it is missing or damaged.</summary>
     public SnapshotManifest? ReadManifest()
     {

@@ -5,14 +5,16 @@ using Regatta.Core;
 namespace Regatta.Tables.Snapshots;
 
 /// <summary>The request that asks another node to make a snapshot of a table available for download.</summary>
-/// <remarks>Layout: <c>[format u8 = 1][least index i64][least revision i64][staged u128]</c>.</remarks>
+/// <remarks>
+/// Layout: <c>[format u8 = 1][least index i64][least revision i64][staged u128]</c>, then <c>[max bytes i64]</c> for a compacted snapshot.
+/// </remarks>
 /// <param name="LeastIndex">The minimum log index of the snapshot.</param>
 /// <param name="LeastRevision">
 /// The minimum revision of the snapshot. Other sites use this instead of the index, because Raft indexes differ between sites.
 /// </param>
 /// <param name="Staged">
 /// 0 to request the table's current state. Otherwise, the hash of a snapshot that the node has received from another site but not installed
-/// yet.
+/// yet, or <see cref="Compacted"/>.
 /// </param>
 internal readonly record struct SnapshotOpenRequest(long LeastIndex, long LeastRevision = 0, UInt128 Staged = default)
 {
@@ -20,18 +22,28 @@ internal readonly record struct SnapshotOpenRequest(long LeastIndex, long LeastR
     private const int RevisionAt = 1 + sizeof(long);
     private const int StagedAt = RevisionAt + sizeof(long);
 
+    /// <summary>Selects the table's current state without its history and deleted keys. 1.0.0-rc.1 refuses such a request.</summary>
+    public static UInt128 Compacted => UInt128.MaxValue - 1;
+
+    public bool IsCompacted => Staged == Compacted;
+
+    /// <summary>The largest compacted snapshot that the caller can store.</summary>
+    public long MaxBytes { get; init; }
+
     public bool IsMetBy(AppliedState state) => state.Index >= LeastIndex && state.Revision >= LeastRevision;
 
     public bool IsMetBy(SnapshotManifest manifest) =>
-        IsMetBy(manifest.Applied) && (Staged == 0 || Staged == StagedSnapshot.HashOf(manifest));
+        IsMetBy(manifest.Applied) && (Staged == 0 || IsCompacted || Staged == StagedSnapshot.HashOf(manifest));
 
     public byte[] Encode()
     {
-        byte[] message = new byte[StagedAt + 16];
+        byte[] message = new byte[StagedAt + 16 + (IsCompacted ? sizeof(long) : 0)];
         message[0] = Format;
         BinaryPrimitives.WriteInt64LittleEndian(message.AsSpan(1), LeastIndex);
         BinaryPrimitives.WriteInt64LittleEndian(message.AsSpan(RevisionAt), LeastRevision);
         BinaryPrimitives.WriteUInt128LittleEndian(message.AsSpan(StagedAt), Staged);
+        if (IsCompacted)
+            BinaryPrimitives.WriteInt64LittleEndian(message.AsSpan(StagedAt + 16), MaxBytes);
         return message;
     }
 
@@ -40,6 +52,8 @@ internal readonly record struct SnapshotOpenRequest(long LeastIndex, long LeastR
     {
         SnapshotMessageReader reader = new(message, "A request to open a snapshot", Format);
         SnapshotOpenRequest request = new(reader.Natural("the least index"), reader.Natural("the least revision"), reader.UInt128());
+        if (request.IsCompacted)
+            request = request with { MaxBytes = reader.Natural("the largest size") };
         reader.End();
         return request;
     }
@@ -53,7 +67,7 @@ internal enum SnapshotOpenStatus : byte
     /// <summary>The node has reached its limit on open snapshots. Try again later.</summary>
     Busy = 2,
 
-    /// <summary>The node has not applied the requested index. Try again later, or at another node.</summary>
+    /// <summary>The node has not applied the requested index, or has no compacted snapshot that is small enough. Try again later.</summary>
     Behind = 3,
 }
 

@@ -10,4 +10,8 @@ namespace Regatta.Tables.Snapshots;
 /// <param name="Term">
 /// Returns the group's Raft term on this node. Called after the checkpoint is created, so it is at least the checkpoint's term.
 /// </param>
-internal sealed record SnapshotOrigin(Action<string> Checkpoint, Func<AppliedState> Applied, Func<long> Term);
+internal sealed record SnapshotOrigin(Action<string> Checkpoint, Func<AppliedState> Applied, Func<long> Term)
+{
+    /// <summary>For a compacted snapshot: whether the node can make one of at most so many bytes.</summary>
+    public Func<long, CancellationToken, Task<bool>>? FitsAsync { get; init; }
+}

@@ -48,7 +48,8 @@ internal sealed partial class SnapshotSource
             ?? throw new InvalidOperationException(request.Staged == 0
                 ? $"Group {group} is not on this node."
                 : $"Group {group} has no staged snapshot {request.Staged:x} on this node.");
-        if (!request.IsMetBy(origin.Applied()))
+        if (!request.IsMetBy(origin.Applied())
+            || (origin.FitsAsync is { } fits && !await fits(request.MaxBytes, cancellationToken).ConfigureAwait(false)))
             return new SnapshotOpenReply(SnapshotOpenStatus.Behind, null).Encode();
         SnapshotReader reader =
             node switch { < 0 => SnapshotReader.OtherSite, < FirstBackupReader => SnapshotReader.Node, _ => SnapshotReader.Backup };

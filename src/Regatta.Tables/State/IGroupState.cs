@@ -34,6 +34,9 @@ internal interface IGroupState : IDisposable
     /// </summary>
     string? BackgroundError { get; }
 
+    /// <summary>Whether a flush fits on the disk. If not, it must wait: the Raft log still has the writes.</summary>
+    bool HasRoomToFlush => true;
+
     /// <summary>Flushes the table's memtables to disk, and blocks until that is done.</summary>
     void Flush();
 

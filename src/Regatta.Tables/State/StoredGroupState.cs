@@ -5,12 +5,16 @@ using Regatta.Storage.DataDirectory;
 using Regatta.Storage.Files;
 using Regatta.Storage.Rocks;
 using Regatta.Storage.Stores;
+using Regatta.Tables.Disks;
 
 namespace Regatta.Tables.State;
 
 /// <summary>The RocksDB storage of one table's Raft group. It can be replaced by a snapshot while it is being read.</summary>
 internal sealed class StoredGroupState : IGroupState
 {
+    // Flushing a small table frees little, so it is not worth a race for the last bytes with a program that is filling the disk.
+    private const long SmallFlushMargin = 40 << 20;
+
     private static readonly TimeSpan ReleaseInterval = TimeSpan.FromSeconds(5);
 
     private readonly GroupSpec _spec;
@@ -85,6 +89,12 @@ internal sealed class StoredGroupState : IGroupState
     /// <inheritdoc cref="TableStore.OnDamage"/>
     public Action? OnDamage { get; set; }
 
+    /// <summary>Returns whether so many bytes fit on the disk. Set this before the group starts.</summary>
+    public Func<long, bool> HasRoomFor { get; set; } = static _ => true;
+
+    public bool HasRoomToFlush =>
+        HasRoomFor(_store.Use(static store => store.MemtableBytes) + (Bytes < DiskReserve.LargeTableBytes ? SmallFlushMargin : 0));
+
     /// <summary>The table's current store, which is closed when a snapshot replaces it.</summary>
     public TableStore Current => _store.Current;
 
@@ -124,6 +134,8 @@ internal sealed class StoredGroupState : IGroupState
     /// <summary>Creates a verified copy of the table in the given directory. See <see cref="TableStore.Export"/>.</summary>
     public void Checkpoint(string directory) => _store.Use(store =>
     {
+        if (!HasRoomFor(store.MemtableBytes))
+            throw new IOException("the disk is too full to make a copy of the table");
         store.Export(directory);
         return true;
     });
@@ -137,7 +149,7 @@ internal sealed class StoredGroupState : IGroupState
             store.PlanCompaction(_limits);
             return store.CompactChangelog(_limits with { Pinned = Pinned?.Invoke() });
         });
-        if (_isDiskLow() && _environment.Clock.GetElapsedTime(_releasedAt) >= ReleaseInterval)
+        if (_isDiskLow() && _environment.Clock.GetElapsedTime(_releasedAt) >= ReleaseInterval && HasRoomToFlush)
         {
             _store.Use(store =>
             {
@@ -147,8 +159,11 @@ internal sealed class StoredGroupState : IGroupState
             _releasedAt = _environment.Clock.GetTimestamp();
         }
 
-        bool hasMore = _store.Use(
-            store => store.MergeSmallFiles(() => FreeSpace.BytesAvailable(_directory.Root)) || store.IsSweepingHistory);
+        bool hasMore = _store.Use(store =>
+        {
+            store.CompactIfDue();
+            return store.MergeSmallFiles(() => FreeSpace.BytesAvailable(_directory.Root)) || store.IsSweepingHistory;
+        });
         Sweep();
         return hasMore;
     }

@@ -13,6 +13,8 @@ internal sealed class Cluster(Scheduler scheduler, Snapshots snapshots, IEnumera
     public ImmutableSortedDictionary<long, Disk> Disks { get; } =
         nodes.ToImmutableSortedDictionary(static id => id, static _ => new Disk());
 
+    public DiskSpace DiskSpace { get; set; }
+
     /// <summary>By node id: those that run.</summary>
     public Dictionary<long, SimulatedHost> Hosts { get; } = [];
 

@@ -97,6 +97,8 @@ internal sealed class SimulatedGroup : ITableGroup
         if (await AwaitLeaderAsync(() => HasContact || Leads || (_host.IsHung && LeaderNodeId != 0), cancellationToken)
             is { Succeeded: false } failed)
             return ProposalOutcome.Failed(failed.Failure, failed.Reason!);
+        if (_host.DiskRefusal(GroupId, command) is { } refusal)
+            return ProposalOutcome.Failed(GroupFailure.DiskFull, refusal);
         EntryWriter writer = new();
         writer.Append(command);
         LogEntry entry = new(Term, writer.ToPayload()) { Proposed = _host.Scheduler.Now };

@@ -53,9 +53,10 @@ internal sealed partial class SimulatedHost(
 
     public Task<string> Failure { get; } = new TaskCompletionSource<string>().Task;
 
-    public IReadOnlyList<NodeDisk> Disks => [.. Nodes.Select(static node => new NodeDisk(node, DiskLevel.Normal, 1L << 40))];
+    public IReadOnlyList<NodeDisk> Disks =>
+        [.. Nodes.Select(node => DiskShortage is null ? new NodeDisk(node, DiskLevel.Normal, 1L << 40) : new(node, DiskLevel.Full, 0))];
 
-    public string? DiskShortage => null;
+    public string? DiskShortage => cluster.DiskSpace == DiskSpace.Enough ? null : "all disks of the site are full";
 
     public TimeSpan LogBusyTime => (Scheduler.Now - Disk.HungSince) ?? TimeSpan.Zero;
 
@@ -114,9 +115,20 @@ internal sealed partial class SimulatedHost(
         return $"quarantine/{groupId}";
     }
 
+    public string? DiskRefusal(long groupId, TableCommand command) =>
+        DiskShortage is { } shortage && _groups.GetValueOrDefault(groupId)?.Replica.Spec.WorstDiskLevel(command, 0) < DiskLevel.Full
+            ? $"Disk space is short: {shortage}; nothing was written."
+            : null;
+
+    public Task<InstallCommand> StageSmallerAsync(
+        long groupId, RemoteSiteCall remote, long leastRevision, CancellationToken cancellationToken) =>
+        StageAsync(groupId, remote, leastRevision, copied: null, cancellationToken);
+
     public async Task<InstallCommand> StageAsync(
         long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken)
     {
+        if (cluster.DiskSpace == DiskSpace.Full && _groups.GetValueOrDefault(groupId) is { Replica.Spec.IgnoresFullDisk: false })
+            throw new IOException($"A snapshot does not fit: {DiskShortage}.");
         MemoryState fetched = await Snapshots.FetchAsync(remote, leastRevision, machine, cancellationToken);
         await UseDiskAsync(cancellationToken);
         AppliedState own = StateOf(groupId).Position;

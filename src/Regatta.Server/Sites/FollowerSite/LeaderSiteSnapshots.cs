@@ -21,15 +21,25 @@ internal sealed class LeaderSiteSnapshots(IGroupHost groups, IRemoteSites sites,
 
     private readonly SemaphoreSlim _turns = new((int)options.ReplicationMaxRecoveries);
 
-    public async Task<InstallCommand> StageAsync(
-        ITableGroup group, string table, Incarnation incarnation, long leastRevision, CancellationToken cancellationToken)
+    /// <summary>Fetches only snapshots that free disk space. See <see cref="IGroupHost.StageSmallerAsync"/>.</summary>
+    public ISnapshotSource Smaller => new SmallerSnapshots(this);
+
+    public Task<InstallCommand> StageAsync(
+        ITableGroup group, string table, Incarnation incarnation, long leastRevision, CancellationToken cancellationToken) =>
+        StageInTurnAsync(group, table, incarnation, leastRevision, mustShrink: false, cancellationToken);
+
+    public void Dispose() => _turns.Dispose();
+
+    private async Task<InstallCommand> StageInTurnAsync(
+        ITableGroup group, string table, Incarnation incarnation, long leastRevision, bool mustShrink, CancellationToken cancellationToken)
     {
         bool takesTurn = table != LeaderSiteTables.Catalogue;
         if (takesTurn)
             await _turns.WaitAsync(cancellationToken);
         try
         {
-            return await FetchAsync(group.GroupId, Calls(sites, table, incarnation, leadership.Latest), leastRevision, cancellationToken);
+            return await FetchAsync(
+                group.GroupId, Calls(sites, table, incarnation, leadership.Latest), leastRevision, mustShrink, cancellationToken);
         }
         catch (InvalidDataException)
         {
@@ -44,18 +54,18 @@ internal sealed class LeaderSiteSnapshots(IGroupHost groups, IRemoteSites sites,
         }
     }
 
-    public void Dispose() => _turns.Dispose();
-
     /// <summary>Fetches a snapshot, and resumes at once after a broken connection, as long as each attempt makes progress.</summary>
     private async Task<InstallCommand> FetchAsync(
-        long groupId, RemoteSiteCall remote, long leastRevision, CancellationToken cancellationToken)
+        long groupId, RemoteSiteCall remote, long leastRevision, bool mustShrink, CancellationToken cancellationToken)
     {
         long received = 0;
         while (true)
         {
             try
             {
-                return await groups.StageAsync(groupId, CountAsync, leastRevision, copied: null, cancellationToken);
+                return await (mustShrink
+                    ? groups.StageSmallerAsync(groupId, CountAsync, leastRevision, cancellationToken)
+                    : groups.StageAsync(groupId, CountAsync, leastRevision, copied: null, cancellationToken));
             }
             catch (IOException e)
                 when (e.InnerException is LeaderSiteException { Failure: LeaderSiteFailure.Unreachable } && received >= ProgressBytes)
@@ -95,5 +105,12 @@ internal sealed class LeaderSiteSnapshots(IGroupHost groups, IRemoteSites sites,
                 throw new IOException(e.Message, e);
             }
         };
+    }
+
+    private sealed class SmallerSnapshots(LeaderSiteSnapshots all) : ISnapshotSource
+    {
+        public Task<InstallCommand> StageAsync(
+            ITableGroup group, string table, Incarnation incarnation, long leastRevision, CancellationToken cancellationToken) =>
+            all.StageInTurnAsync(group, table, incarnation, leastRevision, mustShrink: true, cancellationToken);
     }
 }

@@ -33,6 +33,8 @@ internal sealed class SiteFollower
     private readonly SiteLeadership _leadership;
     private readonly UpstreamRoutes _routes;
     private readonly IRemoteSites _sites;
+    private readonly IGroupHost _groups;
+    private readonly ISnapshotSource _smaller;
     private readonly SitePuller _puller;
     private readonly SitePuller _goPuller;
     private readonly PullHandover _handover;
@@ -49,11 +51,12 @@ internal sealed class SiteFollower
     public SiteFollower(
         TableCatalogue catalogue, TableReconciler reconciler, ServedTables served, SiteLeadership leadership, UpstreamRoutes routes,
         IRemoteSites sites, RevokingSnapshots snapshots, SiteRpc rpc, ServerOptions options, TimeProvider time,
-        IGroupHost groups, GoLeaderSite go, GoCatalogue goCatalogue, ILoggerFactory loggers)
+        IGroupHost groups, GoLeaderSite go, GoCatalogue goCatalogue, LeaderSiteSnapshots files, ILoggerFactory loggers)
     {
         groups.LeaderChanged += _ => _targetsChanged.Raise();
         (_catalogue, _reconciler, _served, _leadership, _routes) = (catalogue, reconciler, served, leadership, routes);
         (_sites, _time, _go, _goCatalogue) = (sites, time, go, goCatalogue);
+        (_groups, _smaller) = (groups, files.Smaller);
         _logger = loggers.CreateLogger<SiteFollower>();
         PullOptions pulling = new() { PollInterval = options.ReplicationPollInterval, WindowBytes = options.ReplicationBudgetBytes / 64 };
         ILogger<SitePuller> logger = loggers.CreateLogger<SitePuller>();
@@ -178,7 +181,12 @@ internal sealed class SiteFollower
             return [];
         IEnumerable<PullTarget> tables = _served.Snapshot.Tables
             .Where(table => !_leadership.Leads || !(_leadership.HasBegun(table) || _leadership.IsNew(table)))
-            .Select(table => new PullTarget(table.Name, table.Incarnation, table.Group) { Epoch = epoch, Hold = Gate.Hold });
+            .Select(table => new PullTarget(table.Name, table.Incarnation, table.Group)
+            {
+                Epoch = epoch,
+                Hold = Gate.Hold,
+                Disk = new(batch => _groups.DiskRefusal(table.Group.GroupId, batch), _catalogue.FollowsGoRegatta ? null : _smaller),
+            });
         return _leadership.Leads
             ? tables
             : tables.Prepend(new PullTarget(LeaderSiteTables.Catalogue, _catalogue.Incarnation, _catalogue.Group) { Epoch = epoch });

@@ -69,7 +69,8 @@ internal sealed class Readiness(
     /// <summary>A warning for each node of the site that is low on disk space.</summary>
     public IEnumerable<string> LowDisks() => Disks
         .Where(static disk => disk.Level != DiskLevel.Normal)
-        .Select(static disk => $"node {disk.NodeId} is low on disk space: {disk.FreeBytes >> 20} MiB free, less than disk.low-water-bytes");
+        .Select(static disk => $"node {disk.NodeId} is low on disk space: {disk.FreeBytes >> 20} MiB free, less than disk.low-water-bytes"
+            + (disk.Level == DiskLevel.Full ? "; its disk counts as full, so its tables do not change" : ""));
 
     /// <summary>Returns a warning for each table whose initial fetch is still unfinished after the grace period.</summary>
     public IEnumerable<string> MissingTables() => arrivals.Missing

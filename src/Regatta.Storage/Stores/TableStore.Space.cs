@@ -1,0 +1,81 @@
+using Regatta.Storage.Rocks;
+
+namespace Regatta.Storage.Stores;
+
+// This part of the class serves nodes that are short of disk space. See design decision 0079.
+public sealed partial class TableStore
+{
+    // A smaller table's compactions fit in the space that each flush leaves free.
+    private const long MinSuspendedBytes = 1 << 20;
+
+    // RocksDB's own compactions notice an abort only after so many records. Manual ones notice it at once.
+    private const long RecordsPerAbortCheck = 1024;
+    private const long HarmlessOverrunBytes = 16 << 20;
+    private const long MaxCompactionBytes = 1600 << 20;
+    private const int LevelZeroTrigger = 4;
+
+    private readonly CompactionSwitch _compactions = new();
+    private volatile bool _compactsManually;
+    private bool _hasUncompactedDeletes;
+
+    /// <summary>About how many bytes a flush would write now.</summary>
+    public long MemtableBytes
+    {
+        get
+        {
+            using DatabaseLease lease = _database.Lease();
+            return Enum.GetValues<Family>().Sum(family => _database.Property(family, "rocksdb.cur-size-all-mem-tables"));
+        }
+    }
+
+    /// <summary>Aborts running compactions, and starts none until <see cref="AllowCompactions"/>. Call both from one thread.</summary>
+    public void SuspendCompactions()
+    {
+        using DatabaseLease lease = _database.Lease();
+        _compactsManually = false;
+        if (_compactions.IsSuspended ? _database.Property(Family.Data, "rocksdb.num-running-compactions") > 0
+            : DiskBytes >= MinSuspendedBytes)
+            _compactions.Suspend(_database);
+    }
+
+    /// <summary>
+    /// Lets the table compact. If its values are so large that an abort would come too late, only <see cref="CompactIfDue"/> does so.
+    /// </summary>
+    /// <param name="spareBytes">The disk space that compactions may use.</param>
+    public void AllowCompactions(long spareBytes)
+    {
+        using DatabaseLease lease = _database.Lease();
+        long bytes = _database.Property(Family.Data, "rocksdb.live-sst-files-size");
+        long records = Math.Max(_database.Property(Family.Data, "rocksdb.estimate-num-keys"), RecordsPerAbortCheck);
+        long overrun = Math.Min(bytes / records * RecordsPerAbortCheck, MaxCompactionBytes);
+        bool isManual = overrun > HarmlessOverrunBytes && spareBytes < (_compactions.IsSuspended ? 2 * overrun : overrun);
+        if (!isManual)
+            _compactions.Resume(_database);
+        else if (!_compactions.IsSuspended)
+            _compactions.Suspend(_database);
+        _compactsManually = isManual;
+    }
+
+    /// <summary>Runs the compactions that <see cref="AllowCompactions"/> has taken from RocksDB. Blocks; calls must not overlap.</summary>
+    public void CompactIfDue()
+    {
+        using DatabaseLease lease = _database.Lease();
+        if (_compactsManually && IsDue(Family.Changelog))
+            _compactions.TryCompact(_database, Family.Changelog);
+        if (_compactsManually && (_hasUncompactedDeletes || IsDue(Family.Data)) && _compactions.TryCompact(_database, Family.Data))
+            _hasUncompactedDeletes = false;
+
+        bool IsDue(Family family) => _database.Files().Count(file => file.Family == family && file.Level == 0) >= LevelZeroTrigger;
+    }
+
+    /// <summary>Copies a closed table without its history and deleted keys. This changes the source, so pass a checkpoint.</summary>
+    /// <exception cref="StorageException">The source is damaged, or the disk cannot be written.</exception>
+    public static void CopyCompacted(string source, string target, StorageEnvironment environment, CancellationToken cancellationToken)
+    {
+        using TableStore store = Open(source, ReadFlushed(source).Incarnation, environment);
+        store.SuspendCompactions();
+        store.DeleteHistory(store.Revision, cancellationToken);
+        store.TryRewriteFiles(cancellationToken);
+        store.Checkpoint(target);
+    }
+}
