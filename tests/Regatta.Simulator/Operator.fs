@@ -259,6 +259,8 @@ type Operator(fleet: Fleet, oracle: Oracle, witnesses: Witnesses, lostWrites: Lo
                 site.Stall(Layout.kept, Groups.GroupStall.CommitsLate, TimeSpan.FromSeconds(float seconds))
                 fleet.Sleep(float seconds))
         | SlowDisk(target, index, delay) -> on target index (atOnce (fun node -> node.DiskDelay <- TimeSpan.FromMilliseconds(float delay)))
+        | FillDisks(target, space, seconds) ->
+            at target (fun site -> lasting seconds (fun isFull -> site.SetDiskSpace(if isFull then space else Groups.DiskSpace.Enough)))
         | Elections target -> at target (atOnce _.ForceElections())
         | Skew(target, index, seconds) -> on target index (atOnce (fun node -> node.Machine.Skew <- TimeSpan.FromSeconds(float seconds)))
         | Promote target -> at target (fun site -> run site "site promote")

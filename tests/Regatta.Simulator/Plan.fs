@@ -2,6 +2,7 @@ namespace Regatta.Simulator
 
 open System
 open Regatta.Simulator.Liveness
+open Regatta.Testing.Simulation.Groups
 open Regatta.Testing.Simulation.Networking
 
 /// The site that a step is for. It is looked up when the step begins, so a step keeps its meaning when others are left out.
@@ -39,6 +40,8 @@ type Step =
     /// One table of the site commits nothing.
     | StallTable of Target * seconds: int
     | SlowDisk of Target * node: int * milliseconds: int
+    /// All disks of the site.
+    | FillDisks of Target * DiskSpace * seconds: int
     | Elections of Target
     | Skew of Target * node: int * seconds: int
     | Promote of Target
@@ -254,6 +257,17 @@ module Plan =
             Sites = { plan.Sites.Head with Nodes = 3 } :: List.map standby plan.Sites[1..2]
             Steps = first @ List.truncate 3 plan.Steps |> List.mapi (fun index (_, step, pause) -> index + 1, step, pause) }
 
+    /// Only a million seeds from this one on have full disks, so that the others, which tests pin, keep their plans.
+    let private firstWithFullDisks = 1_000_000
+
+    let private withFullDisks (draw: Random) (plan: Plan) =
+        let add steps =
+            let target = oneOf draw [ Leader; Standby(draw.Next 12); Follower(draw.Next 12); Follower(draw.Next 12) ]
+            let fill = FillDisks(target, oneOf draw [ DiskSpace.Full; DiskSpace.FitsSnapshots ], oneOf draw [ 3; 12; 20 ])
+            steps |> List.insertAt (draw.Next(List.length steps)) (0, fill, draw.Next 4000)
+
+        { plan with Steps = add (add plan.Steps) |> List.mapi (fun index (_, step, pause) -> index + 1, step, pause) }
+
     /// Neighbouring seeds would give Random similar first numbers.
     let private randomOf (seed: int) = Random(BitConverter.ToInt32(Security.Cryptography.SHA256.HashData(BitConverter.GetBytes seed), 0))
 
@@ -273,7 +287,8 @@ module Plan =
           BeginsIdle = false
           ChecksLiveness = false
           Steps = [ for number in 1 .. draw.Next(4, 13) -> number, oneOf draw kinds (), pause () ] }
-        |> if seed % 3 = 0 then withReleases draw
+        |> if seed >= firstWithFullDisks && seed < 2 * firstWithFullDisks then withFullDisks draw
+           elif seed % 3 = 0 then withReleases draw
            elif seed % 10 = 0 then withChores draw
            elif seed % 10 = 6 then withRelayFaults draw
            elif seed % 8 = 6 then withWitnesses draw
