@@ -57,7 +57,7 @@ module ExpectedAlerts =
           Fires [ "RegattaNodesDisconnected"; "RegattaNodeNotReady"; "RegattaNodeStalled" ],
           [ "partition-bridge"; "node-down"; "node-reset"; "node-timeout"; "drop-partial" ]
           FiresAll [ "RegattaSiteIsStale"; "RegattaNodeStalled" ], [ "isolate-site"; "left-behind"; "slow-follower"; "wan-drop-all" ]
-          Fires [ "RegattaDiskLow" ], [ "disk-nearly-full" ]
+          Fires [ "RegattaDiskLow" ], [ "disk-nearly-full"; "follower-disks-full" ]
           // A node that finds no space for its log stops, perhaps before it has told the others.
           Fires [ "RegattaDiskLow"; "RegattaNodeNotReady" ], [ "disk-full" ]
           Fires [ "RegattaDiskSlow" ], [ "sync-slow" ]

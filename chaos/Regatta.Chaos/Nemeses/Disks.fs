@@ -108,6 +108,19 @@ let private fill (left: int64) (context: FaultContext) =
                     } }
     }
 
+/// Leaves less than a quarter of the low-water mark. Unlike `fill`, this is no excuse for a node to end.
+let private fillFollowerSite (context: FaultContext) =
+    task {
+        let hosts = context.Fleet.Site(context.Draw.Next(1, context.Fleet.Shape.Sites))
+        let filled = Nemesis.some context.Draw (Nemesis.one context.Draw [ 1; hosts.Length ]) hosts
+        filled |> List.iter _.Ballast.FillUpTo(15L * megabyte)
+
+        return
+            { Target = Nemesis.names filled
+              Lasts = Nemesis.between context.Draw 3.0 8.0
+              Heal = Nemesis.healed (fun () -> Task.FromResult(filled |> List.iter _.Ballast.MakeRoom())) }
+    }
+
 /// The write-ahead log of the node's Raft log, which is read completely at every start.
 let private newestLog (host: Host) =
     let directory = Path.Combine(host.DataDirectory, "log")
@@ -191,6 +204,11 @@ let all =
       fault "sync-slow" "every sync of a node takes up to a third of a second longer" Nemesis.needsStrace slow
       fault "disk-nearly-full" "a node has less disk space than its low-water mark" Nemesis.needsOwnDisks (fill (32L * megabyte))
       fault "disk-full" "a node has no disk space: it refuses writes, or stops with the reason" Nemesis.needsOwnDisks (fill 0L)
+      fault
+          "follower-disks-full"
+          "one or all disks of a follower site count as full; no node may stop"
+          (fun fleet -> Nemesis.needsFollowers fleet |> Option.orElse (Nemesis.needsOwnDisks fleet))
+          fillFollowerSite
       fault
           "damaged-log"
           "a bit of a node's log is flipped while it is down; it must notice that and repair itself"
