@@ -87,7 +87,7 @@ let private withoutMajority =
             do! last.Run "table create unwritten" |> succeeds
             let! _ = last.Put("a", "1")
             do! stopAll [ site[0]; site[1] ]
-            do! last.Run "site promote --force" |> fails "regatta site recover"
+            do! last.Run "site promote --force" |> fails "could not reach a majority"
             do! last.Stop()
 
             last.Launch()
