@@ -22,8 +22,8 @@ let private fill (node: Node) =
         return! node.Put("z", String('z', 40_000))
     }
 
-/// Flips one bit of the marker in the files of the keys, whose column family is named "default".
-let private rot (node: Node) =
+/// Flips one bit of a text in the files of the keys, whose column family is named "default".
+let private rotIn (group: string) (marker: string) (node: Node) =
     let flip (path: string) =
         let content = File.ReadAllBytes path
         let find (text: string) = content.AsSpan().IndexOf((bytes text).Span)
@@ -35,8 +35,9 @@ let private rot (node: Node) =
 
         at >= 0
 
-    Expect.isNonEmpty (files node "*.sst" |> Array.filter flip) "files with the marker"
+    Expect.isNonEmpty (filesOf group node "*.sst" |> Array.filter flip) "files with the marker"
 
+let private rot = rotIn "10001" marker
 let private lose (pattern: string) (node: Node) = files node pattern |> Array.iter File.Delete
 let private scrubAt (position: string) (node: Node) = File.WriteAllText(Path.Combine(node.Data, "scrub.json"), position)
 let private scrubNow = scrubAt ""
@@ -181,6 +182,8 @@ let private slower =
     [ fromUpstream "the loss of its FLUSHED file" [ lose "FLUSHED" ] false
       fromUpstream "the loss of all its files" [ lose "*" ] true
       fromUpstream "the loss of a file of the catalogue" [ loseCatalogue ] false
+      fromUpstream "a flipped bit in the catalogue" [ rotIn "1" "format" ] false
+      fromPeer "a flipped bit in the catalogue" [ rotIn "1" "format" ]
       fromPeer "a flipped bit" [ rot ]
       fromPeer "the loss of its SST files" [ lose "*.sst" ]
       fromPeer "the loss of a file of the catalogue" [ loseCatalogue ]

@@ -30,7 +30,7 @@ internal sealed class CatalogueStart(
         {
             return await StartAsync(cancellationToken);
         }
-        catch (InvalidDataException e)
+        catch (Exception e)
             when (groups.Repairs.DamageOf(_spec.GroupId) is not null && (groups.Site.Nodes.Length > 1 || withUpstream is not null))
         {
             return await (withUpstream?.Invoke(sites => RepairAsync(e.Message, UpstreamAt(sites), cancellationToken))
@@ -38,8 +38,22 @@ internal sealed class CatalogueStart(
         }
     }
 
-    private async Task<TableCatalogue> StartAsync(CancellationToken cancellationToken) =>
-        new(await groups.StartAsync(_spec, cancellationToken), _spec.Incarnation.History, time);
+    private async Task<TableCatalogue> StartAsync(CancellationToken cancellationToken)
+    {
+        TableCatalogue catalogue = new(await groups.StartAsync(_spec, cancellationToken), _spec.Incarnation.History, time);
+        // A damaged record would otherwise fail every start, before the loop that repairs tables has begun.
+        _ = catalogue.Read(CountRecords);
+        return catalogue;
+    }
+
+    private static int CountRecords(ITableView view)
+    {
+        using ITableCursor records = view.Scan(KeyRange.From(default));
+        int count = 0;
+        while (records.MoveNext())
+            count++;
+        return count;
+    }
 
     private async Task<TableCatalogue> RepairAsync(string damage, RepairUpstream? upstream, CancellationToken cancellationToken)
     {
