@@ -281,4 +281,5 @@ let private dyingDisk =
             do! says "After repeated repairs it waits" edge
         })
 
-let tests = Tier.medium (testList "damaged files" [ each; testList "lost log" [ lostTail; fence; onlyCopy; majority; dyingDisk ] ])
+let tests =
+    Tier.medium (testList "damaged files" [ each; testList "lost log" [ lostTail; fence; onlyCopy; majority; dyingDisk ] ])

@@ -45,7 +45,9 @@ let private reports: Test list =
       Regatta.Fleet.Tests.LogTests.tests ]
 
 let private quotas: Test list =
-    [ Regatta.Fleet.Tests.QuotaRuleTests.tests; Regatta.Fleet.Tests.QuotaTests.tests; Regatta.Fleet.Tests.FullDiskTests.tests ]
+    [ Regatta.Fleet.Tests.QuotaRuleTests.tests
+      Regatta.Fleet.Tests.QuotaTests.tests
+      Regatta.Fleet.Tests.FullDiskTests.tests ]
 
 let private contracts: Test list =
     List.map Tier.medium [ Regatta.Fleet.Tests.GroupContractTests.tests; Regatta.Fleet.Tests.ChannelContractTests.tests ]

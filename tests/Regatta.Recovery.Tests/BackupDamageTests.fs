@@ -31,7 +31,7 @@ let private field (name: string) (node: JsonNode | null) = nonNull (nonNull node
 /// Flips a bit in a file that a node may have open.
 let private rot (path: string) =
     use file = File.Open(path, FileMode.Open, FileAccess.ReadWrite, FileShare.ReadWrite)
-    let bytes = Array.zeroCreate<byte> (int file.Length)
+    let bytes = Array.zeroCreate<byte>(int file.Length)
     file.ReadExactly(bytes, 0, bytes.Length)
     file.Position <- 0L
     file.Write(flip bytes, 0, bytes.Length)
@@ -133,7 +133,7 @@ let private lastGood =
 
             // A merge may replace any file of the node, but its CURRENT stays the same.
             for path in filesIn (Path.Combine(place, "files")) "*" |> Array.filter (fun path -> FileInfo(path).Length > 0L) do
-                File.WriteAllBytes(path, Array.zeroCreate<byte> (int (FileInfo path).Length))
+                File.WriteAllBytes(path, Array.zeroCreate<byte>(int (FileInfo path).Length))
 
             let! repairing = node.Run $"backup create {place}"
             Expect.stringContains repairing.Errors "was copied again" "the warning"

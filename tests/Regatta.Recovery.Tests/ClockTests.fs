@@ -104,4 +104,5 @@ let private invitation =
             do! fleet.Logs "the join token is dated in the future"
         })
 
-let tests = testList "wrong clocks" [ unfinished; slowReplies; Tier.medium schedule; Tier.medium reported; Tier.medium invitation ]
+let tests =
+    testList "wrong clocks" [ unfinished; slowReplies; Tier.medium schedule; Tier.medium reported; Tier.medium invitation ]

@@ -266,7 +266,8 @@ module Plan =
             let fill = FillDisks(target, oneOf draw [ DiskSpace.Full; DiskSpace.FitsSnapshots ], oneOf draw [ 3; 12; 20 ])
             steps |> List.insertAt (draw.Next(List.length steps)) (0, fill, draw.Next 4000)
 
-        { plan with Steps = add (add plan.Steps) |> List.mapi (fun index (_, step, pause) -> index + 1, step, pause) }
+        { plan with
+            Steps = add (add plan.Steps) |> List.mapi (fun index (_, step, pause) -> index + 1, step, pause) }
 
     /// Neighbouring seeds would give Random similar first numbers.
     let private randomOf (seed: int) = Random(BitConverter.ToInt32(Security.Cryptography.SHA256.HashData(BitConverter.GetBytes seed), 0))

@@ -21,10 +21,16 @@ let private repair (context: FaultContext) (host: Host) (file: FileInfo) =
             let! _ = host.Ends(TimeSpan.FromMilliseconds 200.0)
             ()
 
-        if File.Exists file.FullName then context.Journal.Finds $"{host.Name} has kept the damaged {file.FullName} for two minutes"
+        if File.Exists file.FullName then
+            context.Journal.Finds $"{host.Name} has kept the damaged {file.FullName} for two minutes"
+
         let! _ = host.Ready()
         // A node that was far behind replaces the table anyway.
-        return if Disks.repairRecords host |> Array.isEmpty then NotInflicted "the file was not needed" else Inflicted "it was repaired"
+        return
+            if Disks.repairRecords host |> Array.isEmpty then
+                NotInflicted "the file was not needed"
+            else
+                Inflicted "it was repaired"
     }
 
 let private rot (context: FaultContext) =

@@ -193,7 +193,10 @@ let private damage (change: Random -> FileInfo -> int64 -> unit) (context: Fault
                     fun () ->
                         task {
                             let! isReady = host.Ready()
-                            let isRepaired = repairRecords host |> Array.exists (fun record -> File.ReadAllText(record).Contains "the Raft log")
+
+                            let isRepaired =
+                                repairRecords host |> Array.exists (fun record -> File.ReadAllText(record).Contains "the Raft log")
+
                             if isReady && not isRepaired then context.Journal.Finds $"{host.Name} started with a damaged {name}"
                             return Inflicted(if isRepaired then "it was repaired" else "it was not repaired")
                         } }
