@@ -163,6 +163,50 @@ let private fenced (name: string) damages =
             do! untilPrints "its history does not contain revision 5" (fun () -> follower.Run "status -o json")
         })
 
+/// Kills the follower while its last changes are only in its log.
+let private afterCrash (name: string) (isRestored: bool) =
+    onProcesses $"a repair after a crash {name}" (fun fleet ->
+        task {
+            let! leader, follower = twoSites fleet
+            do! leader.Stop()
+            let restore = leader.ImageDisk()
+            do! leader.Start()
+            do! runAll leader.Run [ "kv del a"; "kv del --prefix z --yes"; $"kv put key {marker}" ]
+            do! follows leader follower
+            do! follower.Stop()
+
+            if isRestored then
+                do! leader.Stop()
+                restore ()
+                do! leader.Start()
+                do! runAll leader.Run [ for value in 1..6 -> $"kv put other {value}" ]
+
+            do! restart [ lose "CURRENT" ] follower
+            do! if isRestored then reports "its history does not contain the last changes" follower else serves follower
+        })
+
+let private laggingSource =
+    drill "a repair after damage at two nodes of three uses the third, although it lags" (fun fleet ->
+        task {
+            let! nodes = threeNodes fleet
+            do! nodes[2].Stop()
+            do! eventually "a put succeeds" (fun put -> put.Code = 0) (fun () -> nodes[0].Run "kv put last acknowledged")
+
+            for node in nodes[..1] do
+                do! untilPrints "acknowledged" (fun () -> node.Run "kv get last")
+
+            for node in nodes[..1] do
+                do! node.Stop()
+                lose "CURRENT" node
+
+            do! Fleet.Start nodes
+
+            for node in nodes do
+                do! untilPrints "acknowledged" (fun () -> node.Run "kv get last")
+        })
+
+let private loseDirectory (name: string) (node: Node) = Directory.Delete(Path.Combine(node.Data, name), true)
+
 let private failedWrite =
     onProcesses "damage that fails a write stops the node once, and the next start repairs the table" (fun fleet ->
         task {
@@ -177,6 +221,16 @@ let private failedWrite =
         })
 
 let private loseCatalogue (node: Node) = filesOf "1" node "CURRENT" |> Array.exactlyOne |> File.Delete
+
+let private afterHandover =
+    drill "a repair after a handover fetches the catalogue from the new leader site" (fun fleet ->
+        task {
+            let! former, successor = twoSites fleet
+            do! eventually "the site is promoted" (fun promotion -> promotion.Code = 0) (fun () -> successor.Run "site promote")
+            do! follows successor former
+            do! restart [ loseCatalogue ] former
+            do! serves former
+        })
 
 let private slower =
     [ fromUpstream "the loss of its FLUSHED file" [ lose "FLUSHED" ] false
@@ -194,6 +248,11 @@ let private slower =
       cutOff
       fenced "a flipped bit" [ rot; scrubNow ]
       fenced "the loss of a file" [ lose "CURRENT" ]
+      afterCrash "takes the same history" false
+      afterCrash "does not take another history" true
+      laggingSource
+      afterHandover
+      fromUpstream "the loss of its log and a table's file" [ loseDirectory "log"; lose "CURRENT" ] false
       failedWrite ]
 
 let tests = testList "table repairs" (fromUpstream "a flipped bit" [ rot ] false :: List.map Tier.medium slower)

@@ -47,10 +47,7 @@ internal sealed partial class CallGuard(CallStatistics statistics, ILogger<CallG
         }
     }
 
-    [LoggerMessage(
-        LogLevel.Critical,
-        "{Method} failed because the table's data is damaged. If other nodes of the site have the table, start this node with an empty "
-            + "data directory; otherwise restore the table from a backup")]
+    [LoggerMessage(LogLevel.Critical, "{Method} failed because the table's data is damaged. See `regatta status` for its repair")]
     private partial void LogDamage(Exception e, string method);
 
     [LoggerMessage(LogLevel.Error, "{Method} could not read its table. Check the disk")]

@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using System.Threading.Channels;
 using Regatta.Platform;
 
@@ -7,7 +8,7 @@ namespace Regatta.Cli.Running;
 internal sealed class Hangups : IDisposable
 {
     private readonly Channel<bool> _pending = Channel.CreateBounded<bool>(1);
-    private readonly IDisposable? _registration;
+    private readonly PosixSignalRegistration? _registration;
 
     public Hangups() => _registration = ThisProcess.OnHangup(() => _pending.Writer.TryWrite(true));
 

@@ -16,6 +16,7 @@ using Regatta.Security.Connections;
 using Regatta.Server;
 using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Operations.Repairs;
 using Regatta.Server.Options;
 using Regatta.Server.Releases.Judging;
 using Regatta.Server.Releases.Webhooks;
@@ -123,11 +124,13 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
         _diskFailure = groups.Failure;
         if (options.Role == NodeRole.Follower && !groups.OnDisk.Contains(CatalogueKeys.CatalogueGroup))
             arrivals.ExpectCatalogue();
-        bool hasUpstream = options.ReplicationLeaderAddress.Length > 0 && !GoHistory.Is(directory.Identity.History);
+        NodeOptions upstream =
+            options with { ReplicationLeaderAddress = [.. options.ReplicationLeaderAddress.Union(StoredLeaderAddresses.Read(directory))] };
+        bool hasUpstream = upstream.ReplicationLeaderAddress.Length > 0 && !GoHistory.Is(directory.Identity.History);
         TableCatalogue catalogue = await new CatalogueStart(
             directory, groups,
-            hasUpstream ? calls => GroupHosting.WithUpstreamAsync(options, certificates, time, environment.OpenChannel, calls) : null,
-            _progress, time).OpenAsync(cancellationToken);
+            hasUpstream ? calls => GroupHosting.WithUpstreamAsync(upstream, certificates, time, environment.OpenChannel, calls) : null,
+            _progress, time, loggers.CreateLogger<CatalogueStart>()).OpenAsync(cancellationToken);
 
         IHost host = Build(directory, certificates, groups, catalogue, arrivals);
         _close.Push(_ => ((IAsyncDisposable)host).DisposeAsync().AsTask());

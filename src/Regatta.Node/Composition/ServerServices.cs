@@ -206,6 +206,7 @@ internal static class ServerServices
                 return Task.CompletedTask;
             })
             .Add<RepairSources>().Add<TableRepairs>().AddLoop<TableRepairs>(static repairs => repairs.RunAsync)
+            .Add<StoredLeaderAddresses>().AddLoop<StoredLeaderAddresses>(static addresses => addresses.RunAsync)
             .AddLoop<TablePurger>(static purger => purger.RunAsync)
             .AddLoop<NodeRemnants>(static remnants => remnants.RunAsync)
             .AddLoop<ProgressMonitor>(static monitor => monitor.RunAsync)

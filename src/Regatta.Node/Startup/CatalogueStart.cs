@@ -1,3 +1,4 @@
+using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Replication;
 using Regatta.Replication.Pull;
@@ -16,10 +17,10 @@ namespace Regatta.Node.Startup;
 /// <summary>
 /// Opens the catalogue, after a repair if it needs one. The node serves nothing until then, because the catalogue has the access rules.
 /// </summary>
-/// <param name="withUpstream">Makes calls to the configured upstream. Null if the node has none that sends files.</param>
-internal sealed class CatalogueStart(
+/// <param name="withUpstream">Makes calls to the upstream. Null if the node has none that sends files.</param>
+internal sealed partial class CatalogueStart(
     NodeDirectory directory, IGroupHost groups, Func<Func<IRemoteSites, Task<TableCatalogue>>, Task<TableCatalogue>>? withUpstream,
-    StartProgress progress, TimeProvider time)
+    StartProgress progress, TimeProvider time, ILogger<CatalogueStart> logger)
 {
     private readonly GroupSpec _spec = TableCatalogue.Spec(directory.Identity.History);
 
@@ -57,6 +58,7 @@ internal sealed class CatalogueStart(
 
     private async Task<TableCatalogue> RepairAsync(string damage, RepairUpstream? upstream, CancellationToken cancellationToken)
     {
+        LogRepairing(damage);
         progress.Say($"repairing the catalogue ({damage})");
         await Task.Delay(directory.Repairs.Backoff(time.GetUtcNow()), time, cancellationToken);
         Backoff backoff = TableRepairs.NewBackoff();
@@ -80,4 +82,7 @@ internal sealed class CatalogueStart(
                 ? throw new IOException("it may lack writes, because this site was the leader site; promote another site")
                 : Task.FromResult<long?>(0));
     }
+
+    [LoggerMessage(LogLevel.Error, "Catalogue is damaged: {Damage} The node starts once it has a good copy; /readyz shows any obstacle")]
+    private partial void LogRepairing(string damage);
 }

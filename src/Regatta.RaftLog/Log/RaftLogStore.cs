@@ -12,7 +12,8 @@ namespace Regatta.RaftLog.Log;
 internal sealed class RaftLogStore : IDisposable
 {
     private const string Advice =
-        "Nothing was changed. Restore the data directory from a copy; or, if other nodes have the data, start the node with an empty one.";
+        "Nothing was changed. If peers or an upstream have the data, empty the data directory except for join/, and start the node. "
+            + "Otherwise promote another site, or restore a backup.";
 
     private const int VerifyStepBytes = 1 << 20;
 

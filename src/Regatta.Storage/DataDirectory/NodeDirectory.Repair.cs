@@ -15,6 +15,8 @@ public sealed partial class NodeDirectory
     /// <summary>The latest epoch in which this node's site was promoted, or 0. Unlike the catalogue, it does not need the log.</summary>
     public long PromotedEpoch => long.TryParse(MirroredFile.Read(PromotedPath), CultureInfo.InvariantCulture, out long epoch) ? epoch : 0;
 
+    public string LeaderAddressesPath => Path.Combine(Root, "leader-addresses");
+
     private string PromotedPath => Path.Combine(Root, "promoted");
 
     private string LostLogPath => Path.Combine(QuarantineRoot, "damaged-log");

@@ -30,6 +30,7 @@ namespace Regatta.Storage.DataDirectory;
 /// tables/GROUP/NAME/     TableStore; see TableStates
 /// snapshots/GROUP/       a snapshot while it is being fetched
 /// quarantine/GROUP/      data of a Raft group that is not in the site's list of tables, or that diverged from the leader's
+/// leader-addresses       where to repair the catalogue from after a promotion
 /// scrub.json             when the last scrub ended, and how far the current one has come
 /// scratch/               emptied at every start
 /// </code>

@@ -36,6 +36,9 @@ internal sealed class GroupSlot
     /// <summary>The timestamp from which the wait for another check of a damaged table counts.</summary>
     public long? RecheckedAt { get; set; }
 
+    /// <summary>The timestamp at which a repair has found that the upstream's history contradicts the group's log.</summary>
+    public long? ContradictedAt { get; set; }
+
     /// <summary>Held while this node fetches a snapshot that a Raft entry will install later.</summary>
     public SemaphoreSlim Staging { get; } = new(1);
 

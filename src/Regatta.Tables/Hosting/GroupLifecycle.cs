@@ -273,6 +273,10 @@ internal sealed partial class GroupLifecycle(
             }
         }
 
+        // A missing first state would otherwise be created empty, and then the log would seem to be at fault.
+        TableStates states = directory.States(spec.GroupId);
+        if (context.Log.ReadHardState(spec.GroupId) is { SnapshotIndex: > 0, State: var name } && states.Names.Count == 0)
+            throw StoredGroupState.Missing(spec, states.PathOf(name));
         GroupMembers? first = StateOf(spec.GroupId) is null ? membership.FirstOf(spec.GroupId) : null;
         slot.State = StoredGroupState.Open(
             spec, directory, StateOf(spec.GroupId), environment,

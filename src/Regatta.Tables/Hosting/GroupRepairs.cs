@@ -43,14 +43,16 @@ internal sealed partial class GroupRepairs(
         List<string> obstacles = [];
         // Only the Raft leader is sure to have applied all that this node has.
         foreach (IPeer peer in context.Members.Others.OrderByDescending(other => other.NodeId == slot.Group?.LeaderNodeId))
-            await TryAsync($"node {peer.NodeId}", () => repair.FromPeerAsync(peer, ending.Token)).ConfigureAwait(false);
+            await TryAsync($"node {peer.NodeId}", () => repair.FromPeerAsync(peer, mayLag: false, ending.Token)).ConfigureAwait(false);
+        foreach (IPeer peer in context.Members.Others.Where(_ => slot.Group is null))
+            await TryAsync($"node {peer.NodeId}", () => repair.FromPeerAsync(peer, mayLag: true, ending.Token)).ConfigureAwait(false);
         // The nodes of a larger site must have the same revision at each log index, so none may take a later one on its own.
         if (context.Members.IsAlone && upstream is not null)
             await TryAsync("the upstream site", () => repair.FromUpstreamAsync(upstream, ending.Token)).ConfigureAwait(false);
         if (slot.Damage is not null)
             await Task.Run(() => Recheck(slot), cancellationToken).ConfigureAwait(false);
         if (slot.Damage is not null)
-            return obstacles.Count == 0 ? "this site has no other copy" : string.Join("; ", obstacles);
+            return obstacles.Count == 0 ? "this site has no other copy" : string.Join("; ", obstacles.Distinct());
         slot.RecheckedAt = null;
         SnapshotPaths.OfRepair(directory, groupId).Remove();
         return null;

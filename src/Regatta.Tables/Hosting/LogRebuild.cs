@@ -37,7 +37,7 @@ internal static class LogRebuild
     }
 
     /// <summary>Replaces the log, which must be closed. Can be repeated after a crash.</summary>
-    /// <exception cref="StorageException">A table is damaged too. The log is unchanged.</exception>
+    /// <exception cref="StorageException">A table has lost its FLUSHED file too. The log is unchanged.</exception>
     public static async Task RunAsync(NodeDirectory directory, RaftLogOptions options, StorageEnvironment environment)
     {
         string rebuilt = Path.Combine(directory.ScratchPath, "log");
@@ -73,10 +73,23 @@ internal static class LogRebuild
         ];
         if (found is not [var newest, .. var others])
             return null;
-        using TableStore store = TableStore.Open(states.PathOf(newest.Name), newest.Flushed.Incarnation, environment);
+        AppliedState applied = ReadApplied(states.PathOf(newest.Name), newest.Flushed, environment);
         foreach ((UInt128 name, _) in others)
             GroupQuarantine.Keep(directory, group, states.PathOf(name));
-        AppliedState applied = store.Applied;
         return new HardState(applied.Term, Vote: 0, applied.Index, applied.Term) { State = newest.Name };
+    }
+
+    private static AppliedState ReadApplied(string path, AppliedState flushed, StorageEnvironment environment)
+    {
+        try
+        {
+            using TableStore store = TableStore.Open(path, flushed.Incarnation, environment);
+            return store.Applied;
+        }
+        catch (StorageCorruptionException)
+        {
+            // The table is damaged too, and is repaired once it has a log.
+            return flushed;
+        }
     }
 }

@@ -13,9 +13,6 @@ internal sealed class SnapshotFetches(GroupContext context, int limit) : IDispos
 {
     private readonly SemaphoreSlim _free = new(limit);
 
-    /// <summary>For a snapshot that must have its history. It must not make the disk full.</summary>
-    public SnapshotFetchOptions Options => new() { MaxBytes = fetched => fetched + context.Disk.ReadFreeBytes() - context.Disk.LeastBytes };
-
     /// <summary>
     /// Limits a snapshot to a size that does not make the disk full. One that halves a large table may use most of the remaining space too.
     /// </summary>

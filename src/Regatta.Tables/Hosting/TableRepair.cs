@@ -1,6 +1,5 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
-using Regatta.Core.Codecs;
 using Regatta.RaftLog;
 using Regatta.RaftLog.Log;
 using Regatta.Storage.DataDirectory;
@@ -17,19 +16,28 @@ using Regatta.Transport;
 namespace Regatta.Tables.Hosting;
 
 /// <summary>
-/// Replaces a damaged copy of a table with a snapshot. Nothing changes until the snapshot is on this disk, is verified, and is no older
-/// than the copy. The switch is the single write of <see cref="SnapshotInstall"/>, so a crash leaves one or the other.
+/// Replaces a damaged copy of a table with a snapshot. Nothing changes until the snapshot is on this disk, is verified, and continues the
+/// copy's history. The switch is the single write of <see cref="SnapshotInstall"/>, so a crash leaves one or the other.
 /// </summary>
 /// <remarks>Methods throw if the source cannot supply such a snapshot now. They block on the disk, and must not overlap.</remarks>
 internal sealed class TableRepair(
     NodeDirectory directory, StorageEnvironment environment, GroupContext context, GroupLifecycle lifecycle, SnapshotFetches fetches,
     GroupSlot slot)
 {
+    private const string Contradicted = "its history does not contain the last changes in this node's Raft log";
+
+    // Finding that out takes a transfer of the whole table.
+    private static readonly TimeSpan ContradictionTtl = TimeSpan.FromHours(1);
+
     private readonly GroupSpec _spec = slot.Spec!;
     private readonly SnapshotPaths _paths = SnapshotPaths.OfRepair(directory, slot.Spec!.GroupId);
 
     /// <summary>Any node will do, because a snapshot holds only committed entries. So a repair needs no Raft leader.</summary>
-    public async Task FromPeerAsync(IPeer peer, CancellationToken cancellationToken)
+    /// <param name="mayLag">
+    /// Whether the peer may lack entries that this node's log still has. Only for a closed table: without it, the peer may have no majority
+    /// to catch up from.
+    /// </param>
+    public async Task FromPeerAsync(IPeer peer, bool mayLag, CancellationToken cancellationToken)
     {
         await FetchAsync(peer, new SnapshotOpenRequest(0), cancellationToken).ConfigureAwait(false);
         // A leader that applies nothing would hold up the site's writes.
@@ -41,26 +49,39 @@ internal sealed class TableRepair(
 
         await WhileSuspendedAsync(async copy =>
         {
-            FetchedSnapshot fetched = await FetchAsync(peer, new SnapshotOpenRequest(copy.Index), cancellationToken).ConfigureAwait(false);
+            long min = mayLag ? context.Log.ReadHardState(_spec.GroupId)?.SnapshotIndex ?? 0 : copy.Index;
+            FetchedSnapshot fetched = await FetchAsync(peer, new SnapshotOpenRequest(min), cancellationToken).ConfigureAwait(false);
+            bool lags = fetched.Applied.Index < copy.Index;
+            if (lags && !HasEntry(fetched.Applied))
+                throw Reject(OtherHistory(copy.State!.Value));
             GroupMembers? members = await MembersRequest.AskAsync(
                 peer, _spec.GroupId, fetched.Applied.Index, context.Members, cancellationToken).ConfigureAwait(false);
-            await InstallAsync(copy, fetched with { Members = members }, Contains(copy.State)).ConfigureAwait(false);
+            await InstallAsync(copy, fetched with { Members = members }, !lags && Contains(copy.State)).ConfigureAwait(false);
         }).ConfigureAwait(false);
     }
 
     /// <summary>Only for a site of one node. The snapshot takes the place of all entries that the node has applied.</summary>
     public async Task FromUpstreamAsync(RepairUpstream upstream, CancellationToken cancellationToken)
     {
+        if (slot.ContradictedAt is { } at && context.Time.GetElapsedTime(at) < ContradictionTtl)
+            throw new IOException(Contradicted);
         AppliedState known = Inspect().State ?? new AppliedState(0, 0, 0, _spec.Incarnation, default);
         RemoteSitePeer peer = new(upstream.Files(known.Epoch));
         long min = await upstream.Confirm(known, cancellationToken).ConfigureAwait(false) ?? throw Reject(OtherHistory(known));
         await FetchAsync(peer, new SnapshotOpenRequest(0, min), cancellationToken).ConfigureAwait(false);
         await WhileSuspendedAsync(async copy =>
         {
-            AppliedState last = slot.Group is null ? AfterLog(copy.State ?? known) : copy.State!.Value;
+            UnflushedLog? unflushed = slot.Group is null ? new(context.Log, _spec.GroupId, known) : null;
+            AppliedState last = unflushed?.Replay() ?? copy.State!.Value;
             FetchedSnapshot fetched = await FetchAsync(peer, new SnapshotOpenRequest(0, Math.Max(min, last.Revision)), cancellationToken)
                 .ConfigureAwait(false);
             bool isContained = Contains(copy.State) && last.Revision == copy.State?.Revision;
+            if (!isContained && unflushed is not null && ReadSnapshot(unflushed.Contradicts))
+            {
+                slot.ContradictedAt = context.Time.GetTimestamp();
+                throw Reject(Contradicted);
+            }
+
             AppliedState state = TableStore.ReadFlushed(_paths.State);
             // Replication handles a change of the leader site: it hands over revocations first, and records the writes that it gives up.
             if (!isContained && state.Epoch != last.Epoch && slot.Group is not null)
@@ -105,21 +126,6 @@ internal sealed class TableRepair(
         return new DamagedCopy(path, state, Math.Max(hard.SnapshotIndex, state?.Index ?? 0));
     }
 
-    /// <summary>Returns the index, term and revision that a closed table would reach if it could apply its log.</summary>
-    private AppliedState AfterLog(AppliedState state)
-    {
-        if (context.Log.ReadHardState(_spec.GroupId) is { } hard && hard.SnapshotIndex > state.Index)
-            state = state with { Index = hard.SnapshotIndex, Term = hard.SnapshotTerm };
-        context.Log.Scan(_spec.GroupId, state.Index + 1, long.MaxValue - 1, (index, record) =>
-        {
-            EntryReader entry = new(LogRecord.IsConfiguration(record) ? default : LogRecord.Payload(record));
-            long revision = entry.RevisionAfter(_spec.Incarnation, state.Revision);
-            state = state with { Index = index, Term = LogRecord.Term(record), Revision = revision };
-            return true;
-        });
-        return state;
-    }
-
     private Task<FetchedSnapshot> FetchAsync(IPeer peer, SnapshotOpenRequest min, CancellationToken cancellationToken) => fetches.RunAsync(
         _spec.GroupId,
         async () =>
@@ -128,7 +134,8 @@ internal sealed class TableRepair(
             try
             {
                 SnapshotFetch fetch = new(
-                    _paths, _spec.GroupId, _spec.Incarnation, fetches.Options, context.Time, context.Loggers.CreateLogger<SnapshotFetch>());
+                    _paths, _spec.GroupId, _spec.Incarnation, fetches.OptionsFor(slot, mustShrink: false, isForMajority: false),
+                    context.Time, context.Loggers.CreateLogger<SnapshotFetch>());
                 return await fetch.RunAsync(peer, min, cancellationToken).ConfigureAwait(false);
             }
             finally
@@ -143,15 +150,23 @@ internal sealed class TableRepair(
     {
         if (state is not { Revision: > 0 } own)
             return state is not null;
+        (SiteEpoch epoch, ChainRead theirs) =
+            ReadSnapshot(snapshot => (snapshot.Epoch, snapshot.ReadChain(Math.Min(own.Revision, snapshot.Revision))));
+        return epoch < own.Epoch || (theirs.Found && theirs.Chain != own.Chain) ? throw Reject(OtherHistory(own)) : theirs.Found;
+    }
+
+    /// <summary>Whether this node's log has the given entry, and so leads from there to all that the node has applied.</summary>
+    private bool HasEntry(in AppliedState state) => context.Log.ReadHardState(_spec.GroupId) is { } hard && state.Term
+        == (state.Index == hard.SnapshotIndex ? hard.SnapshotTerm : LogRecord.Term(context.Log.ReadEntry(_spec.GroupId, state.Index)));
+
+    private T ReadSnapshot<T>(Func<ITableReader, T> read)
+    {
         string links = Path.Combine(directory.ScratchPath, $"repair{_spec.GroupId}");
         try
         {
             DurableFile.LinkFiles(_paths.State, links);
             using TableStore snapshot = TableStore.Open(links, _spec.Incarnation, environment);
-            ChainRead theirs = snapshot.ReadChain(Math.Min(own.Revision, snapshot.Revision));
-            return snapshot.Epoch < own.Epoch || (theirs.Found && theirs.Chain != own.Chain)
-                ? throw Reject(OtherHistory(own))
-                : theirs.Found;
+            return read(snapshot);
         }
         finally
         {
@@ -199,8 +214,8 @@ internal sealed class TableRepair(
                 throw new IOException("the table has changed during the repair");
             if (!isContained && Directory.Exists(copy.Directory))
                 new ReplacedHistory(_spec.Name, 1, 0, 0, context.Time.GetUtcNow()).Write(copy.Directory);
-            // A copy that was not served without a Raft leader's consent hands that duty on.
-            if (DivergedMark.IsIn(copy.Directory))
+            // The node must not serve such a snapshot until it has heard from a Raft leader.
+            if (DivergedMark.IsIn(copy.Directory) || fetched.Applied.Index < copy.Index)
                 DivergedMark.Set(_paths.State);
         }
     }

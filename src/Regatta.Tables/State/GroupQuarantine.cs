@@ -2,6 +2,7 @@ using System.Globalization;
 using Regatta.RaftLog.Log;
 using Regatta.Storage.DataDirectory;
 using Regatta.Storage.Files;
+using Regatta.Storage.Stores;
 
 namespace Regatta.Tables.State;
 
@@ -62,6 +63,16 @@ internal static class GroupQuarantine
         string states = Path.Combine(target, StatesName);
         DurableFile.CreateDirectory(states);
         DurableFile.MoveDirectory(state, Path.Combine(states, Path.GetFileName(state)));
+    }
+
+    /// <summary>Deletes a table's old copies that hold no discarded writes, such as those that repairs have kept.</summary>
+    public static void DropSpareCopies(NodeDirectory directory, GroupSpec spec)
+    {
+        foreach (ReplacedState copy in ReplacedHistory.All(directory))
+        {
+            if (copy.GroupId == spec.GroupId && copy.History.Table == spec.Name && !copy.History.HasLostRevisions)
+                TableStore.Drop(copy.Directory);
+        }
     }
 
     /// <summary>Parses the Raft group id from the name of a quarantine directory.</summary>

@@ -63,8 +63,7 @@ internal sealed class StoredGroupState : IGroupState
         UInt128 current = name ?? TableStates.First;
         // Fail if the database is missing, rather than mistaking the table for a new, empty one.
         if (!states.Holds(current) && (current != TableStates.First || states.Names.Count > 0))
-            throw new StorageCorruptionException(
-                $"{states.PathOf(current)} is missing: it is the state of table '{spec.Name}' according to the Raft log.");
+            throw Missing(spec, states.PathOf(current));
         StoredGroupState state = new(spec, directory, current, environment, limits, isDiskLow);
         try
         {
@@ -78,6 +77,9 @@ internal sealed class StoredGroupState : IGroupState
             throw;
         }
     }
+
+    public static StorageCorruptionException Missing(GroupSpec spec, string path) =>
+        new($"{path} is missing: it is the state of table '{spec.Name}' according to the Raft log.");
 
     public ITableStore Store => _store;
 
@@ -345,6 +347,7 @@ internal sealed class StoredGroupState : IGroupState
 
     private void Erase(long index, long term, Func<UInt128, Task> record)
     {
+        GroupQuarantine.DropSpareCopies(_directory, _spec);
         string erased = Path.Combine(_directory.ScratchPath, $"erased{_spec.GroupId}");
         TableStore.CreateErased(erased, _store.Applied, index, term, _environment);
         AppliedState expected = TableStore.ReadFlushed(erased);

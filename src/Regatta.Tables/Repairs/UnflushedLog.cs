@@ -1,0 +1,83 @@
+using System.IO.Hashing;
+using Regatta.Core;
+using Regatta.Core.Changes;
+using Regatta.Core.Codecs;
+using Regatta.RaftLog.Log;
+
+namespace Regatta.Tables.Repairs;
+
+/// <summary>The entries that a closed table has only in the Raft log. The node may have served them before it crashed.</summary>
+/// <param name="flushed">What the table's files hold.</param>
+internal sealed class UnflushedLog(RaftLogStore log, long group, AppliedState flushed)
+{
+    private const int ReadBytes = 64 << 10;
+
+    /// <summary>Returns the index, term and revision that the table would reach if it could apply the entries.</summary>
+    public AppliedState Replay()
+    {
+        AppliedState state = log.ReadHardState(group) is { } hard && hard.SnapshotIndex > flushed.Index
+            ? flushed with { Index = hard.SnapshotIndex, Term = hard.SnapshotTerm }
+            : flushed;
+        Scan((index, record) =>
+        {
+            long revision = CommandsOf(record).RevisionAfter(state.Incarnation, state.Revision);
+            state = state with { Index = index, Term = LogRecord.Term(record), Revision = revision };
+            return true;
+        });
+        return state;
+    }
+
+    /// <summary>
+    /// Whether a table has other changes than those that were replicated to the log, as far as its changelog shows. Their history hash
+    /// cannot be computed without the damaged table, so this compares the keys and values.
+    /// </summary>
+    public bool Contradicts(ITableReader table)
+    {
+        bool differs = false;
+        Scan((_, record) =>
+        {
+            for (EntryReader entry = CommandsOf(record); !differs && entry.TryRead(out TableCommand? command);)
+                differs = command is ReplicatedBatch batch && Contradicts(batch, table.OpenChanges(batch.Before + 1, ChangeParts.Effects));
+            return !differs;
+        });
+        return differs;
+    }
+
+    private static bool Contradicts(ReplicatedBatch batch, IChangeReader changes)
+    {
+        for (int next = 0; next < batch.Commands.Length;)
+        {
+            ChangelogRead read = changes.Read(ReadBytes);
+            if (read is not ChangelogRead.Records { Items: var records })
+                return read is ChangelogRead.CaughtUp;
+            foreach (StoredChange change in records.Take(batch.Commands.Length - next))
+            {
+                if (!Effects(ChangeCodec.Read(change.Record).ToCommand()).SequenceEqual(Effects(batch.Commands[next++])))
+                    return true;
+            }
+        }
+
+        return false;
+    }
+
+    // The same change can be a command of its own or an operation of a transaction.
+    private static IEnumerable<(string Kind, UInt128, UInt128)> Effects(object change) => change switch
+    {
+        PutCommand put => [("put", Hash(put.Key), Hash(put.Value))],
+        TxnOp.Put put => [("put", Hash(put.Key), Hash(put.Value))],
+        DeleteRangeCommand delete => Effects(delete.Range),
+        TxnOp.DeleteRange delete => Effects(delete.Keys),
+        // On the wire, a range from the empty key starts with a zero byte.
+        KeyRange range => [("delete", Hash(range.Start.TrimEnd((byte)0)), Hash(range.End))],
+        TxnCommand txn => txn.Success.SelectMany(Effects),
+        ReleaseCommand release => release.Operations.SelectMany(Effects).Prepend(("release", (ulong)release.Revision, UInt128.Zero)),
+        BreakCommand jump => [("break", (ulong)jump.Revision, 0)],
+        _ => [],
+    };
+
+    private static UInt128 Hash(ReadOnlyMemory<byte> bytes) => XxHash128.HashToUInt128(bytes.Span);
+
+    private static EntryReader CommandsOf(byte[] record) => new(LogRecord.IsConfiguration(record) ? default : LogRecord.Payload(record));
+
+    private void Scan(Func<long, byte[], bool> visit) => log.Scan(group, flushed.Index + 1, long.MaxValue - 1, visit);
+}
