@@ -241,7 +241,7 @@ let private lifecycle =
                   use node = new Node(directory.Path)
                   let! cause = refusal (fun () -> node.Start 10001L)
                   Expect.isTrue (cause :? InvalidDataException) $"{cause.GetType().Name}: {cause.Message}"
-                  Expect.stringContains cause.Message "starts after 12" "half of a table is not served as the table"
+                  Expect.stringContains cause.Message "is missing" "half of a table is not served as the table"
               }
 
           taskCase "when memtables use too much memory, the largest ones are flushed and the others are not"
