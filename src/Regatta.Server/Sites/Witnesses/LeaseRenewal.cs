@@ -17,6 +17,10 @@ internal sealed partial class LeaseRenewal(
     private volatile Poll? _poll;
     private bool _wasHeld;
 
+    // The previous poll of the same epoch, until the current one has a result. Dropping its votes in flight would cost a round trip, which
+    // on a slow link ends the lease. Counting them is as safe as learning of the new witnesses a moment later.
+    private Poll? _former;
+
     /// <summary>
     /// The poll that keeps asking the witnesses to renew this node's permission to accept writes (its <c>SiteLease</c>). Null if no poll is
     /// running for the current epoch and witness set.
@@ -82,8 +86,12 @@ internal sealed partial class LeaseRenewal(
         if (_poll is not { } poll || !poll.Request.Equals(request) || !poll.Nodes.Select(Target).SequenceEqual(nodes.Select(Target)))
             await ReplaceAsync(poll = polls.Start(request, nodes));
         next.Of(poll.Changed);
+        if (_former is { } former)
+            next.Of(former.Changed);
         if (state.Leads)
             Renew(state.Own, poll);
+        if (poll.Quorum is not null || poll.IsComplete)
+            await EndFormerAsync();
         return NextChange.Unsignalled;
 
         static (string, long, string) Target(SiteNodeRecord node) => (node.Name, node.NodeId, node.Address);
@@ -94,7 +102,7 @@ internal sealed partial class LeaseRenewal(
         bool wasHeld = lease.Covers(epoch);
         if (_wasHeld && !lease.IsValid)
             LogLost(string.Join("; ", poll.Problems()));
-        if (poll.Quorum is { } quorum)
+        if ((poll.Quorum ?? _former?.Quorum) is { } quorum)
             lease.Renew(epoch, quorum.Asked);
         _wasHeld = lease.Covers(epoch);
         if (wasHeld || !_wasHeld)
@@ -103,9 +111,17 @@ internal sealed partial class LeaseRenewal(
         leadership.Changed.Raise();
     }
 
-    private ValueTask ReplaceAsync(Poll? poll)
+    private async ValueTask ReplaceAsync(Poll? poll)
     {
-        (Poll? former, _poll) = (_poll, poll);
+        await EndFormerAsync();
+        (_former, _poll) = (_poll, poll);
+        if (!Equals(_former?.Request.Epoch, poll?.Request.Epoch) || poll is null)
+            await EndFormerAsync();
+    }
+
+    private ValueTask EndFormerAsync()
+    {
+        (Poll? former, _former) = (_former, null);
         return former?.DisposeAsync() ?? ValueTask.CompletedTask;
     }
 
