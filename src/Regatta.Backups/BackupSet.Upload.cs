@@ -8,7 +8,7 @@ namespace Regatta.Backups;
 // Copies the files of tables from a site to the storage.
 public sealed partial class BackupSet
 {
-    private const int MostAttempts = 5;
+    private const int MaxAttempts = 5;
 
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan ReadBackTtl = TimeSpan.FromDays(1);
@@ -71,7 +71,7 @@ public sealed partial class BackupSet
             {
                 return await read();
             }
-            catch (TryAgainException) when (attempt < MostAttempts)
+            catch (TryAgainException) when (attempt < MaxAttempts)
             {
                 await Task.Delay(Pause, time, token);
             }
