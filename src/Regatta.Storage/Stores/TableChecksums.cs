@@ -49,14 +49,28 @@ public static class TableChecksums
     }
 
     /// <summary>Checks every block of one SST file, as it is on the disk.</summary>
-    /// <remarks>RocksDB's C API checks a single file only when it ingests it. So this links the file into a temporary database.</remarks>
     /// <param name="scratch">An unused path on the same file system.</param>
     internal static void VerifyFile(string path, string scratch)
     {
+        if (!File.Exists(path)) throw RocksError.Corrupt(Path.GetDirectoryName(path)!, $"the file {Path.GetFileName(path)} is missing");
+        try
+        {
+            // Direct I/O reaches the disk, and takes nothing out of the page cache that clients are reading.
+            Ingest(path, scratch, directReads: true);
+        }
+        catch (StorageException)
+        {
+            // Not every file system supports it, and its refusal can look like damage. So only an ordinary read can blame the file.
+            FileSystem.DropCache(path);
+            Ingest(path, scratch, directReads: false);
+        }
+    }
+
+    // RocksDB's C API checks a single file only when it ingests it. So this links the file into a temporary database.
+    private static void Ingest(string path, string scratch, bool directReads)
+    {
         string directory = Path.GetDirectoryName(path)!;
-        if (!File.Exists(path)) throw RocksError.Corrupt(directory, $"the file {Path.GetFileName(path)} is missing");
-        FileSystem.DropCache(path);
-        (nint options, nint ingestion) = (NewOptions(create: true), rocksdb_ingestexternalfileoptions_create());
+        (nint options, nint ingestion) = (NewOptions(create: true, directReads), rocksdb_ingestexternalfileoptions_create());
         rocksdb_ingestexternalfileoptions_set_allow_db_generated_files(ingestion, 1);
         rocksdb_ingestexternalfileoptions_set_link_files(ingestion, 1);
         rocksdb_ingestexternalfileoptions_set_snapshot_consistency(ingestion, 0);
@@ -81,7 +95,7 @@ public static class TableChecksums
     {
         if (RecordHeaders.FindDamage(directory) is { } damage) throw RocksError.Corrupt(directory, damage);
         string[] names = TableDatabaseOptions.FamilyNames;
-        (nint options, nint read) = (NewOptions(create: false), rocksdb_readoptions_create());
+        (nint options, nint read) = (NewOptions(create: false, directReads: false), rocksdb_readoptions_create());
         nint[] families = new nint[names.Length];
         nint database = rocksdb_open_for_read_only_column_families(
             options, directory, names.Length, names, [.. names.Select(_ => options)], families, 0, out nint error);
@@ -109,13 +123,14 @@ public static class TableChecksums
         }
     }
 
-    private static nint NewOptions(bool create)
+    private static nint NewOptions(bool create, bool directReads)
     {
         nint cache = rocksdb_cache_create_lru(CacheBytes);
         nint options = RocksOptions.Create(cache, [
             $"create_if_missing={(create ? "true" : "false")}", "disable_auto_compactions=true", "max_open_files=20",
             "table_cache_numshardbits=0", "max_file_opening_threads=1", "skip_stats_update_on_db_open=true", "allow_fallocate=false",
             "info_log_level=FATAL_LEVEL", "stats_dump_period_sec=0", "stats_persist_period_sec=0", "max_bgerror_resume_count=0",
+            $"use_direct_reads={(directReads ? "true" : "false")}",
         ]);
         rocksdb_cache_destroy(cache);
         return options;
