@@ -54,6 +54,16 @@ let tests =
               Expect.equal (Store.tryGet table.Store "kept") (Some "1") "a current value"
               Expect.isNull (table.Store.OpenPast 2L) "a view of a purged revision")
 
+          withSecret "a flipped bit in the record of a purge does not claim a later revision" (fun table ->
+              delete table
+              purge table.Store 3L
+              Expect.isTrue (table.Store.TryMarkPurged(3L, 7L)) "marked"
+              let path = IO.Path.Combine(table.Store.Directory, "PURGED")
+              let content = IO.File.ReadAllBytes path
+              IO.File.WriteAllBytes(path, content |> Array.updateAt (content.Length - 1) '7'B)
+              table.Restart false
+              Expect.isFalse table.Store.PurgedThrough.HasValue "marked after the damage")
+
           withSecret "a purge waits for a view from before the deletion, and rewrites the last level" (fun table ->
               let view = table.Store.OpenView()
               delete table

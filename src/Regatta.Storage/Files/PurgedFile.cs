@@ -8,21 +8,15 @@ namespace Regatta.Storage.Files;
 /// </summary>
 /// <remarks>
 /// For a table, the file holds the last purged revision. For the Raft log, it holds the ids of the purged Raft groups, one per line.
-/// Checkpoints do not include the file. If it is lost, the purge runs again.
+/// Checkpoints do not include the file. If it is lost or damaged, the purge runs again.
 /// </remarks>
 public static class PurgedFile
 {
     private const string Name = "PURGED";
 
-    public static IEnumerable<long> Read(string directory)
-    {
-        string path = Path.Combine(directory, Name);
-        foreach (string line in File.Exists(path) ? File.ReadAllLines(path) : [])
-        {
-            if (long.TryParse(line, NumberStyles.None, CultureInfo.InvariantCulture, out long number))
-                yield return number;
-        }
-    }
+    public static IEnumerable<long> Read(string directory) =>
+        Encoding.ASCII.GetString(SealedFile.TryRead(Path.Combine(directory, Name)) ?? [])
+            .Split('\n', StringSplitOptions.RemoveEmptyEntries).Select(static line => long.Parse(line, CultureInfo.InvariantCulture));
 
     /// <summary>
     /// Writes the file durably. Syncs the directory first, so that files deleted by the purge cannot reappear after a crash.
@@ -30,6 +24,6 @@ public static class PurgedFile
     public static void Write(string directory, IEnumerable<long> numbers)
     {
         DurableFile.SyncDirectory(directory);
-        DurableFile.Replace(Path.Combine(directory, Name), Encoding.ASCII.GetBytes(string.Join('\n', numbers)));
+        SealedFile.Write(Path.Combine(directory, Name), Encoding.ASCII.GetBytes(string.Join('\n', numbers)));
     }
 }
