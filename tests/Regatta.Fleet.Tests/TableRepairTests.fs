@@ -239,6 +239,8 @@ let private slower =
       fromUpstream "a flipped bit in the catalogue" [ rotIn "1" "format" ] false
       fromPeer "a flipped bit in the catalogue" [ rotIn "1" "format" ]
       fromPeer "a flipped bit" [ rot ]
+      fromPeer "the loss of its directory" [ loseDirectory "tables/10001" ]
+      fromUpstream "the loss of its directory" [ loseDirectory "tables/10001" ] false
       fromPeer "the loss of its SST files" [ lose "*.sst" ]
       fromPeer "the loss of a file of the catalogue" [ loseCatalogue ]
       scrubbed "after a week" $"{{\"finishedAt\":\"{now().AddDays -7.1:O}\"}}"
