@@ -5,6 +5,7 @@ open System
 open System.IO
 open Expecto
 open Regatta.Backups
+open Regatta.Protocol.V1Ext
 open Regatta.Recovery.Tests.BackupTests
 open Regatta.Server.Operations.Health
 open Regatta.Testing
@@ -104,5 +105,24 @@ let private invitation =
             do! fleet.Logs "the join token is dated in the future"
         })
 
+let private release =
+    onlySimulated "a release waits for a site that went silent after its start, although the clock was set back" (fun fleet ->
+        task {
+            let! leader = fleet.Leader(named "lab")
+            let! shop = fleet.Follower(leader, named "shop")
+            let releases, plan = Releases.ReleasesClient leader.V1, ReleasePlan()
+            plan.Rings.AddRange [ for name in [ "canary"; "world" ] -> RingPlan(Name = name, BakeMs = 3_600_000UL) ]
+            plan.Rings[0].Sites.Add "lab"
+            let! _ = releases.InitAsync(InitReleasesRequest(Table = "default", Plan = plan), patiently ())
+            do! leader.Run "kv put a 1 -t default@draft" |> succeeds
+            let! _ = releases.StartAsync(StartReleaseRequest(Table = "default"), patiently ())
+            do! sleep 20_000.
+            do! shop.Stop()
+            leader.SetClock(TimeSpan.FromHours -3.)
+            let! _ = releases.PromoteAsync(ReleaseStepRequest(Table = "default"), patiently ())
+            let status () = releases.StatusAsync(ReleaseStatusRequest(Table = "default"), patiently ()).ResponseAsync
+            do! eventually "the release waits" (fun found -> (string found).Contains "missing: shop (silent)") status
+        })
+
 let tests =
-    testList "wrong clocks" [ unfinished; slowReplies; Tier.medium schedule; Tier.medium reported; Tier.medium invitation ]
+    testList "wrong clocks" [ unfinished; slowReplies; yield! List.map Tier.medium [ schedule; reported; invitation; release ] ]
