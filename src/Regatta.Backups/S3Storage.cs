@@ -41,9 +41,12 @@ internal sealed class S3Storage(string bucket, string prefix) : IBackupStorage
             copy.Position = 0;
             return copy;
         }
-        catch
+        catch (Exception e)
         {
             await copy.DisposeAsync();
+            // The AWS SDK compares the content with its ETag, and has no exception type for a mismatch.
+            if (e is AmazonClientException && e.Message.Contains("hash not equal", StringComparison.Ordinal))
+                throw new BackupException($"{name} is damaged: its content does not match the object store's checksum", e);
             throw;
         }
     });

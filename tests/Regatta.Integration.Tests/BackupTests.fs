@@ -218,6 +218,14 @@ let private scheduled =
                 let id, revision = List.head kept
                 regatta [ "backup"; "restore"; place; "--backup"; id; "--replace"; "--yes" ] |> ignore
                 Expect.equal (regatta [ "kv"; "get"; "key" ]) (values[revision - 1] + "\n") "what was restored"
+
+                let verify () = regatta [ "backup"; "verify"; place ] |> ignore
+                verify ()
+
+                for path in Directory.GetFiles(scratch.Sub "backups/some/site/files", "*_object") do
+                    File.WriteAllBytes(path, File.ReadAllBytes path |> Array.mapi (fun at byte -> if at = 9 then byte ^^^ 1uy else byte))
+
+                Expect.stringContains (Expect.throwsC verify _.Message) "failed verification" "after flipped bits in the object store"
             finally
                 server.Kill()
                 server.Dispose()
