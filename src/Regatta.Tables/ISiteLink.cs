@@ -14,6 +14,9 @@ public interface ISiteLink
     /// <summary>One description for each node that is currently unreachable, with its address and the reason.</summary>
     ImmutableArray<string> Unreachable { get; }
 
+    /// <summary>One description for each node that dials this node from two machines, with their addresses.</summary>
+    ImmutableArray<string> Clones => [];
+
     /// <summary>Sends a request to another node and returns its reply. The request and the reply are each limited to 15 MiB.</summary>
     /// <exception cref="IOException">The node is not reachable, or failed to answer; the message says which and why.</exception>
     Task<ReadOnlyMemory<byte>> AskAsync(long nodeId, ReadOnlyMemory<byte> question, CancellationToken cancellationToken);

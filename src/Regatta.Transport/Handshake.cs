@@ -19,7 +19,7 @@ internal sealed record HandshakeOutcome(long? NodeId, string? Reason);
 /// The handshake has three messages: <see cref="Hello"/>, <see cref="Welcome"/>, and a final proof that the hello was not a replay. When
 /// this node refuses a peer, it logs the reason. It tells the peer the reason only if the peer has proved its membership.
 /// </remarks>
-internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
+internal sealed class Handshake(PeerNetworkOptions options, IReadOnlyDictionary<long, PeerLink> links, IDuplexPipe pipe)
 {
     /// <summary>The maximum size of a handshake message, including one that carries a refusal reason.</summary>
     private const int MaxBytes = 1024;
@@ -83,6 +83,8 @@ internal sealed class Handshake(PeerNetworkOptions options, IDuplexPipe pipe)
                 : await unproven.ObjectionAsync(hello.NodeId, remote, certificate is not null, cancellationToken).ConfigureAwait(false);
         }
 
+        if (fault is null && isProven && links.GetValueOrDefault(hello.NodeId)?.Current is { } connected)
+            fault = await connected.ObjectionAsync(remote, cancellationToken).ConfigureAwait(false);
         if (fault is not null)
         {
             if (isProven)

@@ -6,7 +6,7 @@ namespace Regatta.Transport;
 /// Reassembles the frames of one connection into messages, and passes requests to the <c>RequestServer</c> and replies to their callers.
 /// Exceeding a size limit is a protocol error. Not thread-safe: used by the connection's reader.
 /// </summary>
-internal sealed class Inbox(PeerNetworkOptions options, Outbox outbox, RequestServer server) : IDisposable
+internal sealed class Inbox(PeerNetworkOptions options, Outbox outbox, RequestServer server, Action onPong) : IDisposable
 {
     private readonly Dictionary<long, IncomingMessage> _parts = [];
 
@@ -20,6 +20,7 @@ internal sealed class Inbox(PeerNetworkOptions options, Outbox outbox, RequestSe
                 outbox.KeepAlive(FrameKind.Pong);
                 break;
             case FrameKind.Pong:
+                onPong();
                 break;
             case FrameKind.Request or FrameKind.Reply or FrameKind.Failure or FrameKind.Message:
                 TakePiece(frame, body);

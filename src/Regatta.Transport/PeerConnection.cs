@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.IO.Pipelines;
+using System.Net;
 
 namespace Regatta.Transport;
 
@@ -20,6 +21,7 @@ internal sealed class PeerConnection : IDisposable
     private readonly TimeProvider _time;
     private readonly Outbox _outbox;
     private readonly Inbox _inbox;
+    private readonly CloneCheck _clones;
     private readonly PeriodicTimer _listening;
     private readonly CancellationTokenSource _down = new();
     private readonly TaskCompletionSource _closed = new(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -34,13 +36,23 @@ internal sealed class PeerConnection : IDisposable
         _heard = time.GetTimestamp();
         _listening = new PeriodicTimer(options.PingAfter, time);
         _outbox = new Outbox(peer, options);
-        _inbox = new Inbox(options, _outbox, new RequestServer(peer, options, handler, _outbox, served, journal, _down.Token));
+        _clones = new CloneCheck(peer, socket.RemoteEndPoint, _outbox, _closed.Task, time);
+        RequestServer server = new(peer, options, handler, _outbox, served, journal, _down.Token);
+        _inbox = new Inbox(options, _outbox, server, _clones.OnPong);
     }
 
     public Outbox Outbox => _outbox;
 
     /// <summary>Time since the last received bytes.</summary>
     public TimeSpan TimeSinceLastMessage => _time.GetElapsedTime(Volatile.Read(ref _heard));
+
+    /// <inheritdoc cref="CloneCheck.Finding"/>
+    public string? CloneFinding => _clones.Finding;
+
+    /// <inheritdoc cref="CloneCheck.ObjectionAsync"/>
+    /// <remarks>A working connection is silent for at most two ping intervals, so after three it needs no check.</remarks>
+    public Task<string?> ObjectionAsync(EndPoint? dialler, CancellationToken cancellationToken) =>
+        TimeSinceLastMessage < 3 * _options.PingAfter ? _clones.ObjectionAsync(dialler, cancellationToken) : Task.FromResult<string?>(null);
 
     /// <summary>Fails all RPCs in flight and signals <see cref="RunAsync"/> to close the socket. Closing again has no effect.</summary>
     public void Close(string reason)

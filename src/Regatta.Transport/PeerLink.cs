@@ -13,7 +13,9 @@ internal sealed class PeerLink(long nodeId, Action<PeerLink> changed) : IPeer
 
     public bool IsConnected => Volatile.Read(ref _connection) is not null;
 
-    public object? Connection => Volatile.Read(ref _connection);
+    public object? Connection => Current;
+
+    public PeerConnection? Current => Volatile.Read(ref _connection);
 
     public TimeSpan TimeSinceLastMessage => Volatile.Read(ref _connection)?.TimeSinceLastMessage ?? TimeSpan.MaxValue;
 
@@ -26,8 +28,8 @@ internal sealed class PeerLink(long nodeId, Action<PeerLink> changed) : IPeer
     public void Post(PeerMethod method, ReadOnlyMemory<byte> message) => Volatile.Read(ref _connection)?.Outbox.Post(method, message);
 
     /// <summary>
-    /// Switches to a new connection and closes the previous one. The new one always wins, because a node only reconnects if it considers
-    /// the old connection dead.
+    /// Switches to a new connection and closes the previous one. The handshake has already refused the new one if the previous one still
+    /// answered (see <see cref="CloneCheck"/>).
     /// </summary>
     public void Attach(PeerConnection connection)
     {

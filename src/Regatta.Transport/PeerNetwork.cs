@@ -78,6 +78,9 @@ internal sealed class PeerNetwork : IAsyncDisposable
                 + $"{_journal.Reason(link.NodeId) ?? "is not connected"}"),
     ];
 
+    /// <summary>A description of each peer that dials this node from two machines.</summary>
+    public ImmutableArray<string> Clones => [.. _links.Values.Select(static link => link.Current?.CloneFinding).OfType<string>()];
+
     /// <summary>
     /// Starts listening and dialling the other nodes, without waiting for them to connect. Does nothing if already started.
     /// </summary>

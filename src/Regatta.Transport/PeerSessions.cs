@@ -82,7 +82,7 @@ internal sealed class PeerSessions(
                 secured(tls);
             }
 
-            Handshake handshake = new(options, socket);
+            Handshake handshake = new(options, links, socket);
             return dialled is { } expected
                 ? await handshake.DialAsync(expected, any.Token).ConfigureAwait(false)
                 : await handshake.ListenAsync(socket.RemoteEndPoint, tls?.Remote, _unproven, any.Token).ConfigureAwait(false);

@@ -44,6 +44,12 @@ let private calls =
         Expect.isTrue (isCloned [ 1, 0; 2, 3; 1, 10; 2, 13; 1, 20 ]) "a clone"
         Expect.isFalse (isCloned [ 1, 0; 2, 3; 2, 13; 1, 20; 1, 20; 1, 21; 2, 23 ]) "a restart")
 
+let private copyDisk (original: Node) (clone: Node) =
+    for file in Directory.GetFiles(original.Data, "*", SearchOption.AllDirectories) do
+        let copy = FileInfo(file.Replace(original.Data, clone.Data))
+        (nonNull copy.Directory).Create()
+        File.Copy(file, copy.FullName)
+
 let private image =
     drill "status reports a clone behind a relay, both machines get changes, and the catalogue stops changing" (fun fleet ->
         task {
@@ -52,12 +58,7 @@ let private image =
             let! shop = fleet.Follower(relay, named "shop")
             let clone = fleet.FollowerSite([ relay ], 1, named "shop").Head
             do! shop.Stop()
-
-            for file in Directory.GetFiles(shop.Data, "*", SearchOption.AllDirectories) do
-                let copy = FileInfo(file.Replace(shop.Data, clone.Data))
-                (nonNull copy.Directory).Create()
-                File.Copy(file, copy.FullName)
-
+            copyDisk shop clone
             do! Fleet.Start [ shop; clone ]
             do! prints "shop: two machines run as node 1" (fun () -> home.Run "status")
             // A node says so after ten registrations without effect.
@@ -83,4 +84,31 @@ let private image =
             Expect.equal after.Revision before.Revision "the catalogue's revision"
         })
 
-let tests = testList "clones" [ reports; calls; Tier.medium image ]
+let private ofOneNode =
+    onProcesses "a clone of one node of three is reported, and connects only after the original has stopped" (fun fleet ->
+        task {
+            let nodes = fleet.LeaderSite(3, [])
+            do! Fleet.Start nodes
+            let members = nodes |> List.mapi (fun index node -> $"{index + 1}=127.0.0.1:{node.Ports.Raft}") |> String.concat ","
+            let clone = fleet.Node("leader", Ports.Take(), [ "--raft.node-id"; "1"; "--raft.initial-members"; members ])
+            do! nodes[0].Stop()
+            copyDisk nodes[0] clone
+            do! nodes[0].Start()
+            do! nodes[0].Run "status --wait 60s" |> succeeds
+            let connections () = [ for node in nodes.Tail -> node.Log.Split("Connected to node 1").Length - 1 ]
+            let before = connections ()
+            Expect.all before (fun count -> count >= 2) "the logs show connections"
+            clone.Launch()
+
+            do!
+                untilPrints "nodes 2, 3: two machines run as node 1" (fun () ->
+                    Expect.equal (connections ()) before "connections from node 1"
+                    nodes[1].Run "status")
+
+            let! revision = nodes[0].Put("a", "1")
+            do! nodes[0].Stop()
+            do! clone.Reaches revision
+            do! eventually "the finding ends" (fun found -> not (found.Output.Contains "two machines")) (fun () -> nodes[1].Run "status")
+        })
+
+let tests = testList "clones" [ reports; calls; Tier.medium image; Tier.medium ofOneNode ]

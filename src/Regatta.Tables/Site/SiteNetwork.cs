@@ -81,6 +81,8 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
 
     public ImmutableArray<string> Unreachable => _peers.Unreachable;
 
+    public ImmutableArray<string> Clones => _peers.Clones;
+
     /// <summary>HOST:PORT of every node, this one included.</summary>
     public IReadOnlyDictionary<long, string> Addresses => _peers.Members;
 

@@ -35,8 +35,10 @@ internal sealed class HealthCheck(
             ? Findings.Of(Kind.Access, status.PendingRevocations())
             : [Findings.Of(Kind.NotPermitted, "checking for pending revocations needs the right to read all tables")];
         SitesResponse known = reports.Local();
+        IEnumerable<HealthFinding> clones = CloneDetector.FindingsIn(known.Sites[0])
+            .ExceptBy(site.Report.Findings.Select(static one => one.Message), static one => one.Message);
         own.Findings.Clear();
-        own.Findings.AddRange(Findings.Ranked(site.Report.Findings.Concat(revocations).Concat(CloneDetector.FindingsIn(known.Sites[0]))));
+        own.Findings.AddRange(Findings.Ranked(site.Report.Findings.Concat(revocations).Concat(clones)));
 
         if (!own.Leads)
             own.Upstream = known.Sites[0].Upstream;

@@ -112,6 +112,7 @@ internal sealed class NodeCheck(
         [
             .. Findings.Of(Kind.NodeUnreachable, unreachable),
             .. Findings.Of(Kind.NotReady, Stall(reasons.Count == 0).Concat(reasons).Concat(readiness.MissingTables()).Except(unreachable)),
+            .. Findings.Of(Kind.Cloned, groups.Site.Clones),
             .. repairs.Problems(),
             .. Findings.Of(Kind.Lagging, readiness.Cycles().Except(reasons)),
             .. Findings.Of(Kind.Access, gossip.Warnings()),
