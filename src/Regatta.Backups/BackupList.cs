@@ -19,8 +19,8 @@ public sealed class BackupList
     public IReadOnlyList<UnreadableBackup> Unreadable { get; }
 
     /// <summary>The backup with the newest access rules, or null if no backup includes access rules.</summary>
-    public StoredBackup? NewestRules => All.Reverse().Where(static backup => backup.Manifest.Catalogue is not null)
-        .MaxBy(static backup => (backup.Manifest.Catalogue!.Epoch, backup.Manifest.Catalogue.Revision));
+    public StoredBackup? NewestRules => All.Reverse().Where(static backup => backup.Manifest.AnyCatalogue is not null)
+        .MaxBy(static backup => (backup.Manifest.AnyCatalogue!.Epoch, backup.Manifest.AnyCatalogue.Revision));
 
     /// <summary>Returns the backups that meet a condition, starting with the one that has the newest data.</summary>
     public IEnumerable<StoredBackup> NewestFirst(Func<BackupManifest, bool> condition)

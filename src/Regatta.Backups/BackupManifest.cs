@@ -18,8 +18,23 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
     /// </summary>
     public required DateTimeOffset AsOf { get; init; }
 
-    /// <summary>The site's access rules, tokens and quotas. Null if the backup covers only selected tables.</summary>
+    /// <summary>The site's access rules, tokens and quotas. Null unless the backup is complete.</summary>
     public BackedUpCatalogue? Catalogue { get; init; }
+
+    /// <summary>
+    /// Replaces <c>Catalogue</c> if damaged tables were left out. With a <c>Catalogue</c>, 1.0.0-rc.1 would take the backup for complete
+    /// and those tables for deleted, and would prune their last copies.
+    /// </summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
+    public IncompleteSite? Incomplete { get; init; }
+
+    /// <summary>The catalogue of a complete or incomplete backup. Null if the backup covers only selected tables.</summary>
+    [JsonIgnore]
+    public BackedUpCatalogue? AnyCatalogue => Catalogue ?? Incomplete?.Catalogue;
+
+    /// <summary>The tables that were left out because they were damaged.</summary>
+    [JsonIgnore]
+    public IReadOnlyList<string> MissingTables => Incomplete?.MissingTables ?? [];
 
     /// <summary>
     /// Replaces <c>Created</c> in the order of backups. It is set only if an earlier backup has a later time, because a clock was wrong.
@@ -41,7 +56,7 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
     /// The epoch that this backup belongs to. If its tables and catalogue were copied in different epochs, this is the lowest.
     /// </summary>
     [JsonIgnore]
-    public ulong Epoch => Tables.Select(static table => (ulong?)table.Epoch).Append(Catalogue?.Epoch).Min() ?? 0;
+    public ulong Epoch => Tables.Select(static table => (ulong?)table.Epoch).Append(AnyCatalogue?.Epoch).Min() ?? 0;
 
     /// <summary>The total size of this backup's files in bytes, including files shared with other backups.</summary>
     [JsonIgnore]
@@ -72,7 +87,7 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
     /// </remarks>
     internal BackupManifest NoOlderThan(BackupManifest earlier)
     {
-        if (earlier.AsOf <= AsOf || earlier.AsOf > Created || !(Catalogue?.Revision >= earlier.Catalogue?.Revision))
+        if (earlier.AsOf <= AsOf || earlier.AsOf > Created || !(AnyCatalogue?.Revision >= earlier.Catalogue?.Revision))
             return this;
         return earlier.HasWritesMissingFrom(this) ? this : this with { AsOf = earlier.AsOf };
     }
@@ -112,6 +127,9 @@ public sealed record BackupManifest(int Format, DateTimeOffset Created, string? 
         }
     }
 }
+
+/// <summary>The damaged tables that a backup of all tables has left out, and that backup's catalogue.</summary>
+public sealed record IncompleteSite(IReadOnlyList<string> MissingTables, BackedUpCatalogue Catalogue);
 
 /// <summary>The site-wide data in a backup of all tables: the access rules, token hashes and quotas.</summary>
 /// <param name="Revision">The catalogue's revision when the backup read the list of tables.</param>

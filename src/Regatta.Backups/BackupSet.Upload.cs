@@ -21,12 +21,15 @@ public sealed partial class BackupSet
     {
         CatalogueCopy? listed = tables.Count > 0 ? null : await RetriedAsync(() => source.CopyCatalogueAsync(token), token);
         List<BackedUpTable> copied = [];
+        List<string> missing = [];
         foreach (string name in listed?.Tables ?? tables)
         {
-            if (await RetriedAsync(() => CopyTableAsync(source, name, isListed: listed is not null, sending, token), token) is { } table)
+            if (await RetriedAsync(() => CopyUnlessDamagedAsync(name), token) is { } table)
                 copied.Add(table);
         }
 
+        if (copied is [] && missing is [var first, ..])
+            throw new BackupException($"table {first} is damaged, and there is no intact table to back up");
         if (listed is null)
             return BackupManifest.Of(created, source.Node, [.. copied], catalogue: null);
         // Copy the access rules after the tables, so that the rules are not older than the data that they protect.
@@ -38,7 +41,17 @@ public sealed partial class BackupSet
             Invitations = access.Invitations.Count > 0 ? access.Invitations : null,
             Placements = access.Placements.Count > 0 ? access.Placements : null,
         };
-        return BackupManifest.Of(created, source.Node, [.. copied], catalogue);
+        BackupManifest manifest = BackupManifest.Of(created, source.Node, [.. copied], catalogue);
+        return missing is [] ? manifest : manifest with { Catalogue = null, Incomplete = new IncompleteSite(missing, catalogue) };
+
+        // Each attempt asks again, because the previous one may have found the damage.
+        async Task<BackedUpTable?> CopyUnlessDamagedAsync(string name)
+        {
+            if (listed is null || !source.IsDamaged(name))
+                return await CopyTableAsync(source, name, isListed: listed is not null, sending, token);
+            missing.Add(name);
+            return null;
+        }
     }
 
     /// <summary>Takes a snapshot of one table, and uploads the files that are not stored yet.</summary>

@@ -110,8 +110,10 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
     /// Ignores unreadable backups, and those dated after a backup that was made later.
     /// </summary>
     /// <param name="history">The id of this node's deployment. The last backup must carry the same id.</param>
+    /// <param name="mayLack">Ignores the backups that have left out any table but these.</param>
     /// <exception cref="BackupException">The last backup belongs to another deployment.</exception>
-    public async Task<(StoredBackup? Last, StoredBackup? Newest)> FindScheduledAsync(Guid history, ulong epoch, CancellationToken token)
+    public async Task<(StoredBackup? Last, StoredBackup? Newest)> FindScheduledAsync(
+        Guid history, ulong epoch, IReadOnlyList<string> mayLack, CancellationToken token)
     {
         (string[] past, string[] future) = await NamesAroundAsync(time.GetUtcNow(), token);
         StoredBackup? last = null;
@@ -122,7 +124,8 @@ public sealed partial class BackupSet(IBackupStorage storage, TimeProvider time)
             if (index >= future.Length + ManifestsToSearch && newest is not null
                 && string.CompareOrdinal(name, IdOf(newest.Manifest.AsOf)) < 0)
                 break;
-            if (await LoadIntactAsync(name, token) is not { Manifest.Node: not null } backup)
+            if (await LoadIntactAsync(name, token) is not { Manifest.Node: not null } backup
+                || backup.Manifest.MissingTables.Except(mayLack).Any())
                 continue;
             if (last is null || last.Manifest.Order < backup.Manifest.Order)
                 last = backup;

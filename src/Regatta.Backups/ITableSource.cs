@@ -8,6 +8,9 @@ public interface ITableSource
     /// <summary>The name of the node that the files come from, or null if they can come from any node of the site.</summary>
     string? Node { get; }
 
+    /// <summary>Whether the source has no good copy of a table, so that a backup of all tables must leave it out.</summary>
+    bool IsDamaged(string table) => false;
+
     /// <summary>Reads the names of all tables and the access rules. The result is at least as recent as the start of this call.</summary>
     /// <exception cref="TryAgainException">The site cannot be reached now.</exception>
     Task<CatalogueCopy> CopyCatalogueAsync(CancellationToken cancellationToken);

@@ -164,4 +164,55 @@ let private otherNode =
             do! regatta $"backup verify {scheduled}" |> succeeds
         })
 
-let tests = testList "damaged backups" (List.map Tier.medium [ inStorage; atSource; lastGood; otherNode ])
+let private noGoodCopy =
+    drill "scheduled backups leave out a table without a good copy, say so, and keep its last backup" (fun fleet ->
+        task {
+            let place, value = fleet.Path "backups", noise ()
+            let every interval = [ "--backup.storage"; place; "--backup.interval"; interval; "--backup.keep"; "1" ]
+            let! node = fleet.Leader()
+            let! _ = node.Put("a", value)
+            do! runAll node.Run [ "table create other"; "kv put b 1 -t other" ]
+            do! node.Stop()
+            do! node.Start(every "1h")
+            do! eventually "there is a backup" (List.isEmpty >> not) (fun () -> ids place)
+            let! complete = ids place
+            let! root = node.Run "access token create root" |> output
+            let run (line: string) = node.Run $"{line} --token={root}"
+            do! runAll run [ "access grant root * admin"; "kv put b 2 -t other" ]
+            do! node.Stop()
+            rot (largest (Path.Combine(node.Data, "tables")) "*.sst")
+
+            node.Launch(every "1s")
+            do! until "three backups were made and pruned" (fun () -> task { return fleet.Log.Split($"was made in {place}").Length > 5 })
+            do! untilPrints "the last scheduled backup is incomplete" (fun () -> run "status")
+            do! untilPrints "no backup has data from the last two" (fun () -> run "status")
+            do! node.Stop()
+            let! kept = rows place
+            let newest = (List.last kept)[0]
+            Expect.equal (List.distinct [ for row in kept -> row[1], row[5] ]) [ "default", "yes"; "other", "yes"; "other", "no" ] "kept"
+            Expect.isLessThanOrEqual kept.Length 4 "older incomplete backups are pruned"
+            Expect.stringContains (File.ReadAllText(largest place $"{newest}-*.json")) "\"catalogue\": null" "partial for 1.0.0-rc.1"
+
+            let! built = fleet.Leader()
+            let! token = built.Run "access token create root" |> output
+
+            for option, chosen in [ "", complete.Head; $"--backup {newest}", newest ] do
+                let! plan = built.Run $"backup restore {place} {option} --replace --dry-run --token={token}" |> output
+                Expect.stringContains plan $"restore backup {chosen}" "the choice"
+                Expect.stringContains plan $"backup {newest} is incomplete: it lacks the damaged table default" "the warning"
+                Expect.stringContains plan $"access rules and tokens of backup {newest}" "the rules"
+
+            // A restart neither forgets the finding nor makes a backup. The repair ends the finding.
+            node.Launch(every "1h")
+            do! untilPrints "the last scheduled backup is incomplete" (fun () -> run "status")
+            let! after = ids place
+            Expect.equal (List.last after) newest "the last backup"
+            do! run $"backup restore {place} --tables default --replace --yes" |> succeeds
+            do! run "kv get a" |> shows value
+            do! run "status --wait 60s" |> succeeds
+            do! node.Stop()
+            do! node.Start(every "1s")
+            do! eventually "only a complete backup is left" (List.forall (Array.contains "yes")) (fun () -> rows place)
+        })
+
+let tests = testList "damaged backups" (List.map Tier.medium [ inStorage; atSource; lastGood; otherNode; noGoodCopy ])

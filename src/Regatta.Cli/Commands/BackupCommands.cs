@@ -101,6 +101,8 @@ internal static class BackupCommands
             if (problems.Count > 0)
                 throw new CommandException(ExitCode.Failed, $"backup {backup.Id} failed verification: {string.Join("; ", problems)}",
                     "make a new backup, or choose an older one with --backup");
+            if (BackupPlace.Incompleteness(backup) is { } incomplete)
+                run.Warn(incomplete, "run `regatta backup list` to see what each backup contains");
             await run.PrintFieldsAsync(("intact", backup.Id), ("bytes", backup.Manifest.Bytes));
         });
     }

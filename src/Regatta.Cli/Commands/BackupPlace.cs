@@ -39,4 +39,9 @@ internal sealed class BackupPlace
                 $"{_key.Name} was given an empty file name; name the key file, or omit the option for unencrypted backups")
             : BackupStorage.Open(run.Get(_place), run.Get(_key) ?? "", run.Context.Clock);
     }
+
+    /// <summary>Names the damaged tables that a backup has left out. Null if there are none.</summary>
+    public static string? Incompleteness(StoredBackup backup) => backup.Manifest.MissingTables is [_, ..] missing
+        ? $"backup {backup.Id} is incomplete: it lacks the damaged table {string.Join(", ", missing)}"
+        : null;
 }

@@ -119,19 +119,22 @@ internal static class BackupRestoreCommand
         foreach (UnreadableBackup other in all.UnreadableAfter(backup))
             yield return $"backup {other.Id} cannot be read, and may have newer data or access rules";
         if (isWhole && !backup.Manifest.IsComplete)
-            yield return $"backup {backup.Id} is partial, and may lack tables";
+            yield return BackupPlace.Incompleteness(backup) ?? $"backup {backup.Id} is partial, and may lack tables";
+        if (isWhole && all.NewestFirst(static other => other.AnyCatalogue is not null).FirstOrDefault() is { } newest
+            && newest.Id != backup.Id && BackupPlace.Incompleteness(newest) is { } incomplete)
+            yield return "the newer " + incomplete;
         if (all.NewestRules is null)
             yield return "no backup here records access rules: unless this site has rules, everybody can read the tables";
     }
 
     private static string AccessOf(StoredBackup backup) =>
-        $"the {(backup.Manifest.Catalogue!.Rules.IsEmpty ? "sites and table limits" : "access rules and tokens")} of backup {backup.Id}";
+        $"the {(backup.Manifest.AnyCatalogue!.Rules.IsEmpty ? "sites and table limits" : "access rules and tokens")} of backup {backup.Id}";
 
     /// <summary>Installs the backup's access rules, table limits and joined sites, unless the site has its own.</summary>
     private static async Task<RestoreAccessResponse> RestoreAccessAsync(
         Invocation run, StoredBackup? backup, bool isDryRun, CancellationToken token)
     {
-        AccessCopy? copy = backup?.Manifest.Catalogue?.Access();
+        AccessCopy? copy = backup?.Manifest.AnyCatalogue?.Access();
         if (copy is null or { Rules.Count: 0, Placements.Count: 0, Invitations.Count: 0 })
             return new();
         try

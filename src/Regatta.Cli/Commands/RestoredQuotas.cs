@@ -10,7 +10,7 @@ internal static class RestoredQuotas
     /// <summary>Restores the quotas. A failure produces only a warning, because the tables have already been restored.</summary>
     public static async Task InstallAsync(Invocation run, StoredBackup backup, CancellationToken token)
     {
-        if (backup.Manifest.Catalogue?.Quotas is not { } json)
+        if (backup.Manifest.AnyCatalogue?.Quotas is not { } json)
             return;
         QuotaList saved = QuotaList.Parser.ParseJson(json);
         try

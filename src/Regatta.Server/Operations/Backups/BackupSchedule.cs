@@ -16,6 +16,9 @@ namespace Regatta.Server.Operations.Backups;
 /// An up-to-date node measures the interval from when the last backup's data was current, not from when that backup was made. Otherwise a
 /// disconnected site that keeps backing up stale data would postpone fresh backups.
 /// </para>
+/// <para>
+/// A node leaves out its damaged tables. Such an incomplete backup postpones only the nodes that cannot supply any of those tables either.
+/// </para>
 /// </remarks>
 internal sealed partial class BackupSchedule(
     ServerOptions server, NodeTables tables, TableCatalogue catalogue, SiteRpc site, TimeProvider time, ILogger<BackupSchedule> logger)
@@ -28,8 +31,8 @@ internal sealed partial class BackupSchedule(
     private readonly BackupOptions _options = server.Backup;
     private readonly long _started = time.GetTimestamp();
 
-    // The timestamp at which this node began its last successful backup.
-    private long? _lastOwn;
+    // The timestamp at which this node began its last successful backup, and the tables that it left out.
+    private (long Began, IReadOnlyList<string> Missing)? _lastOwn;
     private volatile ObservedBackup? _newest;
 
     /// <summary>How old the data in the newest complete backup is. If there is no backup, this is the node's uptime. Thread-safe.</summary>
@@ -43,6 +46,9 @@ internal sealed partial class BackupSchedule(
 
     /// <summary>Why old backups were not pruned after this node's backup; null if they were. Thread-safe.</summary>
     public string? PruningProblem { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+
+    /// <summary>The damaged tables that the last backup has left out. Thread-safe.</summary>
+    public IReadOnlyList<string> MissingTables { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); } = [];
 
     private TimeSpan Uptime => time.GetElapsedTime(_started);
 
@@ -75,13 +81,19 @@ internal sealed partial class BackupSchedule(
             if (left > TimeSpan.Zero)
             {
                 Failure = null;
-                return left < LongestPause ? left : LongestPause;
+                if (MissingTables is [])
+                    return left < LongestPause ? left : LongestPause;
+                await WaitForRepairAsync(left, token);
+                return TimeSpan.Zero;
             }
 
             long began = time.GetTimestamp();
             CreatedBackup created = await backups.CreateAsync(tables, [], new Progress<BackupProgress>(), token);
-            _lastOwn = began;
+            MissingTables = created.Backup.Manifest.MissingTables;
+            _lastOwn = (began, MissingTables);
             LogCreated(created.Backup.Id, _options.Storage, created.Sent);
+            foreach (string table in MissingTables)
+                LogIncomplete(created.Backup.Id, table);
             foreach (string file in created.Repaired)
                 LogRepaired(file, _options.Storage);
             PruningProblem = _options.Keep > 0 ? await PruneAsync(backups, token) : null;
@@ -98,6 +110,13 @@ internal sealed partial class BackupSchedule(
             // has fetched its tables.
             return TimeSpan.FromTicks(Math.Clamp(Uptime.Ticks, FirstRetryPause.Ticks, RetryPause.Ticks));
         }
+    }
+
+    /// <summary>Waits until this node can supply a table that the last backup lacks, but no longer than the given time.</summary>
+    private async Task WaitForRepairAsync(TimeSpan left, CancellationToken token)
+    {
+        for (; left > TimeSpan.Zero && MissingTables.All(tables.IsDamaged); left -= FirstRetryPause)
+            await Task.Delay(FirstRetryPause, time, token);
     }
 
     /// <returns>Why old backups remain, or null.</returns>
@@ -117,12 +136,19 @@ internal sealed partial class BackupSchedule(
     {
         int rank = site.Nodes.IndexOf(server.RaftNodeId);
         TimeSpan turn = _options.Interval / 4;
-        (StoredBackup? last, StoredBackup? newest) =
-            await backups.FindScheduledAsync(catalogue.History, (ulong)catalogue.Group.Reader.Epoch.Number, token);
+        ulong epoch = (ulong)catalogue.Group.Reader.Epoch.Number;
+        string[] damaged = tables.Damaged();
+        (StoredBackup? last, StoredBackup? newest) = await backups.FindScheduledAsync(catalogue.History, epoch, damaged, token);
+        StoredBackup? complete = newest is { Manifest.IsComplete: false }
+            ? (await backups.FindScheduledAsync(catalogue.History, epoch, mayLack: [], token)).Newest
+            : newest;
+        MissingTables = last?.Manifest.MissingTables ?? [];
         if (last?.Manifest.Node != tables.Node)
             PruningProblem = null;
         DateTimeOffset now = time.GetUtcNow();
-        TimeSpan? ownLeft = _lastOwn is { } began ? _options.Interval - time.GetElapsedTime(began) : null;
+        TimeSpan? ownLeft = _lastOwn is { } own && !own.Missing.Except(damaged).Any()
+            ? _options.Interval - time.GetElapsedTime(own.Began)
+            : null;
         bool isMisdated = last?.Manifest.Created > now + turn;
         if (isMisdated)
             LogMisdated(last!.Id, now);
@@ -130,8 +156,8 @@ internal sealed partial class BackupSchedule(
         // one interval after this node's last one. If this node has made none, one is due at startup, with the nodes staggered.
         if (last is null || newest is null || isMisdated)
             return ownLeft ?? (rank * turn) - Uptime;
-        if (newest.Id != Newest?.Id)
-            _newest = new(newest, now > newest.Manifest.AsOf ? now - newest.Manifest.AsOf : TimeSpan.Zero, time.GetTimestamp());
+        if (complete is not null && complete.Id != Newest?.Id)
+            _newest = new(complete, now > complete.Manifest.AsOf ? now - complete.Manifest.AsOf : TimeSpan.Zero, time.GetTimestamp());
         // An up-to-date node schedules by the age of the backed-up data, so that another node's recent backup of old data does not delay
         // it. A stale node schedules by when the last backup was made instead. It has only old data to back up, so the first rule would
         // make it back up continuously.
@@ -152,6 +178,9 @@ internal sealed partial class BackupSchedule(
 
     [LoggerMessage(LogLevel.Warning, "Backup file {File} in {Storage} was damaged or unreadable, and was uploaded again")]
     private partial void LogRepaired(string file, string storage);
+
+    [LoggerMessage(LogLevel.Warning, "Backup {Backup} is incomplete: this node has no good copy of table {Table}")]
+    private partial void LogIncomplete(string backup, string table);
 
     [LoggerMessage(LogLevel.Warning, "Pruning of backups in {Storage} failed: {Reason}")]
     private partial void LogNotPruned(string storage, string reason);

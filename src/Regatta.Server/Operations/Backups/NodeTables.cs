@@ -19,6 +19,11 @@ internal sealed class NodeTables(
 {
     public string? Node => options.EffectiveNodeName;
 
+    /// <summary>The names of the tables that are damaged on this node, or that it cannot open.</summary>
+    public string[] Damaged() => [.. served.Snapshot.FaultsAndDamage().Keys];
+
+    public bool IsDamaged(string table) => Damaged().Contains(table);
+
     /// <summary>Whether every table's staleness is below the bound. Also true if this site cannot measure staleness at all.</summary>
     public bool IsFresherThan(TimeSpan bound) =>
         !freshness.IsKnown || served.Snapshot.Tables.All(table => freshness.StalenessAtBarrier(table) < bound);
@@ -31,7 +36,7 @@ internal sealed class NodeTables(
 
     /// <summary>
     /// Reads the catalogue for a backup. Call this after a read barrier. The result also lists tables that this node cannot read; if there
-    /// are any, another node must make the backup.
+    /// are any, only another node can make a complete backup.
     /// </summary>
     public CatalogueCopy ReadCatalogue()
     {

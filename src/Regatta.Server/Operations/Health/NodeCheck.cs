@@ -129,6 +129,8 @@ internal sealed class NodeCheck(
             found.Add(Findings.Of(Kind.Witnesses, $"a change of witnesses waits for {waiting}"));
         if (backups?.Failure is { } failure)
             found.Add(Findings.Of(Kind.Backup, "the last scheduled backup failed", failure));
+        if (backups?.MissingTables is [_, ..] missing)
+            found.Add(Findings.Of(Kind.Backup, "the last scheduled backup is incomplete", $"it lacks table {string.Join(", ", missing)}"));
         if (backups?.PruningProblem is { } pruning)
             found.Add(Findings.Of(Kind.Backup, "old backups cannot be pruned", pruning));
         if (clocks.Describe(ClockSkew.Upstream) is { } skew)
