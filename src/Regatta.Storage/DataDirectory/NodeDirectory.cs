@@ -1,7 +1,6 @@
 using System.Collections.Immutable;
 using System.Globalization;
 using Regatta.Core;
-using Regatta.Platform;
 using Regatta.Storage.Files;
 using Regatta.Storage.Stores;
 
@@ -119,86 +118,6 @@ public sealed partial class NodeDirectory : IDisposable
 
     /// <summary>The directory for quarantined table data and Raft logs. It might not exist.</summary>
     public string QuarantineRoot => Path.Combine(Root, "quarantine");
-
-    /// <summary>Opens a node's directory, or creates it if it does not exist or is empty.</summary>
-    /// <param name="history">
-    /// The expected history id, which a leader site and all its follower sites share. If null, the stored id is used, or a new one is
-    /// generated at the first start.
-    /// </param>
-    /// <exception cref="StorageRefusedException">The directory is in use, or its node id, role or history id does not match.</exception>
-    /// <exception cref="StorageCorruptionException">
-    /// <c>node.json</c> is damaged, or is missing although the directory holds data.
-    /// </exception>
-    public static NodeDirectory Open(string path, NodeRole role, long nodeId, Guid? history) => Open(
-        path,
-        role,
-        nodeId,
-        history,
-        (role, nodeId) => new NodeIdentity(role, nodeId, history ?? Guid.NewGuid(), Guid.NewGuid(), NodeState.Member, []));
-
-    private static NodeDirectory Open(string path, NodeRole role, long nodeId, Guid? history, Func<NodeRole, long, NodeIdentity> first)
-    {
-        ArgumentOutOfRangeException.ThrowIfLessThan(nodeId, 1);
-        string root = Path.GetFullPath(path);
-        CreateRoot(root);
-        IDisposable held = Acquire(root);
-        try
-        {
-            DeleteOutdatedMirrors(root);
-            NodeIdentity? stored = ReadIdentity(root);
-            NodeIdentity identity = stored ?? FirstStart(root, first(role, nodeId));
-            Verify(root, identity, role, nodeId, history);
-            var directory = new NodeDirectory(root, identity, stored is null, held);
-            directory.Prepare();
-            return directory;
-        }
-        catch
-        {
-            held.Dispose();
-            throw;
-        }
-    }
-
-    /// <summary>
-    /// Opens the directory of a node that learns from its peers which site it belongs to. A new directory belongs to no site until
-    /// <see cref="Join"/> or <see cref="Found"/> is called. Its random id is written to disk right away, so peers see the same id after a
-    /// restart.
-    /// </summary>
-    /// <exception cref="StorageRefusedException">The directory is in use, or belongs to another node or role.</exception>
-    /// <exception cref="StorageCorruptionException">
-    /// <c>node.json</c> is damaged, or is missing although the directory holds data.
-    /// </exception>
-    public static NodeDirectory OpenInSite(string path, NodeRole role, long nodeId) =>
-        Open(path, role, nodeId, null, static (role, nodeId) =>
-            new NodeIdentity(role, nodeId, Guid.Empty, Guid.NewGuid(), NodeState.New, []));
-
-    /// <summary>Throws if the directory contains a <c>node.json</c> that cannot be decoded. Does not modify the directory.</summary>
-    /// <exception cref="StorageRefusedException">The directory uses a different format version.</exception>
-    /// <exception cref="StorageCorruptionException"><c>node.json</c> is damaged.</exception>
-    public static void ThrowIfUnreadable(string path) => _ = ReadIdentity(path);
-
-    /// <summary>Opens a stopped node's directory for an offline CLI command, without checking the node's role and id.</summary>
-    /// <exception cref="StorageRefusedException">The path is not a data directory, or is in use.</exception>
-    /// <exception cref="StorageCorruptionException"><c>node.json</c> is damaged.</exception>
-    public static NodeDirectory OpenStopped(string path)
-    {
-        string root = Path.GetFullPath(path);
-        if (!MirroredFile.Exists(IdentityPath(root)))
-            throw new StorageRefusedException($"{root} is not a data directory: it has no file node.json.");
-        IDisposable held = Acquire(root);
-        try
-        {
-            DeleteOutdatedMirrors(root);
-            var directory = new NodeDirectory(root, ReadIdentity(root)!, isNew: false, held);
-            directory.Prepare();
-            return directory;
-        }
-        catch
-        {
-            held.Dispose();
-            throw;
-        }
-    }
 
     /// <summary>
     /// Copies the identity, log and tables into <see cref="ScratchPath"/>, where they can be changed without affecting the original.
@@ -333,38 +252,6 @@ public sealed partial class NodeDirectory : IDisposable
             ? identity
             : throw new InvalidOperationException($"{Root} belongs to history {identity.History:N} already.");
 
-    private static void CreateRoot(string root)
-    {
-        try
-        {
-            DurableFile.CreateDirectory(root);
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-        {
-            throw new StorageException(
-                $"The data directory {root} cannot be created: {e.Message} Choose a directory that this user can create and write to.", e);
-        }
-    }
-
-    private static IDisposable Acquire(string root)
-    {
-        // Check the format before taking the lock, because locking writes to the directory.
-        ThrowIfUnreadable(root);
-        if (File.Exists(IdentityPath(root)))
-            ReserveFile.ReleaseForStart(root);
-        return DirectoryLock.Acquire(LockPath(root));
-    }
-
-    private static string LockPath(string root) => Path.Combine(root, "lock");
-
-    private static string IdentityPath(string root) => Path.Combine(root, "node.json");
-
-    private static NodeIdentity? ReadIdentity(string root)
-    {
-        string file = IdentityPath(root);
-        return MirroredFile.Read(file) is { } content ? NodeIdentityFile.Decode(file, content) : null;
-    }
-
     private void Change(Func<NodeIdentity, NodeIdentity> change)
     {
         lock (_changing)
@@ -375,58 +262,5 @@ public sealed partial class NodeDirectory : IDisposable
             MirroredFile.Write(IdentityPath(Root), NodeIdentityFile.Encode(next));
             Volatile.Write(ref _identity, next);
         }
-    }
-
-    private static NodeIdentity FirstStart(string root, NodeIdentity identity)
-    {
-        // The directory must be empty, except for lost+found, the key of a joined node, and the files that a crashed first start can leave.
-        string?[] names = [.. Directory.EnumerateFileSystemEntries(root).Select(Path.GetFileName)];
-        string? other =
-            names.FirstOrDefault(name => name is not ("lock" or "node.json.tmp" or "node.json.mirror.tmp" or "lost+found" or "join"
-                or "reserve"));
-        if (names.Any(static name => name is "log" or "tables"))
-            throw new StorageCorruptionException(
-                $"{IdentityPath(root)} is missing, but {root} holds a node's data: restore node.json from a copy, "
-                    + "or give the node an empty data directory.");
-        if (other is not null)
-            throw new StorageRefusedException(
-                $"{root} is not a data directory and not empty (it holds {other}): choose an empty directory.");
-        MirroredFile.Write(IdentityPath(root), NodeIdentityFile.Encode(identity));
-        return identity;
-    }
-
-    private static void Verify(string root, NodeIdentity stored, NodeRole role, long nodeId, Guid? history)
-    {
-        if (stored.State == NodeState.Detaching)
-            throw new StorageRefusedException($"`regatta site recover` was interrupted in {root}: run it again, then start the node.");
-        if (stored.Role != role)
-            throw new StorageRefusedException(
-                $"{root} belongs to a node of a {NodeIdentityFile.RoleName(stored.Role)} site and cannot be started as "
-                    + $"{NodeIdentityFile.RoleName(role)}: the roles keep different data. Choose another data directory.");
-        if (stored.NodeId != nodeId)
-            throw new StorageRefusedException(
-                $"{root} belongs to node {stored.NodeId} and cannot be started as node {nodeId}. "
-                + "Check the node id and the data directory.");
-        if (history is { } wanted && wanted != stored.History)
-            throw new StorageRefusedException(
-                $"{root} holds data from another leader site (history id {stored.History:N}, expected {wanted:N}). " +
-                "Choose another data directory.");
-    }
-
-    private void Prepare()
-    {
-        // Tools such as cp and tar do not sync what they write, so a power loss could destroy a copy after the node has begun to use it.
-        if (IsCopy)
-            DurableFile.SyncTree(Root, except: LockPath(Root));
-        else
-            CopyDetector.Mark(Root);
-        DurableFile.CreateDirectory(LogPath);
-        DurableFile.CreateDirectory(TablesPath);
-        if (Directory.Exists(ScratchPath)) Directory.Delete(ScratchPath, recursive: true);
-        Directory.CreateDirectory(ScratchPath);
-        foreach (string path in (string[])[Root, LogPath, TablesPath, ScratchPath])
-            FileModes.DenyOthers(path);
-        TableDirectory.CompleteInterrupted(Root);
-        TableDirectory.CompleteInterrupted(TablesPath);
     }
 }
