@@ -24,6 +24,9 @@ internal sealed record GroupContext(
     public INodeConsensus Consensus { get; } = Options.Engine.Start(
         new EngineContext(NodeId, Members, Log, ScratchPath, FailStop, Options, Loggers, Time));
 
+    /// <summary>Held during a flush that replication asks for. Each blocks a thread, and all tables can be fenced at once.</summary>
+    public SemaphoreSlim Flushing { get; } = new(1);
+
     /// <summary>Returns the id of this site, once the node belongs to one.</summary>
     public Func<Guid> Site { get; init; } = static () => Guid.Empty;
 

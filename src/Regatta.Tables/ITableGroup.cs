@@ -56,6 +56,12 @@ public interface ITableGroup : IAsyncDisposable
     /// <exception cref="TableClosedException">The group has stopped.</exception>
     ValueTask<ExactView?> OpenViewAsync(long revision, CancellationToken cancellationToken);
 
+    /// <summary>
+    /// Makes all that is applied survive the loss of this node's Raft log. Does nothing if other nodes have the log too, the disk is too
+    /// full, or the group has stopped. A group without files need not implement this.
+    /// </summary>
+    Task FlushIfAloneAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+
     /// <summary>Makes the given node the group's Raft leader. Can be called on any node. Writes wait during the transfer.</summary>
     /// <returns>Null if the target node is now the leader; otherwise the reason for the failure.</returns>
     ValueTask<string?> MoveLeaderAsync(long nodeId, CancellationToken cancellationToken);

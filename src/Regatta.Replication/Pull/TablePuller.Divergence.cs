@@ -76,6 +76,15 @@ public sealed partial class TablePuller
         return group.Reader.IsErased ? group.Reader.Compacted : givesUp && !isAbove ? 1 : revision + 1;
     }
 
+    /// <summary>
+    /// Flushes the changes that the leader site lacks. A fence is only a difference of histories, so it would be lost with them.
+    /// </summary>
+    private async Task KeepFenceAsync(PullWindow window, CancellationToken cancellationToken)
+    {
+        await window.DrainAsync().ConfigureAwait(false);
+        await group.FlushIfAloneAsync(cancellationToken).ConfigureAwait(false);
+    }
+
     private void ClearFork()
     {
         Volatile.Write(ref _forkedAt, 0);

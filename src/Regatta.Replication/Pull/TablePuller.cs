@@ -148,6 +148,8 @@ public sealed partial class TablePuller(
                 Interruption? overflow = HoldBack(window, item);
                 if ((FindInterruption(item, history.Revision) ?? overflow) is { } interruption)
                 {
+                    if (interruption.State is PullState.Fenced or PullState.LeaderBehind)
+                        await KeepFenceAsync(window, cancellationToken).ConfigureAwait(false);
                     bool givesUp = IsSurplus(interruption);
                     bool adopts = IsAdoptionOrdered(interruption, history.Revision) && !givesUp;
                     if (givesUp)

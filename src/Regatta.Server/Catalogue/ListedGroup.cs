@@ -68,6 +68,13 @@ internal sealed class ListedGroup(ITableGroup group, TableCatalogue catalogue) :
     public ValueTask<string?> MoveLeaderAsync(long nodeId, CancellationToken cancellationToken) =>
         group.MoveLeaderAsync(nodeId, cancellationToken);
 
+    /// <summary>Flushes the catalogue too, because a node quarantines a table that its catalogue does not list.</summary>
+    public async Task FlushIfAloneAsync(CancellationToken cancellationToken)
+    {
+        await catalogue.Group.FlushIfAloneAsync(cancellationToken);
+        await group.FlushIfAloneAsync(cancellationToken);
+    }
+
     public ValueTask DisposeAsync() => group.DisposeAsync();
 
     private async ValueTask<BarrierOutcome> ConfirmAsync(CancellationToken cancellationToken)

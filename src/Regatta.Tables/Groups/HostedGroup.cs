@@ -76,6 +76,8 @@ internal sealed class HostedGroup(TableGroup group) : ITableGroup
     public ValueTask<ExactView?> OpenViewAsync(long revision, CancellationToken cancellationToken) =>
         WaitAsync(group => group.OpenViewAsync(revision, cancellationToken), cancellationToken);
 
+    public Task FlushIfAloneAsync(CancellationToken cancellationToken) => _current.FlushIfAloneAsync(cancellationToken);
+
     public ValueTask DisposeAsync() => _current.DisposeAsync();
 
     /// <summary>

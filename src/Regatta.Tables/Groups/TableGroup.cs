@@ -231,7 +231,23 @@ internal sealed partial class TableGroup : ITableGroup
     public void SuspendApplying(bool isSuspended) => _applier.IsSuspended = isSuspended;
 
     /// <summary>Runs periodic maintenance: flushes the table and compacts its log if needed, and checks the group's health.</summary>
-    public Task MaintainAsync() => MaintainAsync(flush: _spec.FlushesAtOnce && !_context.Members.IsAlone);
+    /// <remarks>A single node flushes a new epoch at once, because its repairs need files that prove that another site leads.</remarks>
+    public Task MaintainAsync() => MaintainAsync(flush: _context.Members.IsAlone ? _flusher.HasUnflushedEpoch : _spec.FlushesAtOnce);
+
+    public async Task FlushIfAloneAsync(CancellationToken cancellationToken)
+    {
+        if (!_context.Members.IsAlone || _state.Store.Applied.Index <= _flusher.Flushed)
+            return;
+        await _context.Flushing.WaitAsync(cancellationToken).ConfigureAwait(false);
+        try
+        {
+            await Task.Run(FlushAsync, cancellationToken).ConfigureAwait(false);
+        }
+        finally
+        {
+            _context.Flushing.Release();
+        }
+    }
 
     /// <summary>Flushes the table now to free memory, then compacts its log.</summary>
     public Task FlushAsync() => MaintainAsync(flush: true);

@@ -1,3 +1,5 @@
+using System.Runtime.CompilerServices;
+using Regatta.Core;
 using Regatta.RaftLog;
 using Regatta.RaftLog.Engines;
 using Regatta.RaftLog.Log;
@@ -6,7 +8,7 @@ namespace Regatta.Tables.State;
 
 /// <summary>
 /// Decides when to flush a table's memtables to disk, and compacts its Raft log up to the flushed index. Used by one thread at a time,
-/// except <see cref="Flushed"/>.
+/// except its properties.
 /// </summary>
 internal sealed class GroupFlusher(EntryLog log, IGroupState state, GroupOptions options, TimeProvider time)
 {
@@ -16,13 +18,16 @@ internal sealed class GroupFlusher(EntryLog log, IGroupState state, GroupOptions
     /// </summary>
     private const int LeastPart = 256;
 
-    private long _flushed = state.Flushed.Index;
+    private volatile StrongBox<AppliedState> _flushed = new(state.Flushed);
 
     /// <summary>The timestamp at which RunAsync first saw unflushed entries, or 0 if it has seen none since the last flush.</summary>
     private long _unflushedSince;
 
     /// <summary>The last Raft index whose changes are known to be flushed to the table's files.</summary>
-    public long Flushed => Volatile.Read(ref _flushed);
+    public long Flushed => _flushed.Value.Index;
+
+    /// <summary>Whether the table has entered an epoch that its files might not show yet.</summary>
+    public bool HasUnflushedEpoch => state.Store.Applied.Epoch != _flushed.Value.Epoch;
 
     /// <summary>The approximate size of the log entries after the flushed index. The table's memtables use about as much memory.</summary>
     public long UnflushedBytes => log.BytesAfter(Flushed);
@@ -50,14 +55,16 @@ internal sealed class GroupFlusher(EntryLog log, IGroupState state, GroupOptions
     {
         // Refresh the flushed index, because RocksDB also flushes on its own when its write buffers are full.
         if (now || UnflushedBytes >= options.FlushBytes / LeastPart)
-            Volatile.Write(ref _flushed, state.Flushed.Index);
+            Refresh();
         if (!now && !IsDue(applied))
             return;
         state.Flush();
         RaftMetrics.Flushes.Add(1);
-        Volatile.Write(ref _flushed, state.Flushed.Index);
+        Refresh();
         Volatile.Write(ref _unflushedSince, 0);
     }
+
+    private void Refresh() => _flushed = new(state.Flushed);
 
     private bool IsDue(long applied)
     {
