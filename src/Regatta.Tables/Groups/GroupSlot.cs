@@ -39,6 +39,9 @@ internal sealed class GroupSlot
     /// <summary>The timestamp at which a repair has found that the upstream's history contradicts the group's log.</summary>
     public long? ContradictedAt { get; set; }
 
+    /// <summary>Whether a repair may have left a download on disk, also before the node's start. False while a repair runs.</summary>
+    public bool MayHaveIdleDownload { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); } = true;
+
     /// <summary>Held while this node fetches a snapshot that a Raft entry will install later.</summary>
     public SemaphoreSlim Staging { get; } = new(1);
 

@@ -207,6 +207,24 @@ internal sealed partial class GroupLifecycle(
             ExceptionDispatchInfo.Throw(refused);
     }
 
+    /// <summary>Deletes what repairs have downloaded, once the table is intact. An ordinary snapshot may have replaced it.</summary>
+    public void DeleteRepairDownload(GroupSlot slot)
+    {
+        if (!slot.MayHaveIdleDownload || !slot.Fetching.Wait(0, CancellationToken.None))
+            return;
+        try
+        {
+            if (slot is not { MayHaveIdleDownload: true, Damage: null })
+                return;
+            slot.MayHaveIdleDownload = false;
+            SnapshotPaths.OfRepair(directory, slot.Spec!.GroupId).Remove();
+        }
+        finally
+        {
+            slot.Fetching.Release();
+        }
+    }
+
     /// <summary>Restarts a group whose Raft instance has failed. The table's data is intact and is reused.</summary>
     public async Task RestartBrokenAsync(GroupSlot slot)
     {

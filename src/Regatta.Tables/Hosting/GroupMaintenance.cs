@@ -84,6 +84,7 @@ internal sealed class GroupMaintenance : IAsyncDisposable
         await group.Current.MaintainAsync().ConfigureAwait(false);
         if (group.Current.IsBroken)
             await _lifecycle.RestartBrokenAsync(slot).ConfigureAwait(false);
+        _lifecycle.DeleteRepairDownload(slot);
     }
 
     /// <summary>Flushes memtables now if unflushed writes use too much memory.</summary>

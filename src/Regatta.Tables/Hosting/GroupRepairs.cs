@@ -38,23 +38,40 @@ internal sealed partial class GroupRepairs(
     {
         if (!groups.TryGetSlot(groupId, out GroupSlot? slot) || slot is not { Damage: { } damage, Spec: { } spec })
             return null;
+        slot.MayHaveIdleDownload = false;
+        try
+        {
+            return await TrySourcesAsync(slot, spec, damage, upstream, cancellationToken).ConfigureAwait(false);
+        }
+        finally
+        {
+            slot.MayHaveIdleDownload = true;
+        }
+    }
+
+    private async Task<string?> TrySourcesAsync(
+        GroupSlot slot, GroupSpec spec, string damage, RepairUpstream? upstream, CancellationToken cancellationToken)
+    {
+        long groupId = spec.GroupId;
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, slot.Dropped.Token);
-        TableRepair repair = new(directory, environment, context, lifecycle, fetches, slot);
+        TableRepair repair = new(directory, environment, context, lifecycle, fetches, slot, SnapshotPaths.OfRepair(directory, groupId));
         List<string> obstacles = [];
+        // The link between sites may be thin. So only the Raft leader uses it, and only if every peer answers that it has no good copy.
+        bool needsUpstream = context.Members.IsAlone || slot.Group?.LeaderNodeId == context.NodeId;
         // Only the Raft leader is sure to have applied all that this node has.
         foreach (IPeer peer in context.Members.Others.OrderByDescending(other => other.NodeId == slot.Group?.LeaderNodeId))
             await TryAsync($"node {peer.NodeId}", () => repair.FromPeerAsync(peer, mayLag: false, ending.Token)).ConfigureAwait(false);
         foreach (IPeer peer in context.Members.Others.Where(_ => slot.Group is null))
             await TryAsync($"node {peer.NodeId}", () => repair.FromPeerAsync(peer, mayLag: true, ending.Token)).ConfigureAwait(false);
-        // The nodes of a larger site must have the same revision at each log index, so none may take a later one on its own.
-        if (context.Members.IsAlone && upstream is not null)
-            await TryAsync("the upstream site", () => repair.FromUpstreamAsync(upstream, ending.Token)).ConfigureAwait(false);
+        TableRepair remote =
+            new(directory, environment, context, lifecycle, fetches, slot, SnapshotPaths.OfUpstreamRepair(directory, groupId));
+        if (needsUpstream && upstream is not null)
+            await TryAsync("the upstream site", () => remote.FromUpstreamAsync(upstream, ending.Token)).ConfigureAwait(false);
         if (slot.Damage is not null)
             await Task.Run(() => Recheck(slot), cancellationToken).ConfigureAwait(false);
         if (slot.Damage is not null)
             return obstacles.Count == 0 ? "this site has no other copy" : string.Join("; ", obstacles.Distinct());
         slot.RecheckedAt = null;
-        SnapshotPaths.OfRepair(directory, groupId).Remove();
         return null;
 
         async Task TryAsync(string source, Func<Task> attempt)
@@ -69,6 +86,7 @@ internal sealed partial class GroupRepairs(
             catch (Exception e) when (!cancellationToken.IsCancellationRequested)
             {
                 fetches.StopIfUnsynced(e);
+                needsUpstream &= e is PeerCallException;
                 obstacles.Add($"{source}: {e.Message}");
             }
         }

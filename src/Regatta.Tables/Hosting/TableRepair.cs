@@ -22,7 +22,7 @@ namespace Regatta.Tables.Hosting;
 /// <remarks>Methods throw if the source cannot supply such a snapshot now. They block on the disk, and must not overlap.</remarks>
 internal sealed class TableRepair(
     NodeDirectory directory, StorageEnvironment environment, GroupContext context, GroupLifecycle lifecycle, SnapshotFetches fetches,
-    GroupSlot slot)
+    GroupSlot slot, SnapshotPaths paths)
 {
     private const string Contradicted = "its history does not contain the last changes in this node's Raft log";
 
@@ -30,7 +30,6 @@ internal sealed class TableRepair(
     private static readonly TimeSpan ContradictionTtl = TimeSpan.FromHours(1);
 
     private readonly GroupSpec _spec = slot.Spec!;
-    private readonly SnapshotPaths _paths = SnapshotPaths.OfRepair(directory, slot.Spec!.GroupId);
 
     /// <summary>Any node will do, because a snapshot holds only committed entries. So a repair needs no Raft leader.</summary>
     /// <param name="mayLag">
@@ -60,7 +59,10 @@ internal sealed class TableRepair(
         }).ConfigureAwait(false);
     }
 
-    /// <summary>Only for a site of one node. The snapshot takes the place of all entries that the node has applied.</summary>
+    /// <summary>
+    /// The snapshot takes the place of all entries that the node has applied. Only a site's single node may take a later revision, because
+    /// all nodes must have the same state at each log index.
+    /// </summary>
     public async Task FromUpstreamAsync(RepairUpstream upstream, CancellationToken cancellationToken)
     {
         if (slot.ContradictedAt is { } at && context.Time.GetElapsedTime(at) < ContradictionTtl)
@@ -82,7 +84,9 @@ internal sealed class TableRepair(
                 throw Reject(Contradicted);
             }
 
-            AppliedState state = TableStore.ReadFlushed(_paths.State);
+            AppliedState state = TableStore.ReadFlushed(paths.State);
+            if (!context.Members.IsAlone && (unflushed is not null || !IsSameState(last, state)))
+                throw new IOException("a site of several nodes needs a copy at exactly its own revision, and without leases");
             // Replication handles a change of the leader site: it hands over revocations first, and records the writes that it gives up.
             if (!isContained && state.Epoch != last.Epoch && slot.Group is not null)
                 throw Reject("the table must first follow the new leader site");
@@ -91,9 +95,9 @@ internal sealed class TableRepair(
             if (!isContained && slot.Group is null)
                 await GroupQuarantine.CopyLogAsync(directory, context.Log, _spec.GroupId).ConfigureAwait(false);
             // The files no longer match their manifest from here on, so no fetch may resume with them.
-            File.Delete(_paths.Manifest);
-            TableStore.Rebase(_paths.State, last.Index, last.Term, environment);
-            await InstallAsync(copy, fetched with { Applied = TableStore.ReadFlushed(_paths.State), LeaderTerm = 0 }, isContained)
+            File.Delete(paths.Manifest);
+            TableStore.Rebase(paths.State, last.Index, last.Term, environment);
+            await InstallAsync(copy, fetched with { Applied = TableStore.ReadFlushed(paths.State), LeaderTerm = 0 }, isContained)
                 .ConfigureAwait(false);
         }).ConfigureAwait(false);
     }
@@ -134,7 +138,7 @@ internal sealed class TableRepair(
             try
             {
                 SnapshotFetch fetch = new(
-                    _paths, _spec.GroupId, _spec.Incarnation, fetches.OptionsFor(slot, mustShrink: false, isForMajority: false),
+                    paths, _spec.GroupId, _spec.Incarnation, fetches.OptionsFor(slot, mustShrink: false, isForMajority: false),
                     context.Time, context.Loggers.CreateLogger<SnapshotFetch>());
                 return await fetch.RunAsync(peer, min, cancellationToken).ConfigureAwait(false);
             }
@@ -164,7 +168,7 @@ internal sealed class TableRepair(
         string links = Path.Combine(directory.ScratchPath, $"repair{_spec.GroupId}");
         try
         {
-            DurableFile.LinkFiles(_paths.State, links);
+            DurableFile.LinkFiles(paths.State, links);
             using TableStore snapshot = TableStore.Open(links, _spec.Incarnation, environment);
             return read(snapshot);
         }
@@ -174,11 +178,16 @@ internal sealed class TableRepair(
         }
     }
 
+    // Leases differ between sites at the same revision. A rebased snapshot is never marked as retiring.
+    private bool IsSameState(in AppliedState own, in AppliedState snapshot) =>
+        !own.IsRetiring && (own.Revision, own.Chain, own.Compacted) == (snapshot.Revision, snapshot.Chain, snapshot.Compacted)
+        && ReadSnapshot(static table => table.ReadLeases(false)) is [] && slot.State!.Store.ReadLeases(false) is [];
+
     private static string OtherHistory(in AppliedState own) => $"its history does not contain revision {own.Revision} of this node";
 
     private IOException Reject(string reason)
     {
-        _paths.Remove();
+        paths.Remove();
         return new IOException(reason);
     }
 
@@ -216,7 +225,7 @@ internal sealed class TableRepair(
                 new ReplacedHistory(_spec.Name, 1, 0, 0, context.Time.GetUtcNow()).Write(copy.Directory);
             // The node must not serve such a snapshot until it has heard from a Raft leader.
             if (DivergedMark.IsIn(copy.Directory) || fetched.Applied.Index < copy.Index)
-                DivergedMark.Set(_paths.State);
+                DivergedMark.Set(paths.State);
         }
     }
 

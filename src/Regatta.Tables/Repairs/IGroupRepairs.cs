@@ -19,7 +19,7 @@ public interface IGroupRepairs
     /// Makes one attempt to replace a damaged table. Its term, vote and unapplied entries stay. An open table serves reads meanwhile, and
     /// a closed one can be started afterwards. Calls must not overlap.
     /// </summary>
-    /// <param name="upstream">The source for a site of one node. Null at the leader site.</param>
+    /// <param name="upstream">The source if this site has no good copy. Null at the leader site.</param>
     /// <returns>Null if the table is no longer damaged. Otherwise the obstacle; the next attempt resumes any transfer.</returns>
     Task<string?> RepairAsync(long groupId, RepairUpstream? upstream, CancellationToken cancellationToken);
 

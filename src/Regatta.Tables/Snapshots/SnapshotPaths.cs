@@ -9,7 +9,7 @@ namespace Regatta.Tables.Snapshots;
 /// <remarks>
 /// <code>
 /// snapshots/GROUP/             the leader's
-/// snapshots/GROUP.repair/      the one for a repair
+/// snapshots/GROUP.repair/      the one for a repair; in upstream/ if it comes from another site
 /// snapshots/GROUP.staged/      the one to be staged
 ///   manifest                   what is being fetched
 ///   parts/NAME                 a file that is not complete
@@ -31,6 +31,10 @@ internal sealed class SnapshotPaths
     public static SnapshotPaths OfLeader(NodeDirectory directory, long group) => new(directory.SnapshotPath(group));
 
     public static SnapshotPaths OfRepair(NodeDirectory directory, long group) => new(directory.SnapshotPath(group) + ".repair");
+
+    // Kept apart, so that no fetch from a peer resumes it: its log index is that of another site.
+    public static SnapshotPaths OfUpstreamRepair(NodeDirectory directory, long group) =>
+        new(Path.Combine(OfRepair(directory, group).Root, "upstream"));
 
     public static SnapshotPaths OfStaged(NodeDirectory directory, long group) => new(directory.SnapshotPath(group) + ".staged");
 

@@ -8,6 +8,7 @@ using Regatta.Server.Sites;
 using Regatta.Server.Sites.FollowerSite;
 using Regatta.Server.Sites.Promotions;
 using Regatta.Tables;
+using Regatta.Tables.Hosting;
 using Regatta.Tables.Repairs;
 
 namespace Regatta.Server.Operations.Repairs;
@@ -16,8 +17,11 @@ namespace Regatta.Server.Operations.Repairs;
 /// <param name="backups">Null if this node has no scheduled backups.</param>
 internal sealed class RepairSources(
     TableCatalogue catalogue, SiteLeadership leadership, SiteFollower follower, IRemoteSites sites, SiteInventory inventory,
-    TimeProvider time, BackupSchedule? backups = null)
+    IGroupHost groups, TimeProvider time, BackupSchedule? backups = null)
 {
+    private const string RebuildAdvice = "; if it stays damaged on every node of this site although the upstream is reachable, "
+        + "stop all nodes and start them with empty data directories (keep join/)";
+
     private static readonly TimeSpan GateTimeout = TimeSpan.FromSeconds(10);
 
     /// <summary>Returns null if this site has no upstream that sends files.</summary>
@@ -32,13 +36,13 @@ internal sealed class RepairSources(
     }
 
     /// <summary>
-    /// At the leader site, returns the end of a sentence that names the best copies elsewhere. They may lack acknowledged writes, so only
-    /// an operator may use them.
+    /// Returns the end of a sentence that says what an operator can do. At the leader site it names the best copies elsewhere. They may
+    /// lack acknowledged writes, so only an operator may use them.
     /// </summary>
     public async Task<string> AdviseAsync(GroupSpec spec, CancellationToken cancellationToken)
     {
         if (!leadership.Leads)
-            return "";
+            return groups.Site.Nodes.Length > 1 ? RebuildAdvice : "";
         List<string> copies = [];
         if (await FindBestSiteAsync(spec, cancellationToken) is { } best)
             copies.Add($"site {best.Node!.Site} has revision {best.State.Revision}");
