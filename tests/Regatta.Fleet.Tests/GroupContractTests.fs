@@ -204,4 +204,43 @@ let private snapshot =
             do! throws<InvalidDataException> "another incarnation is refused" (fun () -> stage other)
         })
 
-let tests = testList "contract of groups" [ replicated; restarted; closed; compacted; pinned; history; snapshot ]
+let private exactRepair (name: string) (extra: TableCommand) =
+    drill $"a node of three refuses to repair a table with an upstream's copy that has {name}" (fun fleet ->
+        task {
+            let hosts = fleet.Hosts(3, ChangelogLimits.Unlimited)
+            let! nodes = Task.WhenAll(List.map start hosts)
+            do! passesBarrier (snd nodes[0])
+            let! _ = applied (snd nodes[0]) (put "same")
+
+            for host, group in nodes do
+                do! passesBarrier group
+                let! copy = host.CopyAsync(7L, 1L, never)
+                do! copy.DisposeAsync()
+
+            for file in Directory.GetFiles(fleet.Path "", "*.sst", SearchOption.AllDirectories) do
+                if file.Contains "tables" && File.ReadAllText(file).Contains "namedefault" then
+                    use stream = File.Open(file, FileMode.Open, FileAccess.Write, FileShare.ReadWrite)
+                    stream.Write (bytes "rot").Span
+
+            // The next copy is a new one, and so finds the damage.
+            let! _ = applied (snd nodes[0]) (DummyCommand())
+
+            for host, group in nodes do
+                do! passesBarrier group
+                do! throws<exn> "a copy of a damaged table fails" (fun () -> host.CopyAsync(7L, 2L, never))
+
+            let! source, original = start (alone fleet)
+
+            for command in [ put "same" :> TableCommand; DummyCommand(); extra ] do
+                do! applied original command :> Task
+
+            let remote = RemoteSiteCall(fun call request token -> source.ServeFilesAsync(Guid.Empty, 7L, call, request, token).AsTask())
+            let upstream = Repairs.RepairUpstream((fun _ -> remote), (fun _ _ -> Task.FromResult(Nullable 0L)))
+            let repair () = Task.WhenAll [ for host, _ in nodes -> host.Repairs.RepairAsync(7L, upstream, never) ]
+            do! eventually "the Raft leader refuses" (Array.exists (fun obstacle -> $"{obstacle}".Contains "exactly its own")) repair
+        })
+
+let private repairs = [ exactRepair "a later revision" (put "later"); exactRepair "a lease" (GrantLeaseCommand(5L, 60L)) ]
+
+let tests =
+    testList "contract of groups" ([ replicated; restarted; closed; compacted; pinned; history; snapshot ] @ repairs)

@@ -3,7 +3,10 @@ module Regatta.Fleet.Tests.TableRepairTests
 
 open System
 open System.IO
+open System.Threading.Tasks
 open Expecto
+open Regatta.Storage.DataDirectory
+open Regatta.Storage.Stores
 open Regatta.Testing
 open Regatta.Testing.Sites
 
@@ -146,19 +149,25 @@ let private cutOff =
             do! serves follower
         })
 
+/// Gives the leader site another history after revision 4. The follower stops at revision 5.
+let private diverge (leader: Node) (follower: Node) =
+    task {
+        do! leader.Stop()
+        let restore = leader.ImageDisk()
+        do! leader.Start()
+        do! follows leader follower
+        do! follower.Stop()
+        do! leader.Stop()
+        restore ()
+        do! leader.Start()
+        do! runAll leader.Run [ "kv put other 1"; "kv put other 2" ]
+    }
+
 let private fenced (name: string) damages =
     drill $"a repair after {name} does not take another history" (fun fleet ->
         task {
             let! leader, follower = twoSites fleet
-            do! leader.Stop()
-            let restore = leader.ImageDisk()
-            do! leader.Start()
-            do! follows leader follower
-            do! follower.Stop()
-            do! leader.Stop()
-            restore ()
-            do! leader.Start()
-            do! runAll leader.Run [ "kv put other 1"; "kv put other 2" ]
+            do! diverge leader follower
             do! restart damages follower
             do! untilPrints "its history does not contain revision 5" (fun () -> follower.Run "status -o json")
         })
@@ -214,7 +223,7 @@ let private failedWrite =
             let! _ = follower.Process.Terminate patience
             let! revision = leader.Put("key", marker)
             do! restart [ rot ] follower
-            do! until "the node has stopped" (fun () -> Threading.Tasks.Task.FromResult follower.Process.HasExited)
+            do! until "the node has stopped" (fun () -> Task.FromResult follower.Process.HasExited)
             do! follower.Start()
             do! follower.Reaches revision
             do! serves follower
@@ -230,6 +239,108 @@ let private afterHandover =
             do! follows successor former
             do! restart [ loseCatalogue ] former
             do! serves former
+        })
+
+let private recentFence =
+    onProcesses "a repair after a crash and the loss of the log keeps a fence that had just begun" (fun fleet ->
+        task {
+            let! leader, follower = twoSites fleet
+            do! diverge leader follower
+
+            for damages in [ []; [ loseDirectory "log" ] ] do
+                do! restart damages follower
+                do! untilPrints "fenced" (fun () -> follower.Run "table list")
+
+            let! tables = follower.Run "table list"
+            Expect.isMatch tables.Output @"fenced +5 " "the table keeps its revision"
+            do! follower.Run "table adopt --yes default" |> succeeds
+            do! serves follower
+        })
+
+let private recentHandover (name: string) damage =
+    onProcesses $"a repair after a handover and a crash replaces the former leader site's {name}" (fun fleet ->
+        task {
+            let! former, successor = twoSites fleet
+            do! eventually "the site is promoted" (fun promotion -> promotion.Code = 0) (fun () -> successor.Run "site promote")
+            do! follows successor former
+
+            for group in [ "1"; "10001" ] do
+                let state = Directory.GetDirectories(Path.Combine(former.Data, "tables", group)) |> Array.exactlyOne
+                do! until $"group {group} is flushed" (fun () -> Task.FromResult(TableStore.ReadFlushed(state).Epoch.Number > 0L))
+
+            do! restart [ damage ] former
+            do! serves former
+            do! follows successor former
+        })
+
+/// Damages the table on all nodes of a follower site, and leaves them stopped.
+let private damagedSite (fleet: Fleet) (damage: Node -> unit) =
+    task {
+        let! leader = fleet.Leader()
+        let nodes = fleet.FollowerSite([ leader ], 3, [])
+        do! Fleet.Start nodes
+        let! revision = fill leader
+
+        for node in nodes do
+            do! node.Reaches revision
+
+        for node in nodes do
+            do! node.Stop()
+            damage node
+
+        return leader, nodes
+    }
+
+let private allNodes =
+    drill "a repair after a flipped bit on all nodes of a follower site uses the upstream" (fun fleet ->
+        task {
+            let! leader, nodes = damagedSite fleet rot
+            let! _ = leader.Put("meanwhile", "v")
+            nodes |> List.iter _.Launch()
+
+            for node in nodes do
+                do! serves node
+                do! follows leader node
+
+            do! eventually "the hashes are equal" (fun hash -> hash.Code = 0) (fun () -> nodes.Head.Run "table hash default")
+            Expect.isFalse (List.exists isQuarantined nodes) "something is in quarantine"
+        })
+
+let private allNodesClosed =
+    drill "a repair after the loss of a file on all nodes of a follower site needs the operator, and status says how" (fun fleet ->
+        task {
+            let! _, nodes = damagedSite fleet (lose "CURRENT")
+            nodes |> List.iter _.Launch()
+            do! reports "start them with empty data directories" nodes.Head
+
+            for node in nodes do
+                do! node.Stop()
+                Directory.Delete(node.Data, true)
+
+            do! Fleet.Start nodes
+            do! serves nodes.Head
+        })
+
+let private leftover =
+    drill "a repair's download is deleted once an ordinary snapshot has replaced the table" (fun fleet ->
+        task {
+            let! leader, follower = twoSites fleet
+            let download = Path.Combine(follower.Data, "snapshots", "10001.repair")
+            do! diverge leader follower
+
+            // The backoff keeps repairs from running.
+            using (NodeDirectory.OpenStopped follower.Data) (fun directory ->
+                for _ in 1..9 do
+                    directory.Repairs.Record("a table", now ()))
+
+            do! restart [ rot; scrubNow ] follower
+            do! reports "table 'default' is damaged" follower
+            do! restart [ fun _ -> Directory.CreateDirectory download |> ignore ] follower
+            do! untilPrints "fenced" (fun () -> follower.Run "table list")
+            Expect.isTrue (Directory.Exists download) "the download stays while the table is damaged"
+            do! follower.Run "table adopt --yes default" |> succeeds
+            do! serves follower
+            do! until "the download is gone" (fun () -> Task.FromResult(not (Directory.Exists download)))
         })
 
 let private slower =
@@ -254,6 +365,12 @@ let private slower =
       afterCrash "does not take another history" true
       laggingSource
       afterHandover
+      recentFence
+      recentHandover "log" (loseDirectory "log")
+      recentHandover "catalogue" loseCatalogue
+      allNodes
+      allNodesClosed
+      leftover
       fromUpstream "the loss of its log and a table's file" [ loseDirectory "log"; lose "CURRENT" ] false
       failedWrite ]
 
