@@ -154,9 +154,8 @@ internal sealed class TableRepair(
     {
         if (state is not { Revision: > 0 } own)
             return state is not null;
-        (SiteEpoch epoch, ChainRead theirs) =
-            ReadSnapshot(snapshot => (snapshot.Epoch, snapshot.ReadChain(Math.Min(own.Revision, snapshot.Revision))));
-        return epoch < own.Epoch || (theirs.Found && theirs.Chain != own.Chain) ? throw Reject(OtherHistory(own)) : theirs.Found;
+        bool? contains = ReadSnapshot(snapshot => RepairRules.Contains(snapshot, own));
+        return contains == false ? throw Reject(OtherHistory(own)) : contains == true;
     }
 
     /// <summary>Whether this node's log has the given entry, and so leads from there to all that the node has applied.</summary>

@@ -34,12 +34,28 @@ internal sealed class UnflushedLog(RaftLogStore log, long group, AppliedState fl
     public bool Contradicts(ITableReader table)
     {
         bool differs = false;
-        Scan((_, record) =>
+        AppliedState last = Replay();
+        Scan((_, record) => !(differs = Contradicts(CommandsOf(record), last, table)));
+        return differs;
+    }
+
+    /// <summary>Makes that comparison for one entry.</summary>
+    /// <param name="last">The result of <see cref="Replay"/>.</param>
+    public static bool Contradicts(EntryReader entry, in AppliedState last, ITableReader table)
+    {
+        bool differs = false;
+        while (!differs && entry.TryRead(out TableCommand? command))
         {
-            for (EntryReader entry = CommandsOf(record); !differs && entry.TryRead(out TableCommand? command);)
-                differs = command is ReplicatedBatch batch && Contradicts(batch, table.OpenChanges(batch.Before + 1, ChangeParts.Effects));
-            return !differs;
-        });
+            differs = command switch
+            {
+                ReplicatedBatch batch => Contradicts(batch, table.OpenChanges(batch.Before + 1, ChangeParts.Effects)),
+                // This site accepted these while it led. Their effects are unknown, but only a history break can have given them up.
+                PutCommand or DeleteRangeCommand or TxnCommand or ReleaseCommand =>
+                    table.Break != last.Break && table.Break.MaySkip(last.Revision),
+                _ => false,
+            };
+        }
+
         return differs;
     }
 
