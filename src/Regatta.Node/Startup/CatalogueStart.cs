@@ -1,5 +1,7 @@
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
+using Regatta.Protocol.Replication;
+using Regatta.RaftLog;
 using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Security.Connections;
@@ -22,6 +24,8 @@ internal sealed partial class CatalogueStart(
     NodeDirectory directory, IGroupHost groups, Func<Func<IRemoteSites, Task<TableCatalogue>>, Task<TableCatalogue>>? withUpstream,
     StartProgress progress, TimeProvider time, ILogger<CatalogueStart> logger)
 {
+    private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(15);
+
     private readonly GroupSpec _spec = TableCatalogue.Spec(directory.Identity.History);
 
     /// <summary>Starts the catalogue's Raft group. The group might not have applied its log yet when this returns.</summary>
@@ -34,8 +38,8 @@ internal sealed partial class CatalogueStart(
         catch (Exception e)
             when (groups.Repairs.DamageOf(_spec.GroupId) is not null && (groups.Site.Nodes.Length > 1 || withUpstream is not null))
         {
-            return await (withUpstream?.Invoke(sites => RepairAsync(e.Message, UpstreamAt(sites), cancellationToken))
-                ?? RepairAsync(e.Message, upstream: null, cancellationToken));
+            return await (withUpstream?.Invoke(sites => RepairAsync(e.Message, sites, cancellationToken))
+                ?? RepairAsync(e.Message, sites: null, cancellationToken));
         }
     }
 
@@ -56,28 +60,47 @@ internal sealed partial class CatalogueStart(
         return count;
     }
 
-    private async Task<TableCatalogue> RepairAsync(string damage, RepairUpstream? upstream, CancellationToken cancellationToken)
+    private async Task<TableCatalogue> RepairAsync(string damage, IRemoteSites? sites, CancellationToken cancellationToken)
     {
         LogRepairing(damage);
         progress.Say($"repairing the catalogue ({damage})");
         await Task.Delay(directory.Repairs.Backoff(time.GetUtcNow()), time, cancellationToken);
         Backoff backoff = TableRepairs.NewBackoff();
+        RepairUpstream? upstream = sites is null ? null : UpstreamAt(sites, heard: default);
         while (await groups.Repairs.RepairAsync(_spec.GroupId, upstream, cancellationToken) is { } obstacle)
         {
             progress.Say($"repairing the catalogue ({damage}); the last attempt failed: {obstacle}");
             await Task.Delay(backoff.Next(), time, cancellationToken);
+            if (sites is not null && groups.Site.Nodes.Length == 1 && await AskEpochAsync(sites, cancellationToken) is { } heard)
+                upstream = UpstreamAt(sites, heard);
         }
 
         directory.Repairs.Record("the catalogue", time.GetUtcNow());
         return await StartAsync(cancellationToken);
     }
 
+    // A relay refuses a site that has missed a promotion, and this node hears no gossip yet. Like a new node, it believes its upstream.
+    private async Task<SiteEpoch?> AskEpochAsync(IRemoteSites sites, CancellationToken cancellationToken)
+    {
+        using TimeLimit limit = new(AskTimeout, time, cancellationToken);
+        try
+        {
+            OfferRequest request = new() { HistoryId = CommandMessages.Id(_spec.Incarnation.History) };
+            return CommandMessages.Read((await sites.OfferAsync(sites.UpstreamNode, request, limit.Token)).Epoch);
+        }
+        catch (Exception e) when (e is LeaderSiteException or InvalidDataException or OperationCanceledException)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            return null;
+        }
+    }
+
     // The catalogue is small, so its history is compared only after the transfer.
-    private RepairUpstream UpstreamAt(IRemoteSites sites)
+    private RepairUpstream UpstreamAt(IRemoteSites sites, SiteEpoch heard)
     {
         SiteEpoch announced = CommandMessages.Read(AnnouncementStore.Read(directory.AnnouncementPath)?.Epoch);
         return new RepairUpstream(
-            own => LeaderSiteSnapshots.Calls(sites, LeaderSiteTables.Catalogue, _spec.Incarnation, own > announced ? own : announced),
+            own => LeaderSiteSnapshots.Calls(sites, LeaderSiteTables.Catalogue, _spec.Incarnation, new[] { own, announced, heard }.Max()),
             (state, _) => directory.MayLead(state.Epoch)
                 ? throw new IOException("it may lack writes, because this site was the leader site; promote another site")
                 : Task.FromResult<long?>(0));
