@@ -41,6 +41,18 @@ let private staysLiveInRareCases () =
     for seed in [ 29; 51; 56; 106; 116; 122; 225; 271; 311; 436; 751; 838; 952; 1082; 1086; 1176; 1864 ] do
         seeds seed 2 [ "--liveness"; "--plan"; string seed ] |> ignore
 
+let private repairsTables () =
+    let output = seeds 1_000_003 1 [ "--logs" ]
+
+    for source in [ "a peer"; "the upstream" ] do
+        Expect.isTrue (output.Contains $"REPAIRED from {source}") $"a repair from {source}; if this seed has none, choose another"
+
+/// 1000020: a former leader site cannot open a table, and its log has writes that were given up.
+/// 1000084: a node that cannot open its catalogue misses a promotion.
+let private repairsInRareCases () =
+    for seed in [ 1_000_020; 1_000_084 ] do
+        seeds seed 1 [ "--logs" ] |> ignore
+
 let private followsSpecification () =
     Tlc.skipIfMissing ()
     use scratch = new Scratch()
@@ -68,5 +80,7 @@ let tests =
         [ testCase "random seeds have no findings, and the same traces in another process" repeats
           Tier.medium (testCase "with permanent faults, a healthy core makes progress and status names the broken nodes" staysLive)
           Tier.medium (testCase "with permanent faults, plans that once stopped a site make progress" staysLiveInRareCases)
+          Tier.medium (testCase "damaged tables are repaired from a peer and from the upstream" repairsTables)
+          Tier.medium (testCase "plans that once broke a repair have no findings" repairsInRareCases)
           Tier.medium (testCase "a run is shrunk to a few steps, and shown in a report" shrinks)
           Tier.medium (testCase "the changes of roles are a behaviour of tla/SiteEpochs" followsSpecification) ]

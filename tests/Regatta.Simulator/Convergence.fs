@@ -29,6 +29,7 @@ let private lag (positions: (string * AppliedState) list) (node: Node) =
                 None
 
     List.tryPick lacks positions
+    |> Option.orElseWith (fun () -> Seq.tryHead node.DamagedTables |> Option.map (fun one -> $"has not repaired group {one.GroupId}"))
     |> Option.orElseWith (fun () -> Seq.tryHead node.NotReadyReasons |> Option.map ((+) "is not ready: "))
     |> Option.map (fun text -> node.Site, $"{node.Name} {text}")
 

@@ -88,6 +88,11 @@ type Fleet(world: World, plan: Plan, journal: Journal) =
     member _.Table(node: Node, name: string) =
         node.Tables |> Seq.tryPick (fun (struct (other, store)) -> if other = name then Some store else None)
 
+    /// The same, unless it is damaged.
+    member fleet.GoodTable(node: Node, name: string) =
+        fleet.Table(node, name)
+        |> Option.filter (fun store -> node.DamagedTables |> Seq.forall (fun one -> one.State.Incarnation <> store.Applied.Incarnation))
+
     /// A new table that had not begun on the disk from which the site was recovered. The site asks the operator to give it up.
     member _.TableToGiveUp(site: Site) =
         let isNamed (table: string) = site.Nodes[0].NotReadyReasons |> Seq.exists _.EndsWith($"--give-up-tables {table}")

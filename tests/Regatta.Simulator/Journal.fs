@@ -4,6 +4,7 @@ open System
 open System.Collections.Generic
 open Microsoft.Extensions.Logging
 open Regatta.Chaos.Operators
+open Regatta.Storage
 open Regatta.Testing.Simulation
 
 type Finding = { Check: string; Text: string }
@@ -13,6 +14,8 @@ type Performed = { Kind: string; Site: string; From: float; mutable Until: float
 
 /// What happened in one run, and what was wrong.
 type Journal(world: World, isVerbose: bool) =
+    static let damageReports = set [ "TableReconciler.LogStartFailed"; "Process.StartFailed"; "CallGuard.LogDamage" ]
+
     let findings = List<Finding>()
     let reached = HashSet<string>()
     let seconds () = world.Scheduler.Now.TotalSeconds
@@ -30,6 +33,8 @@ type Journal(world: World, isVerbose: bool) =
 
             match message.Exception with
             | NonNull cause when cause.GetBaseException().GetType().Name = "JoinException" -> reached.Add "join refused" |> ignore
+            // Only a step of the plan damages a table.
+            | NonNull cause when (cause.GetBaseException() :? StorageCorruptionException) && damageReports.Contains message.Name -> ()
             | NonNull cause when message.Level >= LogLevel.Error ->
                 finds "internal error" $"{message.Node.Name} logs {message.Name}: {cause.GetType().Name}: {cause.Message}"
             | _ -> ())

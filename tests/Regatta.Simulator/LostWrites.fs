@@ -50,7 +50,8 @@ type LostWrites(fleet: Fleet, oracle: Oracle) =
     /// From the version back to the table's creation.
     let ancestry (last: KeptVersion option) = last |> Seq.unfold (Option.map (fun version -> version, version.Parent))
 
-    let copyAt (node: Node) = fleet.Table(node, Layout.kept) |> Option.bind (fun store -> find store.Applied.Chain)
+    /// A damaged table counts as missing.
+    let copyAt (node: Node) = fleet.GoodTable(node, Layout.kept) |> Option.bind (fun store -> find store.Applied.Chain)
 
     let canAsk (site: Site) (node: Node) =
         let other = node.Site

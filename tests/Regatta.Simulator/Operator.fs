@@ -18,6 +18,7 @@ type Operator(fleet: Fleet, oracle: Oracle, witnesses: Witnesses, lostWrites: Lo
     let pending = List<Task>()
     let limited = HashSet<Site>()
     let restores = List<Period>()
+    let damaged = DamagedTables(fleet, oracle)
 
     /// The sites whose disks are being replaced. Other steps leave them alone.
     let inRepair = HashSet<Site>()
@@ -261,6 +262,12 @@ type Operator(fleet: Fleet, oracle: Oracle, witnesses: Witnesses, lostWrites: Lo
         | SlowDisk(target, index, delay) -> on target index (atOnce (fun node -> node.DiskDelay <- TimeSpan.FromMilliseconds(float delay)))
         | FillDisks(target, space, seconds) ->
             at target (fun site -> lasting seconds (fun isFull -> site.SetDiskSpace(if isFull then space else Groups.DiskSpace.Enough)))
+        | Damage(target, index, table, damage) ->
+            on target index (fun node ->
+                if damaged.TryDamage(node, table, damage) && not node.IsServing then
+                    interrupt node (node.KillAsync()) 1
+                else
+                    Task.CompletedTask)
         | Elections target -> at target (atOnce _.ForceElections())
         | Skew(target, index, seconds) -> on target index (atOnce (fun node -> node.Machine.Skew <- TimeSpan.FromSeconds(float seconds)))
         | Promote target -> at target (fun site -> run site "site promote")
@@ -340,6 +347,7 @@ type Operator(fleet: Fleet, oracle: Oracle, witnesses: Witnesses, lostWrites: Lo
     /// Does what the guides say to sites that cannot catch up by themselves. Repeat it until they agree.
     member _.Repair() =
         task {
+            do! damaged.UndoUnrepairable()
             if needsForce () then do! force (leader ())
 
             do! witnesses.Repair()

@@ -1,6 +1,7 @@
 namespace Regatta.Simulator
 
 open System
+open Regatta.Chaos.Operators
 open Regatta.Simulator.Liveness
 open Regatta.Testing.Simulation.Groups
 open Regatta.Testing.Simulation.Networking
@@ -42,6 +43,7 @@ type Step =
     | SlowDisk of Target * node: int * milliseconds: int
     /// All disks of the site.
     | FillDisks of Target * DiskSpace * seconds: int
+    | Damage of Target * node: int * table: string * TableDamage
     | Elections of Target
     | Skew of Target * node: int * seconds: int
     | Promote of Target
@@ -257,8 +259,8 @@ module Plan =
             Sites = { plan.Sites.Head with Nodes = 3 } :: List.map standby plan.Sites[1..2]
             Steps = first @ List.truncate 3 plan.Steps |> List.mapi (fun index (_, step, pause) -> index + 1, step, pause) }
 
-    /// Only a million seeds from this one on have full disks, so that the others, which tests pin, keep their plans.
-    let private firstWithFullDisks = 1_000_000
+    /// Only a million seeds from this one on have disk faults, so that the others, which tests pin, keep their plans.
+    let private firstWithDiskFaults = 1_000_000
 
     let private withFullDisks (draw: Random) (plan: Plan) =
         let add steps =
@@ -268,6 +270,30 @@ module Plan =
 
         { plan with
             Steps = add (add plan.Steps) |> List.mapi (fun index (_, step, pause) -> index + 1, step, pause) }
+
+    /// Damages three tables, some of them around a promotion. A node would delay a fourth repair by a minute.
+    let private withDamage (draw: Random) (plan: Plan) =
+        let damage target =
+            let table = oneOf draw [ Layout.kept; Layout.kept; Layout.recreated; "the catalogue" ]
+            Damage(target, draw.Next 3, table, oneOf draw [ TableDamage.Open; TableDamage.Closed ])
+
+        let add steps =
+            let standby, follower = Standby(draw.Next 12), Follower(draw.Next 12)
+            let failover = Failover(CutOff LinkState.Refusing, standby)
+
+            let episode =
+                match draw.Next 8 with
+                | 0 -> [ damage (oneOf draw [ standby; follower ]); oneOf draw [ Promote standby; failover ] ]
+                | 1 -> [ Promote standby; damage (oneOf draw [ Former; follower ]) ]
+                | 2 -> [ failover; damage (oneOf draw [ Former; follower ]); Return Former ]
+                | 3 -> [ damage Leader ]
+                | _ -> [ damage follower ]
+
+            let timed = [ for step in episode -> 0, step, draw.Next(oneOf draw [ 100; 3000 ]) ]
+            steps |> List.insertManyAt (draw.Next(List.length steps)) timed
+
+        { plan with
+            Steps = add (add (add plan.Steps)) |> List.mapi (fun index (_, step, pause) -> index + 1, step, pause) }
 
     /// Neighbouring seeds would give Random similar first numbers.
     let private randomOf (seed: int) = Random(BitConverter.ToInt32(Security.Cryptography.SHA256.HashData(BitConverter.GetBytes seed), 0))
@@ -288,7 +314,7 @@ module Plan =
           BeginsIdle = false
           ChecksLiveness = false
           Steps = [ for number in 1 .. draw.Next(4, 13) -> number, oneOf draw kinds (), pause () ] }
-        |> if seed >= firstWithFullDisks && seed < 2 * firstWithFullDisks then withFullDisks draw
+        |> if seed >= firstWithDiskFaults && seed < 2 * firstWithDiskFaults then withFullDisks draw >> withDamage draw
            elif seed % 3 = 0 then withReleases draw
            elif seed % 10 = 0 then withChores draw
            elif seed % 10 = 6 then withRelayFaults draw

@@ -22,6 +22,9 @@ type Routes(fleet: Fleet, oracle: Oracle) =
     /// When a link between two sites was last too slow for a trace.
     let slowAt = Dictionary<Site * Site, float>()
 
+    /// When a site last had no room for changes.
+    let fullAt = Dictionary<Site, float>()
+
     /// Since when each node has held the lease of the witnesses.
     let leasedSince = Dictionary<Node, float>()
 
@@ -49,6 +52,7 @@ type Routes(fleet: Fleet, oracle: Oracle) =
             oracle.CouldAsk(site, leader, journal.Seconds - float bound)
             && hasLed leader (journal.Seconds - float bound)
             && oracle.IsNear(site, leader)
+            && fullAt.GetValueOrDefault(site, -infinity) < journal.Seconds - float bound
             && not oracle.IsContested
             && not (journal.Reached.Contains "rolled back")
             && not (fleet.Refused.Contains site)
@@ -73,6 +77,7 @@ type Routes(fleet: Fleet, oracle: Oracle) =
             if not (oracle.IsNear pair) then slowAt[pair] <- journal.Seconds
 
         for site in fleet.Sites do
+            if site.HasFullDisks then fullAt[site] <- journal.Seconds
             List.tryItem bound positions |> Option.flatten |> Option.iter (checkProgress site)
             cycleSeconds[site] <- if isInCycle site journal.Seconds then cycleSeconds.GetValueOrDefault(site, 0) + 1 else 0
             if cycleSeconds[site] > bound then journal.Finds("cycle", $"{site.Name} has been in a cycle of relays for {bound} s")

@@ -115,6 +115,11 @@ public sealed class Node
     public bool IsCutFromLeader =>
         Site.Cluster.Logs.Values.Any(log => log.Leader is { } leader && Site.Cluster.IsCut(Id, leader.LeaderNodeId));
 
+    public IEnumerable<DamagedTable> DamagedTables => Site.Cluster.Disks.GetValueOrDefault(Id) is { } disk
+        ? disk.Damage.Select(one =>
+            new DamagedTable(one.Key, one.Value, disk.Tables[one.Key].Logged.Position, disk.Tables[one.Key].Flushed.Position))
+        : [];
+
     public string Data => Path.Combine(Site.World.Files, Name);
 
     internal NodeProcess? Process => _process;
@@ -151,6 +156,21 @@ public sealed class Node
         if (to.Site == Site && (state == LinkState.Up ? Site.Cluster.Cuts.Remove((Id, to.Id)) : Site.Cluster.Cuts.Add((Id, to.Id))))
             Site.Cluster.Review();
     }
+
+    /// <summary>Damages a table on its disk. Damage that closes the table also kills the node, as after a failed compaction.</summary>
+    public void Damage(Incarnation table, TableDamage damage)
+    {
+        Disk disk = Site.Cluster.Disks[Id];
+        foreach ((long groupId, _) in disk.Tables.Where(one => one.Value.Flushed.Position.Incarnation == table))
+            disk.Damage[groupId] = damage;
+        if (damage == TableDamage.Closed)
+            _ = KillAsync();
+        else
+            Site.Cluster.Hosts.GetValueOrDefault(Id)?.OnDamage();
+    }
+
+    /// <summary>The disk returns the right bytes again. The node must not run.</summary>
+    public void UndoDamage(long groupId) => Site.Cluster.Disks[Id].Damage.Remove(groupId);
 
     /// <summary>Starts a process unless one runs.</summary>
     /// <returns>Completes when it serves calls, or has ended.</returns>

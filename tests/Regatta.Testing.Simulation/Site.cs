@@ -45,6 +45,8 @@ public sealed class Site
 
     public bool HasStalledTable => Cluster.Logs.Values.Any(static log => log.Stall is not null);
 
+    public bool HasFullDisks => Cluster.DiskSpace != DiskSpace.Enough;
+
     internal NodeRole Role { get; }
 
     internal Cluster Cluster { get; private set; } = null!;
@@ -102,7 +104,7 @@ public sealed class Site
         }
     }
 
-    /// <summary>Copies all data directories.</summary>
+    /// <summary>Copies all data directories, without their damage.</summary>
     /// <param name="isImage">The nodes cannot tell the copies from the originals.</param>
     /// <returns>Puts the copies back.</returns>
     public Action CopyDisks(bool isImage = false)
@@ -119,11 +121,11 @@ public sealed class Site
     }
 
     /// <summary>Has the effect of <c>regatta site recover</c>, which itself needs RocksDB: the node becomes a site of its own.</summary>
-    /// <returns>False: it is refused, because the node has no tables.</returns>
+    /// <returns>False: it is refused, because the node has no tables, or a damaged one.</returns>
     public bool Recover(Node survivor)
     {
         (NodeIdentity old, var tables) = (survivor.Identity, NewestOf([Cluster.Disks[survivor.Id]]));
-        if (tables.GetValueOrDefault(SiteMembership.CatalogueGroup)?.Position.Epoch is not SiteEpoch epoch)
+        if (tables.GetValueOrDefault(SiteMembership.CatalogueGroup)?.Position.Epoch is not SiteEpoch epoch || survivor.DamagedTables.Any())
             return false;
         bool leads = epoch.Number == 0 ? old.LeadsFirstEpoch : epoch.Site == old.Site;
         Guid id = World.Scheduler.NewGuid();

@@ -5,13 +5,20 @@ namespace Regatta.Testing.Simulation.Groups;
 
 /// <param name="Flushed">What a node starts from after a crash.</param>
 /// <param name="Logged">The same with the node's log applied.</param>
-internal sealed record StoredTable(MemoryState Flushed, MemoryState Logged);
+internal sealed record StoredTable(MemoryState Flushed, MemoryState Logged)
+{
+    /// <summary>A repair has installed an older state, which the node must not serve without a Raft leader.</summary>
+    public bool HasGoneBack { get; init; }
+}
 
 /// <summary>The tables that survive the crash of a node. Its few small files are in a real directory.</summary>
 internal sealed class Disk
 {
     /// <summary>By group id.</summary>
     public SortedDictionary<long, StoredTable> Tables { get; } = [];
+
+    /// <summary>By group id.</summary>
+    public SortedDictionary<long, TableDamage> Damage { get; } = [];
 
     public Dictionary<ReplacedState, MemoryState> Quarantined { get; } = [];
 

@@ -61,6 +61,14 @@ internal sealed class Replica : ICommandResults
         return install is null ? _result : new ReplicatedResult(Applied.Revision, installs);
     }
 
+    public void Replace(MemoryState state, bool endsViews)
+    {
+        PurgedThrough = null;
+        Store.Replace(state, endsViews);
+        _machine = new TableMachine(Store, _host.SiteId);
+        Flush();
+    }
+
     void ICommandResults.Set(int position, CommandResult result) => _result = result;
 
     private void Install(InstallCommand install, long index, long term)
@@ -73,10 +81,8 @@ internal sealed class Replica : ICommandResults
         ReplacedHistory? surplus = ReplacedHistory.GivenUp(Spec.Name, Store, next, _host.Machine.GetUtcNow());
         if (surplus is not null)
             _host.Disk.Quarantine(Spec.GroupId, Store.State, surplus);
-        PurgedThrough = null;
-        Store.Replace(next.State, endsViews: surplus is not null || install.IsErasure);
-        _machine = new TableMachine(Store, _host.SiteId);
-        Flush();
+        _host.Disk.Damage.Remove(Spec.GroupId);
+        Replace(next.State, endsViews: surplus is not null || install.IsErasure);
     }
 
     private void ScheduleMaintenance()
@@ -104,4 +110,8 @@ internal sealed class Replica : ICommandResults
 /// <summary>A node has applied one entry of a table's log. After a crash it may apply the entry again.</summary>
 /// <param name="Store">The state after it; valid only during the event.</param>
 /// <param name="Proposed">In virtual time. After a crash, even the first node to apply the entry may do so much later.</param>
-public readonly record struct AppliedEntry(GroupSpec Table, AppliedState Before, ITableStore Store, bool IsSnapshot, TimeSpan Proposed);
+public readonly record struct AppliedEntry(GroupSpec Table, AppliedState Before, ITableStore Store, bool IsSnapshot, TimeSpan Proposed)
+{
+    /// <summary>It is no entry, but a snapshot that has replaced a damaged copy.</summary>
+    public bool IsRepair { get; init; }
+}

@@ -41,6 +41,8 @@ internal sealed class SharedLog(Scheduler scheduler, int nodes, long first, long
 
     public LogEntry this[long index] => _committed[(int)(index - first - 1)];
 
+    public LogEntry[] After(long index) => [.. _committed.Skip((int)(index - first))];
+
     public void Append(LogEntry entry)
     {
         _uncommitted.Enqueue(entry);

@@ -3,6 +3,7 @@ using Regatta.Core.Codecs;
 using Regatta.RaftLog;
 using Regatta.Server;
 using Regatta.Tables;
+using Regatta.Testing.Tables;
 
 namespace Regatta.Testing.Simulation.Groups;
 
@@ -13,6 +14,7 @@ namespace Regatta.Testing.Simulation.Groups;
 internal sealed class SimulatedGroup : ITableGroup
 {
     private const string Stopped = "The table's group has stopped.";
+    private const string Uncompared = "its state has not been compared with the leader's yet";
     private const string NoLeader = "The table has no leader that this node can reach; nothing was written, try again.";
 
     private readonly SimulatedHost _host;
@@ -22,6 +24,7 @@ internal sealed class SimulatedGroup : ITableGroup
     private long _commit;
     private long? _silentSince;
     private bool _isApplying;
+    private bool _isSuspended;
     private bool _isStopped;
 
     public SimulatedGroup(SimulatedHost host, Replica replica, SharedLog log)
@@ -31,7 +34,7 @@ internal sealed class SimulatedGroup : ITableGroup
         if (host.Nodes.Length == 1)
             ApplyUpTo(log.Commit);
         else if (host.Disk.Tables[GroupId].Logged.Position.Index > 0 && !replica.Spec.IsServedUncompared)
-            Withheld = "its state has not been compared with the leader's yet";
+            Withheld = Uncompared;
     }
 
     public Replica Replica { get; }
@@ -162,6 +165,31 @@ internal sealed class SimulatedGroup : ITableGroup
         return (await AwaitLeaderAsync(() => LeaderNodeId == nodeId, cancellationToken)).Reason;
     }
 
+    public void SuspendApplying(bool isSuspended)
+    {
+        _isSuspended = isSuspended;
+        if (!isSuspended && !_isStopped)
+            Listen();
+    }
+
+    /// <summary>Continues from a snapshot. It loses its proposals and its leadership.</summary>
+    public void Restart(MemoryState snapshot, bool isCompared)
+    {
+        Replica.Replace(snapshot, endsViews: false);
+        GiveUpProposals(before: long.MaxValue);
+        foreach ((TaskCompletionSource<ExactView?> view, long revision) in _views)
+        {
+            if (revision <= Reader.Revision && _views.Remove(view))
+                view.SetResult(revision == Reader.Revision ? Replica.OpenView() : null);
+        }
+        if (!isCompared && _host.Nodes.Length > 1)
+            Withheld = Uncompared;
+        Follow(0, Term);
+        if (Log.Leader == this)
+            Log.ElectAnother();
+        _changed.Raise();
+    }
+
     /// <summary>Stops in an orderly way.</summary>
     public ValueTask DisposeAsync()
     {
@@ -217,7 +245,7 @@ internal sealed class SimulatedGroup : ITableGroup
         {
             _isApplying = false;
             StalledSince = _host.Disk.AreTablesHung && Replica.Applied.Index < _commit ? StalledSince ?? _host.Scheduler.Now : null;
-            if (!_isStopped && StalledSince is null)
+            if (!_isStopped && !_isSuspended && StalledSince is null)
                 ApplyUpTo(_commit);
         });
     }

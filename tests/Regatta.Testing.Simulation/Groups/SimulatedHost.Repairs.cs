@@ -1,25 +1,143 @@
+using Regatta.Core;
+using Regatta.Core.Codecs;
+using Regatta.Storage;
 using Regatta.Tables;
 using Regatta.Tables.Repairs;
+using Regatta.Testing.Tables;
 
 namespace Regatta.Testing.Simulation.Groups;
 
-// Simulated tables have no files, and are never damaged.
+// Takes the steps of GroupRepairs and TableRepair without files. Their own code compares the histories.
 internal sealed partial class SimulatedHost : IGroupRepairs
 {
-    public event Action? DamageFound
-    {
-        add { }
-        remove { }
-    }
+    private const string OtherHistory = "its history does not contain this node's";
+
+    // A node knows of damage only in the tables that it has tried to open.
+    private readonly SortedDictionary<long, GroupSpec> _specs = [];
+
+    public event Action? DamageFound;
 
     public IGroupRepairs Repairs => this;
 
-    public IReadOnlyList<GroupSpec> Damaged => [];
+    public IReadOnlyList<GroupSpec> Damaged => [.. _specs.Values.Where(spec => Disk.Damage.ContainsKey(spec.GroupId))];
 
-    public string? DamageOf(long groupId) => null;
+    public string? DamageOf(long groupId) =>
+        _specs.ContainsKey(groupId) && Disk.Damage.ContainsKey(groupId) ? $"tables/{groupId}: block checksum mismatch." : null;
 
-    public Task<string?> RepairAsync(long groupId, RepairUpstream? upstream, CancellationToken cancellationToken) =>
-        Task.FromResult<string?>(null);
+    public void OnDamage() => machine.After(TimeSpan.Zero, () => DamageFound?.Invoke());
 
     public Task<TimeSpan> ScrubAsync(CancellationToken cancellationToken) => Task.FromResult(Timeout.InfiniteTimeSpan);
+
+    public async Task<string?> RepairAsync(long groupId, RepairUpstream? upstream, CancellationToken cancellationToken)
+    {
+        SimulatedGroup? group = _groups.GetValueOrDefault(groupId);
+        List<string> obstacles = [];
+        foreach (long peer in Nodes.Remove(nodeId).OrderByDescending(other => other == group?.LeaderNodeId))
+            await TryAsync($"node {peer}", spec => FromPeerAsync(spec, group, peer, mayLag: false, cancellationToken));
+        foreach (long peer in Nodes.Remove(nodeId).Where(_ => group is null))
+            await TryAsync($"node {peer}", spec => FromPeerAsync(spec, group, peer, mayLag: true, cancellationToken));
+        if (Nodes.Length == 1 && upstream is not null)
+            await TryAsync("the upstream site", spec => FromUpstreamAsync(spec, group, upstream, cancellationToken));
+        return DamageOf(groupId) is null ? null : string.Join("; ", obstacles.Distinct().DefaultIfEmpty("this site has no other copy"));
+
+        async Task TryAsync(string source, Func<GroupSpec, Task> attempt)
+        {
+            if (DamageOf(groupId) is null)
+                return;
+            try
+            {
+                ThrowUnlessSnapshotFits(_specs[groupId]);
+                await attempt(_specs[groupId]);
+            }
+            catch (Exception e) when (!cancellationToken.IsCancellationRequested)
+            {
+                obstacles.Add($"{source}: {e.Message}");
+            }
+            finally
+            {
+                group?.SuspendApplying(false);
+            }
+        }
+    }
+
+    private static MemoryTableStore Open(MemoryState state) => new(state.Position.Incarnation) { State = state };
+
+    private static bool Contains(MemoryState snapshot, AppliedState own)
+    {
+        bool? contains = own.Revision == 0 ? true : RepairRules.Contains(Open(snapshot), own);
+        return contains == false ? throw new IOException(OtherHistory) : contains == true;
+    }
+
+    private MemoryState CopyOf(long groupId) => _groups.GetValueOrDefault(groupId)?.Replica.Store.State ?? Disk.Tables[groupId].Flushed;
+
+    private MemoryState CheckpointOf(long groupId) =>
+        _groups.ContainsKey(groupId) && DamageOf(groupId) is { } damage ? throw new StorageCorruptionException(damage) : StateOf(groupId);
+
+    private async Task FromPeerAsync(GroupSpec spec, SimulatedGroup? group, long peer, bool mayLag, CancellationToken token)
+    {
+        await FetchAsync();
+        if (group?.LeaderNodeId == nodeId)
+            await group.MoveLeaderAsync(peer, token);
+        group?.SuspendApplying(true);
+        AppliedState own = CopyOf(spec.GroupId).Position;
+        MemoryState snapshot = await FetchAsync();
+        bool lags = snapshot.Position.Index < own.Index;
+        if (lags && !mayLag)
+            throw new IOException($"it has not reached index {own.Index}");
+        await InstallAsync(spec, own, snapshot, !lags && Contains(snapshot, own), token);
+
+        async Task<MemoryState> FetchAsync()
+        {
+            await UseDiskAsync(token);
+            return Reaches(peer) ? cluster.Hosts[peer].CheckpointOf(spec.GroupId) : throw new IOException("it cannot be reached");
+        }
+    }
+
+    private async Task FromUpstreamAsync(GroupSpec spec, SimulatedGroup? group, RepairUpstream upstream, CancellationToken token)
+    {
+        AppliedState known = CopyOf(spec.GroupId).Position;
+        var files = upstream.Files(known.Epoch);
+        long min = await upstream.Confirm(known, token) ?? throw new IOException(OtherHistory);
+        await Snapshots.FetchAsync(files, min, machine, token);
+        group?.SuspendApplying(true);
+        AppliedState own = CopyOf(spec.GroupId).Position;
+        LogEntry[] unflushed = group is null && cluster.Logs.TryGetValue(spec.GroupId, out SharedLog? log) ? log.After(own.Index) : [];
+        AppliedState last = unflushed.Aggregate(own, static (state, entry) => state with
+        {
+            Index = state.Index + 1,
+            Term = entry.Term,
+            Revision = new EntryReader(entry.Payload).RevisionAfter(state.Incarnation, state.Revision),
+        });
+        MemoryState snapshot = await Snapshots.FetchAsync(files, Math.Max(min, last.Revision), machine, token);
+        AppliedState state = snapshot.Position;
+        if (state.Incarnation != spec.Incarnation)
+            throw new InvalidDataException($"The snapshot is of the incarnation {state.Incarnation}.");
+        bool isContained = Contains(snapshot, own) && last.Revision == own.Revision;
+        if (!isContained && unflushed.Any(entry => UnflushedLog.Contradicts(new EntryReader(entry.Payload), last, Open(snapshot))))
+            throw new IOException(OtherHistory);
+        if (!isContained && state.Epoch != last.Epoch && group is not null)
+            throw new IOException("the table must first follow the new leader site");
+        if (await upstream.Confirm(state, token) is not { } valid || valid > state.Revision)
+            throw new IOException("it has aborted a release or changed its history during the transfer");
+        MemoryState rebased = snapshot.At(state with { Index = last.Index, Term = last.Term, IsRetiring = false });
+        await InstallAsync(spec, own, rebased, isContained, token);
+    }
+
+    private async Task InstallAsync(GroupSpec spec, AppliedState own, MemoryState snapshot, bool isContained, CancellationToken token)
+    {
+        TimeSpan decided = Scheduler.Now;
+        await UseDiskAsync(token);
+        if (DamageOf(spec.GroupId) is null || CopyOf(spec.GroupId).Position != own)
+            throw new IOException("the table has changed during the repair");
+        if (!isContained)
+            Disk.Quarantine(spec.GroupId, CopyOf(spec.GroupId), new(spec.Name, 1, 0, 0, machine.GetUtcNow()));
+        MemoryState logged = Disk.Tables[spec.GroupId].Logged;
+        Disk.Damage.Remove(spec.GroupId);
+        _groups.GetValueOrDefault(spec.GroupId)?.Restart(snapshot, isContained);
+        Disk.Tables[spec.GroupId] = new StoredTable(snapshot, logged.Position.Index > snapshot.Position.Index ? logged : snapshot)
+        {
+            HasGoneBack = snapshot.Position.Index < own.Index,
+        };
+        applied(new AppliedEntry(spec, logged.Position, Open(snapshot), IsSnapshot: true, decided) { IsRepair = true });
+    }
 }

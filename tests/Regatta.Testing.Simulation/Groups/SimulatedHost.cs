@@ -1,5 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using Regatta.Core;
+using Regatta.Storage;
 using Regatta.Tables;
 using Regatta.Tables.Disks;
 using Regatta.Tables.Hosting;
@@ -8,6 +9,7 @@ using Regatta.Tables.Snapshots;
 using Regatta.Tables.State;
 using Regatta.Testing.Simulation.Scheduling;
 using Regatta.Testing.Tables;
+using Regatta.Transport;
 
 namespace Regatta.Testing.Simulation.Groups;
 
@@ -80,6 +82,9 @@ internal sealed partial class SimulatedHost(
         await UseDiskAsync(cancellationToken);
         if (_groups.TryGetValue(spec.GroupId, out SimulatedGroup? running))
             return running;
+        _specs[spec.GroupId] = spec;
+        if (DamageOf(spec.GroupId) is { } damage && Disk.Damage[spec.GroupId] == TableDamage.Closed)
+            throw new InvalidDataException(damage, new StorageCorruptionException(damage));
         Replica replica = new(this, spec);
         if (!cluster.Logs.TryGetValue(spec.GroupId, out SharedLog? log))
             log = cluster.Logs[spec.GroupId] = new SharedLog(Scheduler, Nodes.Length, replica.Applied.Index, replica.Applied.Term);
@@ -91,7 +96,7 @@ internal sealed partial class SimulatedHost(
     }
 
     public bool HasUsableState(long groupId, bool withWholeLog) =>
-        !_isCopy && Disk.Tables.GetValueOrDefault(groupId) is { Flushed.Position.Revision: > 0 and var flushed } table
+        !_isCopy && Disk.Tables.GetValueOrDefault(groupId) is { Flushed.Position.Revision: > 0 and var flushed, HasGoneBack: false } table
         && (!withWholeLog || table.Logged.Position.Revision == flushed);
 
     public bool MustFetch(long groupId) => false;
@@ -110,6 +115,7 @@ internal sealed partial class SimulatedHost(
         if (epoch > 0 && group?.Replica is { Applied.Revision: > 0 and var last } replica)
             Disk.Quarantine(groupId, replica.Store.State, new(replica.Spec.Name, 1, last, 0, machine.GetUtcNow()) { Epoch = epoch });
         Disk.Tables.Remove(groupId);
+        Disk.Damage.Remove(groupId);
         if (!cluster.Disks.Values.Any(disk => disk.Tables.ContainsKey(groupId)))
             cluster.Logs.Remove(groupId);
         return $"quarantine/{groupId}";
@@ -127,8 +133,7 @@ internal sealed partial class SimulatedHost(
     public async Task<InstallCommand> StageAsync(
         long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken)
     {
-        if (cluster.DiskSpace == DiskSpace.Full && _groups.GetValueOrDefault(groupId) is { Replica.Spec.IgnoresFullDisk: false })
-            throw new IOException($"A snapshot does not fit: {DiskShortage}.");
+        ThrowUnlessSnapshotFits(_groups.GetValueOrDefault(groupId)?.Replica.Spec);
         MemoryState fetched = await Snapshots.FetchAsync(remote, leastRevision, machine, cancellationToken);
         await UseDiskAsync(cancellationToken);
         AppliedState own = StateOf(groupId).Position;
@@ -164,14 +169,15 @@ internal sealed partial class SimulatedHost(
     public async Task<ITableFiles> CopyAsync(long groupId, long leastRevision, CancellationToken cancellationToken)
     {
         await UseDiskAsync(cancellationToken);
-        return Snapshots.FilesOf(StateOf(groupId));
+        return Snapshots.FilesOf(CheckpointOf(groupId));
     }
 
     public async ValueTask<ReadOnlyMemory<byte>> ServeFilesAsync(
         Guid asker, long groupId, byte call, ReadOnlyMemory<byte> request, CancellationToken cancellationToken)
     {
         await UseDiskAsync(cancellationToken);
-        return await Snapshots.ServeAsync(StateOf(groupId), call, request);
+        MemoryState state = (PeerMethod)call == PeerMethod.SnapshotOpen ? CheckpointOf(groupId) : StateOf(groupId);
+        return await Snapshots.ServeAsync(state, call, request);
     }
 
     public async ValueTask DisposeAsync()
@@ -188,6 +194,12 @@ internal sealed partial class SimulatedHost(
         cluster.Hosts.Remove(nodeId);
         foreach (SimulatedGroup group in _groups.Values)
             group.Abort();
+    }
+
+    private void ThrowUnlessSnapshotFits(GroupSpec? spec)
+    {
+        if (cluster.DiskSpace == DiskSpace.Full && spec is { IgnoresFullDisk: false })
+            throw new IOException($"A snapshot does not fit: {DiskShortage}.");
     }
 
     private MemoryState StateOf(long groupId) =>

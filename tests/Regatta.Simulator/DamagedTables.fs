@@ -1,0 +1,70 @@
+namespace Regatta.Simulator
+
+open System.Threading.Tasks
+open Regatta.Core
+open Regatta.Testing.Simulation
+open Regatta.Testing.Simulation.Groups
+
+/// Damages tables, and checks their repairs. See docs/design/decisions/0077.
+type DamagedTables(fleet: Fleet, oracle: Oracle) =
+    let journal = fleet.Journal
+    let isAlone (node: Node) = node.Site.Nodes.Count = 1
+
+    /// Whether a table is known not to continue a state.
+    let lacks (state: AppliedState) (table: ITableStore) =
+        table.Revision < state.Revision
+        || (let read = table.ReadChain state.Revision in state.Revision > 0L && read.Found && read.Chain <> state.Chain)
+
+    let repaired (node: Node) (entry: AppliedEntry) =
+        let source = if isAlone node then "the upstream" else "a peer"
+        journal.Say $"REPAIRED from {source}: {entry.Table.Name} at {node.Name}, revision {entry.Before.Revision} to {entry.Store.Revision}"
+        journal.Reaches $"repaired from {source}"
+        if entry.Table.GroupId = 1L then journal.Reaches "repaired catalogue"
+
+        // A peer's snapshot is a state of the node's own Raft log.
+        if isAlone node && lacks entry.Before entry.Store then
+            journal.Finds("repair", $"{node.Name} loses revision {entry.Before.Revision} of {entry.Table.Name} in a repair")
+
+    /// The cases of docs/reference/known-limits.md, and the leader site's only copy.
+    let needsOperator (node: Node) (copy: DamagedTable) =
+        let hasLed = List.contains node.Site oracle.Leaders
+
+        let mayBeGivenUp (struct (_, led: ITableStore)) =
+            led.Applied.Incarnation = copy.State.Incarnation
+            && (lacks copy.State led || (hasLed && led.Break <> copy.Flushed.Break))
+
+        let isFormerCatalogue = hasLed && copy.GroupId = 1L && copy.Flushed.Epoch <> oracle.Latest
+
+        isAlone node
+        && (node.Site = oracle.Leaders.Head
+            || (copy.Damage = TableDamage.Closed && (isFormerCatalogue || Seq.exists mayBeGivenUp oracle.Leaders.Head.Nodes[0].Tables)))
+
+    do fleet.World.Applied.Add(fun (struct (node, entry)) -> if entry.IsRepair then repaired node entry)
+
+    /// Spares the leader site's only node, and the last good copy of a larger site. Returns whether it has damaged the table.
+    member _.TryDamage(node: Node, table: string, damage: TableDamage) =
+        let hasGoodCopy (one: Node) = fleet.GoodTable(one, table).IsSome
+        let peers = node.Site.Nodes |> Seq.except [ node ]
+        let isAllowed = hasGoodCopy node && if isAlone node then node.Site <> oracle.Leaders.Head else Seq.exists hasGoodCopy peers
+
+        if isAllowed then
+            node.Damage(fleet.Table(node, table).Value.Applied.Incarnation, damage)
+            journal.Reaches(if damage = TableDamage.Open then "damaged open table" else "damaged closed table")
+
+        isAllowed
+
+    /// Where a node must not repair a table, the disk returns the right bytes again, and the node restarts.
+    member _.UndoUnrepairable() : Task =
+        task {
+            for node in fleet.Sites |> Seq.collect _.Nodes do
+                // The node gets the time to make a mistake.
+                if Seq.exists (needsOperator node) node.DamagedTables then do! fleet.Sleep 5.0
+
+                for copy in node.DamagedTables |> Seq.filter (needsOperator node) |> List.ofSeq do
+                    journal.Say $"UNDO the damage to group {copy.GroupId} at {node.Name}"
+                    journal.Reaches "damage needs an operator"
+                    do! node.StopAsync()
+                    node.UndoDamage copy.GroupId
+                    oracle.Look()
+                    node.StartAsync() |> ignore
+        }
