@@ -23,6 +23,7 @@ let main argv =
               ReadSchedulerTests.tests
               Tier.medium ConnectionTests.tests
               HostileInputTests.tests
+              MessageMemoryTests.tests
               HealthTests.tests
               EncodingTests.tests
               ShortPathTests.tests

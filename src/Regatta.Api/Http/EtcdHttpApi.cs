@@ -34,7 +34,7 @@ internal sealed class EtcdHttpApi(
     {
         JsonApi json = new(port, Gateway, access, needsName: false, options.MaxRequestBytes, time);
         addServices(json);
-        RequestDelegate guardedMetrics = CallMemory.Counting(http => MetricsAsync(http, table, port), Gateway.RefuseAsync);
+        RequestDelegate guardedMetrics = CallMemory.Counting(port, http => MetricsAsync(http, table, port), Gateway.RefuseAsync);
         return http => (HttpMethods.IsPost(http.Request.Method), http.Request.Path.Value) switch
         {
             (true, { } path) when IsGrpc(http) => GrpcServer.RefuseAsync(http, Unsupported(path) ?? Unimplemented(UnknownMethod)),

@@ -1,5 +1,4 @@
 using System.Buffers;
-using System.Text;
 using System.Text.Json;
 using Google.Protobuf;
 using Google.Protobuf.Reflection;
@@ -8,6 +7,7 @@ using Microsoft.AspNetCore.Http;
 using Regatta.Api.Messages;
 using Regatta.Api.Transport;
 using Regatta.Protocol;
+using Regatta.Protocol.Parsing;
 using Regatta.Server;
 using Regatta.Server.Access;
 
@@ -25,14 +25,11 @@ namespace Regatta.Api.Http;
 internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer access, bool needsName, long maxRequestBytes, TimeProvider time)
     : ServiceBinderBase, IServicePort
 {
-    /// <summary>
-    /// The maximum number of requests in the body of one streaming call. This bounds memory use, because a parsed request can be a hundred
-    /// times larger than its JSON.
-    /// </summary>
+    /// <summary>The maximum number of requests in the body of one streaming call.</summary>
     private const int MostRequests = 10_000;
 
-    /// <summary>The maximum number of decimal digits for which every integer fits in a double without rounding.</summary>
-    private const int ExactDigits = 15;
+    /// <summary>The parser quotes its input in errors. They are cut to this length.</summary>
+    private const int LongestError = 500;
 
     /// <summary>The only method that is always open to anonymous callers, who need it to get a token.</summary>
     private const string SignInMethod = "/regatta.v1ext.Access/GetSignIn";
@@ -57,7 +54,7 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
             try
             {
                 await AdmitAsync(call);
-                TRequest request = Parse(method.RequestMarshaller, await HttpBodies.ReadAsync(http));
+                TRequest request = Parse(method.RequestMarshaller, RequestsOf(http), await HttpBodies.ReadAsync(http));
                 TResponse reply = await guarded.RunAsync(handler!, request, call);
                 await protocol.AnswerAsync(http, (IMessage)reply, call.ResponseTrailers);
             }
@@ -102,25 +99,7 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
             guarded.RunAsync(() => handler!(new SentRequests<TRequest>(sent), new GuardedWriter<TResponse>(replies, call), call), call));
     }
 
-    /// <summary>
-    /// Wraps long JSON integers in quotes. The parser would otherwise read them as doubles, which would round lease ids and revisions.
-    /// </summary>
-    private static string WithExactIntegers(ReadOnlySpan<byte> json)
-    {
-        StringBuilder text = new();
-        Utf8JsonReader reader = new(json, new JsonReaderOptions { MaxDepth = HttpBodies.MostLevels });
-        int copied = 0;
-        while (reader.Read())
-        {
-            if (reader.TokenType != JsonTokenType.Number || reader.ValueSpan.Length <= ExactDigits || reader.ValueSpan.ContainsAny(".eE"u8))
-                continue;
-            text.Append(Encoding.UTF8.GetString(json[copied..(int)reader.TokenStartIndex]))
-                .Append('"').Append(Encoding.UTF8.GetString(reader.ValueSpan)).Append('"');
-            copied = (int)reader.BytesConsumed;
-        }
-
-        return text.Append(Encoding.UTF8.GetString(json[copied..])).ToString();
-    }
+    private JsonRequests RequestsOf(HttpContext http) => new(protocol.Parser, CallMemory.Of(http).Request);
 
     private void AddStream<TRequest, TResponse>(
         Method<TRequest, TResponse> method, Func<TRequest[], IServerStreamWriter<TResponse>, ServerCallContext, Task> serve)
@@ -131,7 +110,8 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
             {
                 await AdmitAsync(call);
                 IEnumerable<ReadOnlyMemory<byte>> texts = protocol.Split(await HttpBodies.ReadAsync(http)).Take(MostRequests + 1);
-                TRequest[] sent = [.. texts.Select(json => Parse(method.RequestMarshaller, json))];
+                JsonRequests requests = RequestsOf(http);
+                TRequest[] sent = [.. texts.Select(json => Parse(method.RequestMarshaller, requests, json))];
                 if (sent.Length > MostRequests)
                     throw ServerError.Invalid(
                         $"the HTTP body has too many messages; send at most {MostRequests} per call").ToRpcException();
@@ -151,6 +131,7 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
     private void Add(IMethod method, Func<HttpContext, JsonCall, Task> serve)
     {
         RequestDelegate call = CallMemory.Counting(
+            port,
             http => protocol.Objection(http, isStream: method.Type != MethodType.Unary) is { } objection
                 ? protocol.RefuseAsync(http, objection.ToRpcException())
                 : serve(http, new JsonCall(http, method.FullName, time.GetUtcNow())),
@@ -161,9 +142,9 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
 
     private async Task AdmitAsync(JsonCall call)
     {
+        await port.PrepareAsync(call);
         if (!needsName || call.Method == SignInMethod)
             return;
-        await port.PrepareAsync(call);
         if (HttpAdmission.Objection(access.CallerOf(new GrpcCall(port, call))) is { } objection)
             throw objection.ToRpcException();
     }
@@ -172,13 +153,13 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
     /// <exception cref="RpcException">
     /// INVALID_ARGUMENT if the JSON is not a valid message of this type. RESOURCE_EXHAUSTED if the message is too large.
     /// </exception>
-    private T Parse<T>(Marshaller<T> marshaller, ReadOnlyMemory<byte> json)
+    private T Parse<T>(Marshaller<T> marshaller, JsonRequests requests, ReadOnlyMemory<byte> json)
     {
         MessageDescriptor type =
             ((IMessage)marshaller.ContextualDeserializer(new ReceivedMessage(ReadOnlySequence<byte>.Empty))!).Descriptor;
         try
         {
-            IMessage request = protocol.Parser.Parse(json.IsEmpty ? "{}" : WithExactIntegers(json.Span), type);
+            IMessage request = requests.Parse(json, type);
             return request.CalculateSize() <= maxRequestBytes
                 ? (T)request
                 : throw new ServerError(
@@ -188,7 +169,8 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
         catch (Exception e) when (e is InvalidProtocolBufferException or InvalidJsonException or JsonException or FormatException)
         {
             string hint = e.GetBaseException() is FormatException ? "; fields of type bytes, such as keys and values, must be base64" : "";
-            throw ServerError.Invalid($"the request body is not a valid {type.FullName}: {JsonErrors.Describe(e)}{hint}").ToRpcException();
+            string why = string.Concat(JsonErrors.Describe(e).Take(LongestError));
+            throw ServerError.Invalid($"the request body is not a valid {type.FullName}: {why}{hint}").ToRpcException();
         }
     }
 

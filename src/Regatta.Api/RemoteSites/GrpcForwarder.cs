@@ -150,13 +150,17 @@ internal sealed class GrpcForwarder(LeaderSiteCalls calls, ServerOptions setting
     {
         MethodDescriptor called = Releases.Descriptor.Methods
             .Single(one => call.Client.Method.Equals($"{one.Service.Name}.{one.Name}", StringComparison.OrdinalIgnoreCase));
-        Marshaller<IMessage> marshaller = new(static message => message.ToByteArray(), called.OutputType.Parser.ParseFrom);
+        Marshaller<IMessage> marshaller = new(
+            static (message, output) => output.Complete(message.ToByteArray()), ParserOf(called.OutputType.Parser));
         Method<IMessage, IMessage> method = new(MethodType.Unary, called.Service.FullName, called.Name, marshaller, marshaller);
         return request is ReleaseDiffRequest
             ? (await calls.ReadAsync(call, Send, deadline)).Reply
             : await calls.WriteAsync(call, Send, deadline);
 
         AsyncUnaryCall<IMessage> Send(CallInvoker node, CallOptions options) => node.AsyncUnaryCall(method, host: null, options, request);
+
+        static Func<DeserializationContext, IMessage> ParserOf(MessageParser parser) =>
+            reply => parser.ParseFrom(reply.PayloadAsReadOnlySequence());
     }
 
     private static Func<CallInvoker, CallOptions, AsyncUnaryCall<EtcdReply>> EtcdMethod(ForwardedCall call, EtcdCall request)

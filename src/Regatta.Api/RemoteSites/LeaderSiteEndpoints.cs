@@ -35,6 +35,7 @@ internal static class LeaderSiteEndpoints
                 PingDelay = TimeSpan.FromSeconds(isPatient ? 40 : 5),
                 PingTimeout = TimeSpan.FromSeconds(5),
                 MaxReceiveBytes = maxReceiveBytes,
+                MetersReplies = true,
                 // Large enough to receive a chunk of a snapshot file without waiting for HTTP/2 window updates.
                 StreamWindowBytes = 2 << 20,
                 Clock = time,

@@ -1,6 +1,7 @@
 using Google.Protobuf;
 using Regatta.Core;
 using Regatta.Core.Codecs;
+using Regatta.Protocol.Parsing;
 using Regatta.Protocol.Replication;
 using Regatta.Replication;
 using Regatta.Replication.Feed;
@@ -33,7 +34,7 @@ internal static class PullMessages
         try
         {
             if (!update.Commands.IsEmpty)
-                message.CommandsResponse = ReplicateCommandsResponse.Parser.ParseFrom(update.Commands);
+                message.CommandsResponse = RemoteMessages.OfProcess.Parse(ReplicateCommandsResponse.Parser, update.Commands.Memory);
             return Item(message);
         }
         catch (InvalidProtocolBufferException e)

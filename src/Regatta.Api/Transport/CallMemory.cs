@@ -6,7 +6,9 @@ using Google.Protobuf;
 using Grpc.Core;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
+using Regatta.Api.Messages;
 using Regatta.Protocol;
+using Regatta.Server;
 using Regatta.Server.Calls;
 using ReadResult = System.IO.Pipelines.ReadResult;
 
@@ -35,6 +37,15 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     private bool _hasLargeReply;
     private long _held;
     private long _since;
+    private RequestBudget? _parsed;
+
+    // Null once the caller is known to be no stranger.
+    private Port? _unchecked;
+
+    public RequestBudget Request => _parsed ??= new RequestBudget(this);
+
+    /// <summary>The bytes that were reserved to receive the request.</summary>
+    public long Received => Math.Max(Least, _request);
 
     /// <summary>The number of bytes currently charged to this call.</summary>
     public long Held => Volatile.Read(ref _held);
@@ -60,22 +71,30 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
 
     /// <summary>Wraps a request handler so that the memory of its calls is tracked and limited.</summary>
     /// <param name="refuse">Sends the error response when there is no memory for a call.</param>
-    public static RequestDelegate Counting(RequestDelegate call, Func<HttpContext, RpcException, Task> refuse) =>
-        context => CountAsync(context, call, static (http, serve) => serve(http), refuse);
+    public static RequestDelegate Counting(Port? port, RequestDelegate call, Func<HttpContext, RpcException, Task> refuse) =>
+        context => CountAsync(port, context, call, static (http, serve) => serve(http), refuse);
 
     /// <summary>Runs one call and tracks its memory. Refuses the call if there is no memory for it.</summary>
     public static Task CountAsync<TState>(
-        HttpContext context, TState state, Func<HttpContext, TState, Task> call, Func<HttpContext, RpcException, Task> refuse)
+        Port? port, HttpContext context, TState state, Func<HttpContext, TState, Task> call, Func<HttpContext, RpcException, Task> refuse)
     {
         // Use the indexer rather than Features.Get and Set: with Native AOT, those generic virtual methods cost a lookup on every call.
         var connection = (ClientConnection)context.Features[typeof(ClientConnection)]!;
         connection.MarkUsed();
         if (connection.All.IsFull && !connection.HasFewCalls)
             return refuse(context, connection.All.Full());
-        CallMemory memory = new(connection, context, context.Request.BodyReader);
+        CallMemory memory = new(connection, context, context.Request.BodyReader) { _unchecked = port };
         context.Features[typeof(IRequestBodyPipeFeature)] = memory;
+        bool isStranger = connection.All.Held > connection.All.Limits.StrangerBytes
+            && port?.Strangers?.IsStranger(new GrpcCall(port, new DirectCall(context))) == true;
         Task done = call(context, state);
-        return done.IsCompletedSuccessfully && memory._held == 0 ? done : memory.FinishAsync(done);
+        if (done.IsCompletedSuccessfully && memory._held == 0)
+        {
+            memory._parsed?.Close();
+            return done;
+        }
+
+        return isStranger ? connection.All.Strangers.TrackAsync(context, memory.FinishAsync(done)) : memory.FinishAsync(done);
     }
 
     public static CallMemory Of(ServerCallContext context) => Of(HttpCall.Of(context));
@@ -178,11 +197,21 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
         _hasLargeReply = true;
     }
 
-    /// <summary>Charges the call for the memory that its request occupies after decompression.</summary>
-    public void TakeDecompressed(long bytes)
+    /// <summary>Authenticates the caller, before more than a small request is received, decompressed or parsed.</summary>
+    /// <exception cref="RpcException">The caller is a stranger.</exception>
+    public void RefuseStranger()
     {
-        connection.All.Take(bytes);
-        Count(bytes);
+        if (_unchecked is not { Strangers: { } strangers } port)
+            return;
+        try
+        {
+            strangers.AuthorizeLargeRequest(Call ?? new GrpcCall(port, new DirectCall(context)));
+            _unchecked = null;
+        }
+        catch (ServerException e)
+        {
+            throw new RpcException(port.StatusOf(e.Error), e.Error.ToRpcException().Trailers);
+        }
     }
 
     /// <summary>Sends a large stream message, first reserving memory for it unless the call has already reserved enough.</summary>
@@ -244,7 +273,7 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
         return size > connection.All.Limits.RequestBytes ? received.Length : Math.Max(size, received.Length);
     }
 
-    private bool IsCounted(in ReadResult read) => read.Buffer.Length <= Math.Max(Least, _request);
+    private bool IsCounted(in ReadResult read) => read.Buffer.Length <= Received;
 
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
     private async ValueTask<ReadResult> ReceiveAsync(ValueTask<ReadResult> read)
@@ -255,6 +284,7 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
         long bytes = SizeOf(result.Buffer) - _request;
         try
         {
+            RefuseStranger();
             if (!connection.TryTake(connection.Requests, bytes))
                 await connection.TakeRequestAsync(this, bytes, result.Buffer.Length, context.RequestAborted);
         }
@@ -297,6 +327,7 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
         finally
         {
             connection.Remove(this);
+            _parsed?.Close();
             connection.All.Release(_held);
             if (_request > 0)
                 connection.Requests.Release(_request);
@@ -312,7 +343,8 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
         Count(bytes);
     }
 
-    private void Count(long bytes)
+    /// <summary>Records memory that was reserved at the port for this call.</summary>
+    public void Count(long bytes)
     {
         Volatile.Write(ref _since, connection.All.Now);
         Interlocked.Add(ref _held, bytes);

@@ -37,6 +37,7 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
     private int _closing;
     private int _hand;
     private long _held;
+    private long _growth;
     private long _searched;
     private long _logged;
     private int _closed;
@@ -46,6 +47,8 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
     public TimeProvider Time => time;
 
     public LargeReads LargeReads { get; } = new(time);
+
+    public StrangerCalls Strangers { get; } = new(limits.StrangerBytes / CallMemory.Least);
 
     /// <summary>The number of open connections.</summary>
     public int Count
@@ -133,6 +136,20 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
         {
             call.WaitsForOthers = false;
         }
+    }
+
+    /// <summary>Reserves memory for the growth of a request (see <see cref="RequestBudget"/>). A negative amount releases it.</summary>
+    public bool TryGrow(long bytes)
+    {
+        if (Interlocked.Add(ref _growth, bytes) <= limits.TotalGrowth || bytes <= 0)
+        {
+            Take(bytes);
+            return true;
+        }
+
+        Interlocked.Add(ref _growth, -bytes);
+        MakeRoom();
+        return false;
     }
 
     /// <summary>Creates the error for a call that is refused for lack of memory.</summary>

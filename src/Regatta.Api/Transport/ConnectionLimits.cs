@@ -16,6 +16,15 @@ internal sealed record ConnectionLimits(int Connections, long Bytes, int Streams
     /// </summary>
     public int Sockets => Connections + (Connections / 8) + 8;
 
+    /// <summary>The most that one request may grow when it is decompressed and parsed. The largest transaction fits.</summary>
+    public long RequestGrowth => Math.Max(Math.Max(16L << 20, 4 * RequestBytes), Bytes / 4);
+
+    /// <summary>The most that all requests may grow together.</summary>
+    public long TotalGrowth => Math.Max(RequestGrowth, Bytes);
+
+    /// <summary>The memory for the pending calls of strangers. They are not counted while the whole port uses less than this.</summary>
+    public long StrangerBytes => Math.Max(Bytes / 16, 16 * CallMemory.Least);
+
     /// <summary>Computes a port's limits from the memory and file descriptors available to it.</summary>
     /// <param name="connections">
     /// The connection limit. If 0, the limit is the number of file descriptors or the number of idle connections that fit in half of the

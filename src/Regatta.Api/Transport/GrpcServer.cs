@@ -68,9 +68,9 @@ internal static class GrpcServer
             grpc.MaxReceiveMessageSize = (int)connections.Limits.RequestBytes;
             grpc.MaxSendMessageSize = null;
             grpc.IgnoreUnknownServices = http is not null;
-            grpc.CompressionProviders = [.. MessageEncodings.All];
+            grpc.CompressionProviders = [.. MessageEncodings.All.Select(static encoding => new MeteredEncoding(encoding))];
         });
-        ShortPath shortPath = new(connections);
+        ShortPath shortPath = new(port, connections);
         EndpointMethods methods = new(port, shortPath);
         addServices(methods);
         builder.Services.AddSingleton<IServiceMethodProvider<GrpcEndpoint>>(methods);
@@ -79,7 +79,8 @@ internal static class GrpcServer
         application.Use(shortPath.ServeAsync);
         application.UseRouting();
         application.MapGrpcService<GrpcEndpoint>().Add(endpoint =>
-            endpoint.RequestDelegate = LibraryErrors.Explaining(CallMemory.Counting(endpoint.RequestDelegate!, RefuseAsync), port));
+            endpoint.RequestDelegate = LibraryErrors.Explaining(
+                CallMemory.Counting(port, RequestBudget.Providing(endpoint.RequestDelegate!, port), RefuseAsync), port));
         if (http is not null)
             application.MapFallback("{**path}", http);
         return new WebServer(option, address, application);

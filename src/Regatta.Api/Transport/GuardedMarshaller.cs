@@ -2,13 +2,13 @@ using System.Buffers;
 using Google.Protobuf;
 using Grpc.Core;
 using Regatta.Protocol;
+using Regatta.Protocol.Parsing;
 
 namespace Regatta.Api.Transport;
 
 /// <summary>
-/// Wraps the serializers of a gRPC method to make two changes. A request that cannot be parsed fails with INVALID_ARGUMENT instead of a
-/// server error. If a reply has pre-serialized fields (<see cref="IHasEncodedFields.EncodedFields"/>), they are appended to the serialized
-/// message.
+/// Wraps the serializers of a gRPC method. A request is parsed within its <see cref="RequestBudget"/>, and fails with INVALID_ARGUMENT if
+/// it is malformed. A reply's pre-serialized fields (<see cref="IHasEncodedFields.EncodedFields"/>) are appended to the serialized message.
 /// </summary>
 internal static class GuardedMarshaller
 {
@@ -27,7 +27,7 @@ internal static class GuardedMarshaller
     {
         try
         {
-            return marshaller.ContextualDeserializer(context);
+            return MeteredParser.Parse(marshaller.ContextualDeserializer, context, RequestBudget.Current);
         }
         catch (InvalidProtocolBufferException)
         {

@@ -85,9 +85,6 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
     {
         long started = statistics.Started();
         GrpcCall call = new(port, context);
-        if (HttpCall.Of(context).Request.Headers.GrpcEncoding.Count > 0 && CallMemory.LargeSize(request) is > 0 and var bytes)
-            call.Memory.TakeDecompressed(bytes);
-
         Task<TResponse> reply;
         try
         {

@@ -1,5 +1,6 @@
 using Grpc.Core;
 using Regatta.Server;
+using Regatta.Server.Access;
 using Regatta.Server.Access.Oidc;
 using Regatta.Server.Calls;
 
@@ -14,6 +15,9 @@ internal sealed record Port(CallGuard Guard, Func<ServerError, Status> StatusOf)
 {
     /// <summary>Runs before every call, and throws to reject it. If null, all calls are accepted.</summary>
     public Action<Call>? Admit { get; init; }
+
+    /// <summary>Recognizes the callers that get only a little memory. If null, there are none.</summary>
+    public IStrangerCheck? Strangers { get; init; }
 
     /// <summary>
     /// Whether this is the replication port. Its callers are nodes of other sites, which pass along their clients' identities.

@@ -2,12 +2,12 @@ using System.Buffers;
 using System.Buffers.Binary;
 using System.Globalization;
 using System.IO.Pipelines;
-using System.Net.Sockets;
 using Google.Protobuf;
 using Grpc.Core;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
 using Regatta.Protocol;
+using Regatta.Protocol.Parsing;
 
 namespace Regatta.Api.Transport;
 
@@ -16,7 +16,7 @@ namespace Regatta.Api.Transport;
 /// requests that are small, well-formed, uncompressed and fully received, and leaves all others to the gRPC library. Thread-safe once all
 /// methods are added.
 /// </summary>
-internal sealed class ShortPath(ClientConnections connections)
+internal sealed class ShortPath(Port port, ClientConnections connections) : IParseBudget
 {
     private const string ContentType = "application/grpc";
 
@@ -33,7 +33,7 @@ internal sealed class ShortPath(ClientConnections connections)
     {
         Func<HttpContext, (TRequest Request, DateTime Deadline), Task> serve = async (http, sent) =>
         {
-            ShortCall call = new(http, method.FullName, sent.Deadline);
+            DirectCall call = new(http, method.FullName, sent.Deadline);
             IMessage reply;
             try
             {
@@ -52,7 +52,7 @@ internal sealed class ShortPath(ClientConnections connections)
         };
         _methods.Add((method.FullName, (http, deadline, library) =>
             TryRead(http.Request.BodyReader, method.RequestMarshaller) is { } request
-                ? CallMemory.CountAsync(http, (request, deadline), serve, GrpcServer.RefuseAsync)
+                ? CallMemory.CountAsync(port, http, (request, deadline), serve, GrpcServer.RefuseAsync)
                 : library(http)));
     }
 
@@ -114,27 +114,24 @@ internal sealed class ShortPath(ClientConnections connections)
                 SequenceReader<byte> frame = new(read.Buffer);
                 if (read.IsCompleted && frame.Length <= _mostBytes && frame.IsNext(0, advancePast: true)
                     && frame.TryReadBigEndian(out int length) && length == frame.Remaining)
-                    request = marshaller.ContextualDeserializer(new ReceivedMessage(frame.UnreadSequence));
+                    request = MeteredParser.Parse(marshaller.ContextualDeserializer, new ReceivedMessage(frame.UnreadSequence), this);
             }
             finally
             {
                 body.AdvanceTo(request is null ? read.Buffer.Start : read.Buffer.End);
             }
         }
-        catch (Exception e) when (e is IOException or OperationCanceledException)
+        catch (Exception e) when (e is IOException or InvalidDataException or OperationCanceledException)
         {
-            // The message is malformed or the stream is broken. Fall back to the gRPC library, which hits the same error and reports it to
-            // the client.
+            // The message is malformed or takes much memory, or the stream is broken. The gRPC library handles all these cases.
         }
 
         return request;
     }
 
-    private sealed class ShortCall(HttpContext http, string method, DateTime deadline) : HttpCall(http, method, deadline)
+    void IParseBudget.Charge(long bytes)
     {
-        // Formats the client's address for the audit log, in the same way as the gRPC library.
-        protected override string PeerCore => Http.Connection.RemoteIpAddress is { AddressFamily: AddressFamily.InterNetworkV6 } address
-            ? $"ipv6:[{address}]:{Http.Connection.RemotePort}"
-            : $"ipv4:{Http.Connection.RemoteIpAddress}:{Http.Connection.RemotePort}";
+        if (bytes > CallMemory.Least + RequestBudget.FreeBytes)
+            throw new InvalidDataException("the request needs a memory reservation");
     }
 }

@@ -13,6 +13,7 @@ using Regatta.Node.Options;
 using Regatta.Node.Startup;
 using Regatta.Protocol.Replication;
 using Regatta.RaftLog;
+using Regatta.Server.Access;
 using Regatta.Server.Access.Oidc;
 using Regatta.Server.Kv;
 using Regatta.Server.Kv.Reads;
@@ -33,7 +34,7 @@ internal sealed partial class GrpcPorts(
     MetadataService metadata, LocalReads reads, TableFeeds feeds, NodeAddresses addresses, CallGuard guard, PortFactory factory,
     EtcdHttpApi etcdHttp, LeaderPresence leaders, SiteAdmission admission, NodeCertificates certificates, NodeOptions options,
     RelayedCalls relayed, LeaderSiteCalls leaderSite, InvitationsService invitations, TimeProvider time, ReleaseService releases,
-    TablesService tables, ILoggerFactory loggers, IdTokens? idTokens = null) : IHostedService
+    TablesService tables, Authorizer access, ILoggerFactory loggers, IdTokens? idTokens = null) : IHostedService
 {
     // How long running calls get to finish at shutdown. Chosen so that the shutdown, including closing the ports, takes under ten seconds.
     private static readonly TimeSpan DrainTime = TimeSpan.FromSeconds(6);
@@ -44,7 +45,7 @@ internal sealed partial class GrpcPorts(
     public ClientConnections Clients { get; } = factory.ForClients();
 
     /// <summary>The error handling and ID token settings of the native API (regatta.v1). Its gRPC and JSON endpoints share them.</summary>
-    public Port V1 { get; } = new(guard, V1Errors.StatusOf) { IdTokens = idTokens };
+    public Port V1 { get; } = new(guard, V1Errors.StatusOf) { IdTokens = idTokens, Strangers = new ClientStrangers(access) };
 
     /// <summary>The bound address of the replication port. Null if that port is disabled or has not started.</summary>
     public ListenAddress? ReplicationAddress { get; private set; }
@@ -57,7 +58,7 @@ internal sealed partial class GrpcPorts(
         {
             ReplicationAddress = await StartAsync(
                 "replication.address", options.ReplicationAddress!, certificates.Replication,
-                V1 with { Admit = admission.Admit, IsForSites = true }, AddSiteServices, factory.ForSites(), http: null,
+                V1 with { Admit = admission.Admit, Strangers = admission, IsForSites = true }, AddSiteServices, factory.ForSites(), http: null,
                 cancellationToken);
             addresses.ForSites = options.ReplicationAdvertiseAddress ?? addresses.UrlOf(ReplicationAddress);
         }

@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using System.Collections.Immutable;
 using System.Net;
 using Grpc.Core;
+using Regatta.Protocol.Parsing;
 using Regatta.Security;
 using Regatta.Security.Connections;
 
@@ -106,6 +107,7 @@ public sealed class ChannelSet : IDisposable
     private Nodes New(ImmutableArray<Uri> addresses, int first) =>
         new(addresses, [.. addresses.Select(address => _channels.GetOrAdd(address, node => new Lazy<ChannelBase>(() => Open(node))))])
         {
+            MetersReplies = _settings.MetersReplies,
             Current = addresses.IsEmpty ? 0 : first % addresses.Length,
         };
 
@@ -125,7 +127,13 @@ public sealed class ChannelSet : IDisposable
 
         public ImmutableArray<Uri> Addresses => addresses;
 
-        public ChannelRoute Route(int index) => new(index, addresses[index], channels[index].Value.CreateCallInvoker());
+        public bool MetersReplies { get; init; }
+
+        public ChannelRoute Route(int index)
+        {
+            CallInvoker invoker = channels[index].Value.CreateCallInvoker();
+            return new(index, addresses[index], MetersReplies ? new MeteredInvoker(invoker) : invoker);
+        }
 
         /// <summary>Returns the other node whose last failure is oldest. Among equals, it is the next in the list.</summary>
         public int After(int index) => Enumerable.Range(index + 1, Math.Max(1, addresses.Length - 1))
@@ -174,6 +182,9 @@ public sealed record ChannelSettings
 
     /// <summary>The data format version that a node sends as a header in its calls to other sites. Null for clients.</summary>
     public int? FormatVersion { get; init; }
+
+    /// <summary>Whether to limit the memory of parsed replies; see <see cref="RemoteMessages"/>.</summary>
+    internal bool MetersReplies { get; init; }
 
     /// <summary>Returns the proxy for a new connection to an https:// address, or null to connect directly.</summary>
     internal Func<Uri, HttpsProxy?> ProxyFor { get; init; } = static _ => HttpsProxy.OfEnvironment;

@@ -4,6 +4,7 @@ using Grpc.Core;
 using Regatta.Core;
 using Regatta.Protocol.Compression;
 using Regatta.Protocol.Mvcc;
+using Regatta.Protocol.Parsing;
 
 namespace Regatta.Replication.Feed;
 
@@ -106,9 +107,13 @@ public sealed class ReceivedSnapshot : IDisposable
                 return null;
             records.ReadExactly(head[1..]);
             ulong length = BinaryPrimitives.ReadUInt64LittleEndian(head);
-            byte[] record = length <= LargestRecord ? new byte[length] : throw Damaged($"a record claims to have {length} bytes");
+            if (length > LargestRecord)
+                throw Damaged($"a record claims to have {length} bytes");
+            if ((long)length > RemoteMessages.OfProcess.Limit / 2)
+                throw new InvalidDataException($"a record of {length} bytes is too large for this node's memory");
+            byte[] record = new byte[length];
             records.ReadExactly(record);
-            return Command.Parser.ParseFrom(record);
+            return RemoteMessages.OfProcess.Parse(Command.Parser, record);
         }
         catch (Exception e) when (e is EndOfStreamException or InvalidProtocolBufferException)
         {

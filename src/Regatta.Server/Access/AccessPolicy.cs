@@ -13,6 +13,8 @@ namespace Regatta.Server.Access;
 /// <param name="Tokens">Maps the hash of each bearer token to the name of its owner.</param>
 internal sealed partial record AccessPolicy(long Revision, ImmutableArray<AccessRule> Rules, FrozenDictionary<string, string> Tokens)
 {
+    public const string Listing = "list tables, nodes and sites";
+
     public static readonly ServerError NotReceived =
         new(ErrorKind.Unavailable,
             "this node cannot serve requests yet, because it has not received the access rules from the leader site; "
@@ -68,10 +70,13 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
     /// allowed. Anonymous callers are allowed if there are no rules, or if a rule grants some right to everybody. Rights that are meant for
     /// sites do not count.
     /// </summary>
-    public ServerError? ObjectionToListing(Caller caller) => Rules.IsEmpty || caller.IsKnown
+    public ServerError? ObjectionToListing(Caller caller) => ObjectionToStranger(caller, Listing);
+
+    /// <summary>Like <see cref="ObjectionToListing"/>, with the action that the error names.</summary>
+    public ServerError? ObjectionToStranger(Caller caller, string action) => Rules.IsEmpty || caller.IsKnown
         || Rules.Any(static rule => rule.Who == AccessRule.Everybody && (rule.Rights & ~AccessRights.OfSites) != 0)
             ? null
-            : Unidentified(caller, "list tables, nodes and sites");
+            : Unidentified(caller, action);
 
     /// <summary>
     /// Admits an OpenID Connect user if a rule grants that user any right. An account alone must not give access, because Regatta's

@@ -61,6 +61,10 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
         audit?.AddRoutine(Entry(call, [], subject: null) with { Who = "", Result = "Admitted" });
     }
 
+    /// <summary>Whether the site at the other end of the connection has the right <c>follow</c>.</summary>
+    public bool AllowsSite(Call call) =>
+        call.Site is not { } site || control.Policy.Objection(site, RequiredAccess.OfSite(AccessRights.Follow)) is null;
+
     /// <summary>Authorizes a write. Allocates nothing while there are neither rules nor an audit log.</summary>
     public void Authorize(Call call, ByteString table, TableCommand command)
     {
@@ -86,9 +90,12 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     /// Authorizes a call that reveals only metadata, such as table names, node addresses or sizes. Any authenticated caller is allowed.
     /// </summary>
     /// <exception cref="ServerException">The caller is anonymous, and the rules do not allow anonymous access.</exception>
-    public void AuthorizeListing(Call call)
+    public void AuthorizeListing(Call call) => AuthorizeIdentified(call, AccessPolicy.Listing);
+
+    /// <summary>Like <see cref="AuthorizeListing"/>, for another action that every authenticated caller may take.</summary>
+    public void AuthorizeIdentified(Call call, string action)
     {
-        if (control.Policy.ObjectionToListing(CallerOf(call)) is not { } refusal)
+        if (control.Policy.ObjectionToStranger(CallerOf(call), action) is not { } refusal)
             return;
         audit?.AddRefused(Entry(call, [], subject: null).With(refusal));
         throw refusal.ToException();

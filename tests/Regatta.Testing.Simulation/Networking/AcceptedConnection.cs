@@ -69,7 +69,7 @@ internal sealed class AcceptedConnection(Listener port, Connection client, ITlsC
     {
         Task handled = Task.CompletedTask;
         Task HandleAsync(HttpContext _) => Task.WhenAny([handled = port.HandleAsync(call)]);
-        await CallMemory.Counting(HandleAsync, (_, why) => handled = Task.FromException(why))(http)
+        await CallMemory.Counting(port: null, HandleAsync, (_, why) => handled = Task.FromException(why))(http)
             .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         // The node's guard lets no other exception through.
         RpcException? failure = (RpcException?)handled.Exception?.InnerException;

@@ -36,7 +36,7 @@ internal sealed class KvApi(Port port, bool needsName, AllowedHosts hosts, KvHan
         application.MapGet("/openapi.json", (RequestDelegate)OpenApiDocument.SendAsync);
     }
 
-    public RequestDelegate Handler() => CallMemory.Counting(ServeAsync, Problems.SendAsync);
+    public RequestDelegate Handler() => CallMemory.Counting(port, ServeAsync, Problems.SendAsync);
 
     private Task ServeAsync(HttpContext http)
     {

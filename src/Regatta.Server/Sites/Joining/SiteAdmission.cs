@@ -10,16 +10,31 @@ namespace Regatta.Server.Sites.Joining;
 /// call except the one that redeems a join token.
 /// </remarks>
 /// <param name="needsCertificate">The option <c>replication.client-cert-auth</c>.</param>
-internal sealed class SiteAdmission(Authorizer access, bool needsCertificate)
+internal sealed class SiteAdmission(Authorizer access, bool needsCertificate) : IStrangerCheck
 {
     /// <exception cref="ServerException">The caller is not allowed to use the replication port.</exception>
     public void Admit(Call call)
     {
         if (call.Method == TokenRedemption.Method)
             return;
-        if (needsCertificate && ReferenceEquals(call.Site, Caller.UncertifiedSite))
-            throw new ServerException(ErrorKind.PermissionDenied, Caller.UncertifiedSite.Problem!);
+        RequireCertificate(call);
         if (call.Method != FollowerRequests.GossipMethod)
             access.AdmitSite(call);
+    }
+
+    public bool IsStranger(Call call) => LacksCertificate(call) || !access.AllowsSite(call);
+
+    public void AuthorizeLargeRequest(Call call)
+    {
+        RequireCertificate(call);
+        access.Authorize(call);
+    }
+
+    private bool LacksCertificate(Call call) => needsCertificate && ReferenceEquals(call.Site, Caller.UncertifiedSite);
+
+    private void RequireCertificate(Call call)
+    {
+        if (LacksCertificate(call))
+            throw new ServerException(ErrorKind.PermissionDenied, Caller.UncertifiedSite.Problem!);
     }
 }

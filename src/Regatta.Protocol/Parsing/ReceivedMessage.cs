@@ -1,7 +1,7 @@
 using System.Buffers;
 using Grpc.Core;
 
-namespace Regatta.Api.Transport;
+namespace Regatta.Protocol.Parsing;
 
 /// <summary>Wraps the bytes of a received message so that a gRPC marshaller can deserialize them.</summary>
 internal sealed class ReceivedMessage(ReadOnlySequence<byte> bytes) : DeserializationContext
