@@ -38,6 +38,7 @@ let private joining: Test list =
 
 let private reports: Test list =
     [ Regatta.Fleet.Tests.ReportDeltaTests.tests
+      Regatta.Fleet.Tests.ReportLimitTests.tests
       Regatta.Fleet.Tests.ReportTests.tests
       Regatta.Fleet.Tests.BundleTests.tests
       Regatta.Fleet.Tests.SignalTests.tests

@@ -44,7 +44,7 @@ let private sender (clock: Clock) (own: LatestReports) (upstream: unit -> Latest
         transit batch
         let receiver = upstream ()
         let receipt = ReportReceipt(Answered = receiver.ReadClock())
-        receipt.UnknownSites.AddRange(receiver.AddPushed(batch, ReportSender.Timeout))
+        receipt.UnknownSites.AddRange(receiver.AddPushed(batch, ReportSender.Timeout, null))
         transit batch
         Task.FromResult receipt
 
@@ -119,12 +119,12 @@ let private flooded =
     [ "one name", (fun _ -> "thief"), 0, 1_000
       "many names", (fun n -> $"thief-{n}"), 0, 9_999
       "the default name", (fun _ -> Regatta.Server.Options.ServerOptions.DefaultClusterName), 0, 9_999
-      "large reports", (fun (n: int) -> $"thief-{n}"), 1 <<< 20, 63 ]
+      "large reports", (fun (n: int) -> $"thief-{n}"), 255 <<< 10, 95 ]
     |> List.map (fun (what, name, size, most) ->
         testCase $"a flood with {what} is bounded, displaces no site that reports, and makes room once it is silent" (fun () ->
-            let clock, padding = Clock(), String('x', size)
-            let latest, honest = LatestReports clock, healthy "honest"
-            let madeUp n = SiteReport(healthy (name n), Endpoint = padding)
+            let clock, padding = Clock(), RelayConsent(Signer = String('x', size))
+            let latest, honest = LatestReports(clock, 64L <<< 20), healthy "honest"
+            let madeUp n = SiteReport(healthy (name n), Consent = padding)
 
             let add (report: SiteReport) =
                 let delta = ReportDelta()

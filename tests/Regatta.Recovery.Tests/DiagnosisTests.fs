@@ -61,7 +61,7 @@ let private delayed =
         clock.Milliseconds <- 700L
 
         for node in nodes do
-            node.AddPushed(batch, TimeSpan.FromSeconds 2.) |> ignore
+            node.AddPushed(batch, TimeSpan.FromSeconds 2., null) |> ignore
 
         Expect.equal [ for node in nodes -> (only node).StalenessMs ] [ 928UL; 2228UL ] "staleness")
 

@@ -15,10 +15,31 @@ namespace Regatta.Server.Sites;
 /// </summary>
 internal sealed partial class AnnouncementStore(NodeDirectory directory, ILogger<AnnouncementStore> logger)
 {
+    private const int MaxBytes = 32 << 10;
+
     private readonly Lock _gate = new();
 
     /// <summary>The stored announcement of an epoch and its leader site, or null if there is none.</summary>
     public Meeting? Stored { get; private set; } = Read(directory.AnnouncementPath);
+
+    /// <summary>Returns the part of a message that a node keeps and passes on. Any site can pad what the signature leaves out.</summary>
+    /// <exception cref="InvalidDataException">The announcement is too large.</exception>
+    public static Meeting AnnouncementIn(Meeting message)
+    {
+        Meeting announcement = new()
+        {
+            HistoryId = message.HistoryId,
+            Epoch = CommandMessages.Of(CommandMessages.Read(message.Epoch)),
+            LeaderAddresses = { message.LeaderAddresses },
+            Signer = message.Signer,
+            Signature = message.Signature,
+            Witnesses = message.Witnesses,
+            NeedsWitnesses = message.NeedsWitnesses,
+        };
+        return announcement.CalculateSize() <= MaxBytes
+            ? announcement
+            : throw new InvalidDataException($"the announcement of the leader site is larger than {MaxBytes} bytes");
+    }
 
     /// <summary>
     /// Builds the event that gives <see cref="SiteState"/> an announced epoch and the addresses of its leader site. The announcement must

@@ -128,7 +128,10 @@ internal sealed partial class EpochGossip(
         if (catalogue.FollowsGoRegatta)
             return null;
         Meeting answer = await sites.GossipAsync(node, Message(), cancellationToken);
-        _answers[node] = (answer.Node?.Site, time.GetTimestamp());
+        // A site can register ever new addresses.
+        if (_answers.Count > RoundTrips.MaxAddresses)
+            _answers.Clear();
+        _answers[node] = (answer.Node is { Site.Length: 16 } other ? other.Site : null, time.GetTimestamp());
         // The peer might report that witnesses are configured although this site knows of none. Believe that only if the peer's site has
         // the right to be promoted, because needing witnesses can block this site's writes.
         if (answer is { NeedsWitnesses: true, Witnesses: { } theirs } && lease.Witnesses is null
@@ -294,16 +297,17 @@ internal sealed partial class EpochGossip(
             || (_believed is { At: { } at } known && known.Epoch == epoch && known.Said.LeaderAddresses.Equals(theirs.LeaderAddresses)
                 && time.GetElapsedTime(at) < Memory))
             return theirs;
-        if ((rights.Problem(theirs) ?? ObjectionOfWitnesses(epoch, theirs)) is { } problem)
+        Meeting said = AnnouncementStore.AnnouncementIn(theirs);
+        if ((rights.Problem(said) ?? ObjectionOfWitnesses(epoch, theirs)) is { } problem)
         {
             Doubt(epoch, problem);
             return theirs;
         }
 
-        announcements.Keep(theirs);
-        leadership.Report(AnnouncementStore.EventOf(theirs));
+        announcements.Keep(said);
+        leadership.Report(AnnouncementStore.EventOf(said));
         if (!theirs.Signature.IsEmpty && epoch == leadership.Latest)
-            _believed = new Believed(epoch, theirs, time.GetTimestamp());
+            _believed = new Believed(epoch, said, time.GetTimestamp());
         return theirs;
     }
 

@@ -11,6 +11,9 @@ namespace Regatta.Server.Sites;
 /// </summary>
 internal sealed class RoundTrips(TimeProvider time)
 {
+    /// <summary>The number of addresses above which a node forgets what it has measured.</summary>
+    public const int MaxAddresses = 5_000;
+
     /// <summary>
     /// The time after which a call is cancelled, even in the background. It leaves room for the first call on a connection, which needs
     /// four round trips of up to two seconds each.
@@ -50,6 +53,8 @@ internal sealed class RoundTrips(TimeProvider time)
         {
             if (await call(limit.Token) is not { } answer)
                 return null;
+            if (_slow.Count > MaxAddresses)
+                _slow.Clear();
             if (time.GetElapsedTime(began) is var took && took > Negligible)
                 _slow[node] = took;
             else

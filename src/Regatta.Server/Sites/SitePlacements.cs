@@ -77,7 +77,7 @@ internal sealed class SitePlacements(
         if (call.Site is not { } caller || IsTrusted(caller))
             return static (_, _) => true;
         (AccessPolicy policy, Index known, Func<string, Caller> identityOf) = (control.Policy, Current(), Identities());
-        bool isRelay = policy.IsOpen || policy.Grants(caller, AccessRights.Forward);
+        bool isRelay = IsRelay(caller);
         Placement? limit = policy.LimitOf(caller);
         return (id, name) => known.ById[id].Select(static node => node.SiteName).Append(name).All(IsBelow);
 
@@ -119,7 +119,9 @@ internal sealed class SitePlacements(
     public bool IsOwnName(Caller site, string name) => site.HasName(name)
         || (control.Policy.LimitOf(site) is null && !site.Groups.Append(site.Name).Append(name).Any(Current().Certified.Contains));
 
-    private bool IsTrusted(Caller site) => rights.Objection(site) is null;
+    public bool IsTrusted(Caller site) => rights.Objection(site) is null;
+
+    public bool IsRelay(Caller site) => control.Policy is var policy && (policy.IsOpen || policy.Grants(site, AccessRights.Forward));
 
     private Index Current() => gossip.Listed() is var nodes && _index is var known && known.Nodes == nodes ? known : _index = new(nodes);
 

@@ -1,5 +1,6 @@
 using Regatta.Protocol.Peer;
 using Regatta.Protocol.Replication;
+using Regatta.Security;
 using Regatta.Security.Connections;
 using Regatta.Server.Sites.Members;
 
@@ -12,6 +13,8 @@ namespace Regatta.Server.Sites.Relays;
 internal sealed class CycleTrace(
     SiteLeadership leadership, EpochGossip gossip, IRemoteSites sites, SiteRpc rpc, RoundTrips links, TimeProvider time)
 {
+    private const int MaxRequestBytes = 16 << 10;
+
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(1);
 
     // The round-trip times of trace requests. They are kept apart from those of other calls, because a trace crosses several sites and
@@ -52,8 +55,8 @@ internal sealed class CycleTrace(
         TraceResponse trace = await AskAsync(node, new TraceRequest { Path = { gossip.Self }, IsRecheck = isRecheck }, cancellationToken);
         if (trace.Cycle is { Count: > 0 } cycle)
         {
-            return $"the upstream at {node.Authority} is not used, because it would close a cycle: "
-                + $"{string.Join(" follows ", cycle.Append(cycle[0]).Select(static one => $"'{one.SiteName}'"))}; "
+            string names = string.Join(" follows ", cycle.Append(cycle[0]).Select(static one => $"'{one.SiteName}'"));
+            return $"the upstream at {node.Authority} is not used, because it would close a cycle: {UntrustedText.Line(names)}; "
                 + "change replication.leader-address at one of these sites";
         }
 
@@ -71,6 +74,9 @@ internal sealed class CycleTrace(
     /// </summary>
     public async Task<TraceResponse> AnswerAsync(TraceRequest request, CancellationToken cancellationToken)
     {
+        // The request is copied to every node on the way to the leader site.
+        if (request.CalculateSize() > MaxRequestBytes)
+            throw ServerError.Invalid($"the path of relays is larger than {MaxRequestBytes} bytes; use fewer relays").ToException();
         SiteNode self = gossip.Self;
         // If the trace has already passed through this site, there is a cycle. Report it only if the trace also started here. Otherwise the
         // requesting site is not part of the cycle, and the sites in it must break it themselves.

@@ -14,9 +14,9 @@ namespace Regatta.Server.Sites.Reports;
 /// </remarks>
 internal sealed class CloneDetector
 {
-    private const int MaxSites = 10_000;
+    private const int MaxProcessesInAll = 10_000;
     private const int MaxProcesses = 16;
-    private const int MaxAddressLength = 200;
+    private const int MaxAddressLength = 100;
 
     private static readonly TimeSpan ProcessTtl = TimeSpan.FromMinutes(1);
     private static readonly TimeSpan ClockDrift = TimeSpan.FromSeconds(1);
@@ -25,6 +25,7 @@ internal sealed class CloneDetector
     private readonly Dictionary<string, List<Process>> _bySite = [];
     private readonly Lock _gate = new();
     private TimeSpan _nextSweep;
+    private int _processes;
 
     /// <summary>The finding about a clone in a site's report, if the report is recent.</summary>
     public static IEnumerable<HealthFinding> FindingsIn(SiteReport site) =>
@@ -38,7 +39,7 @@ internal sealed class CloneDetector
         {
             if (report.Reporter is not { } reporter || now - made > ProcessTtl || ProcessesOf(report, now) is not { } known)
                 return report;
-            Find(known, reporter.NodeId, reporter.Id, report.Endpoint, now).RecordAlive(made);
+            Find(known, reporter.NodeId, reporter.Id, report.Endpoint, now)?.RecordAlive(made);
             if (known.Find(process => known.Exists(process.Overlaps)) is not { } first || FindingsIn(report).Any())
                 return report;
             HealthFinding finding = Findings.Of(
@@ -55,22 +56,26 @@ internal sealed class CloneDetector
         {
             if (node.ProcessId == 0 || ProcessesOf(site, now) is not { } known)
                 return;
-            Process process = Find(known, node.NodeId, node.ProcessId, node.Address, now);
+            Process? process = Find(known, node.NodeId, node.ProcessId, node.Address, now);
             // Calls are not dated, and can arrive late in a burst. So one only shows that the process was alive at a much earlier call.
-            if (now - process.LastCall < MinCallGap)
+            if (process is null || now - process.LastCall < MinCallGap)
                 return;
             process.RecordAlive(process.LastCall);
             process.LastCall = now;
         }
     }
 
-    private static Process Find(List<Process> known, ulong nodeId, ulong id, string address, TimeSpan now)
+    private Process? Find(List<Process> known, ulong nodeId, ulong id, string address, TimeSpan now)
     {
         if (known.Find(process => process.Id == id) is { } found)
             return found;
         if (known.Count == MaxProcesses)
             known.Remove(known.MinBy(static process => process.Alive)!);
-        string shown = CertificateNames.Printable(address[..Math.Min(address.Length, MaxAddressLength)]);
+        else if (_processes < MaxProcessesInAll)
+            _processes++;
+        else
+            return null;
+        string shown = UntrustedText.Line(address, MaxAddressLength);
         known.Add(new Process(nodeId, id, shown.Length > 0 ? shown : "an unknown address", now));
         return known[^1];
     }
@@ -81,7 +86,7 @@ internal sealed class CloneDetector
             Sweep(now);
         // A copy of only a joined node's key gets another site id, but has the same name.
         string key = site is { Reporter.HasJoined: true, Name.Length: <= TableName.MaxLength } ? "name " + site.Name : site.Id.ToBase64();
-        return _bySite.GetValueOrDefault(key) ?? (_bySite.Count < MaxSites ? _bySite[key] = [] : null);
+        return _bySite.GetValueOrDefault(key) ?? (_processes < MaxProcessesInAll ? _bySite[key] = [] : null);
     }
 
     private void Sweep(TimeSpan now)
@@ -89,7 +94,7 @@ internal sealed class CloneDetector
         _nextSweep = now + (ProcessTtl / 6);
         foreach ((string site, List<Process> known) in _bySite)
         {
-            known.RemoveAll(process => process.Alive < now - ProcessTtl && process.LastCall < now - ProcessTtl);
+            _processes -= known.RemoveAll(process => process.Alive < now - ProcessTtl && process.LastCall < now - ProcessTtl);
             if (known.Count == 0)
                 _bySite.Remove(site);
         }

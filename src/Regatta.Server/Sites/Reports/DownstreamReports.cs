@@ -20,6 +20,8 @@ internal sealed class DownstreamReports(
     // Larger reports are dropped, so that one downstream site cannot push a relay's batch over the upstream's request size limit.
     private const int MostReportBytes = 256 << 10;
 
+    private const int RenewalBytes = 128;
+
     // Shorter than the caller's own timeout, so that a relay that is cut off from its upstream still returns the reports that it has.
     private static readonly TimeSpan UpstreamPatience = TimeSpan.FromSeconds(1);
 
@@ -44,11 +46,15 @@ internal sealed class DownstreamReports(
             .Where(site => latest.Find(site) is { } known && !consents.Allows(call, known.Report))];
         Retain(delta.Renewals, renewal => !unproven.Contains(renewal.Site));
         Redact(call, delta.Reports);
+        ReportSource? source = SourceOf(call);
+        // The leader site sends its report only downstream.
+        foreach (SiteReport report in delta.Reports)
+            report.Leads &= source is null;
         ReportReceipt receipt = new()
         {
             Site = _site,
             Epoch = CommandMessages.Of(leadership.Latest),
-            UnknownSites = { latest.AddPushed(batch, ReportSender.Timeout), unproven },
+            UnknownSites = { latest.AddPushed(batch, ReportSender.Timeout, source), unproven },
             Path = ReportDeltas.Of(latest.PathFrom(_site), batch.PathEditions, latest.Now),
             Answered = latest.ReadClock(),
             TimeMs = time.GetUtcNow().ToUnixTimeMilliseconds(),
@@ -65,6 +71,11 @@ internal sealed class DownstreamReports(
     {
         positions.Want(query.WantedTables);
         await reports.FetchAsync(UpstreamPatience, call.Cancellation);
+        // The reply is a copy of all reports that the caller lacks, however small the query is. It shares their texts, so a
+        // quarter is reserved. That always fits into the port's default budget.
+        HashSet<ulong> known = [.. query.Editions.Where(static edition => edition != 0)];
+        await call.Memory.TakeReplyAsync(
+            latest.Stored.Sum(one => known.Contains(one.Report.Edition) ? RenewalBytes : one.Bytes / 4), call.Cancellation);
         ReportList list = new() { Delta = peers.Answer(query), IsPartial = upstream.IsPartial };
         Redact(call, list.Delta.Reports);
         return list;
@@ -76,6 +87,10 @@ internal sealed class DownstreamReports(
         items.Clear();
         items.AddRange(kept);
     }
+
+    private ReportSource? SourceOf(Call call) => call.Site is { } site && !placements.IsTrusted(site)
+        ? new ReportSource(string.Join('\0', [site.Name, .. site.Groups]), placements.IsRelay(site))
+        : null;
 
     private void Redact(Call call, RepeatedField<SiteReport> sites)
     {

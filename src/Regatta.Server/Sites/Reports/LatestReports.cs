@@ -11,7 +11,11 @@ namespace Regatta.Server.Sites.Reports;
 /// <param name="GoesUp">Whether to forward the report to the upstream. True if this node made it, or got it from a downstream site.</param>
 internal sealed record DatedReport(SiteReport Report, TimeSpan Made, bool GoesUp)
 {
-    public int Bytes { get; } = Report.CalculateSize();
+    /// <summary>The report's memory, rounded up to KiB, so that a full store rarely refuses one whose numbers have grown.</summary>
+    public long Bytes { get; } = (ReportSanitizer.HeapBytes(Report) + 1023) & ~1023L;
+
+    /// <summary>The sender whose limit the report counts against, or null if the sender is trusted.</summary>
+    public ReportSource? Source { get; init; }
 
     public bool IsRecentAt(TimeSpan now) => (now - Made).TotalMilliseconds <= Diagnosis.SilentMilliseconds;
 }
@@ -20,14 +24,21 @@ internal sealed record DatedReport(SiteReport Report, TimeSpan Made, bool GoesUp
 /// Keeps each site's latest health report in memory. A report's age can be overestimated but never underestimated, so values derived from
 /// it are upper bounds. All times use the clock of <see cref="Now"/>. Thread-safe.
 /// </summary>
-internal sealed class LatestReports(TimeProvider time)
+/// <param name="maxBytes">The limit on the memory of all reports.</param>
+internal sealed class LatestReports(TimeProvider time, long maxBytes)
 {
     private const ulong OldestMs = 1UL << 40;
 
-    private readonly ReportStore _known = new();
+    private readonly ReportStore _known = new(maxBytes);
     private readonly CloneDetector _clones = new();
     private readonly ByteString _clock = CommandMessages.Id(Guid.NewGuid());
     private readonly long _started = time.GetTimestamp();
+
+    /// <summary>Uses at most an eighth of the heap's limit, and at most 256 MiB.</summary>
+    public LatestReports(TimeProvider time)
+        : this(time, Math.Min(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes / 8, 256 << 20))
+    {
+    }
 
     /// <summary>Monotonic time since this node started.</summary>
     public TimeSpan Now => time.GetElapsedTime(_started);
@@ -68,7 +79,7 @@ internal sealed class LatestReports(TimeProvider time)
         PathFrom(CommandMessages.Id(site)) is [.., { Report.Leads: true } top] && IsRecent(top) ? CommandMessages.Id(top.Report.Id) : null;
 
     /// <summary>Stores the health report that this node has created for its own site.</summary>
-    public void AddOwn(SiteReport report, TimeSpan made) => Add(report, made, goesUp: true, isOwn: true);
+    public void AddOwn(SiteReport report, TimeSpan made) => Add(report, made, goesUp: true, source: null, isOwn: true);
 
     /// <summary>Stores the health reports that this node requested from another node, unless it already has newer ones.</summary>
     /// <param name="asked">
@@ -76,7 +87,7 @@ internal sealed class LatestReports(TimeProvider time)
     /// look fresher.
     /// </param>
     /// <exception cref="InvalidDataException">A site's id is malformed.</exception>
-    public void AddAnswers(ReportDelta? delta, TimeSpan asked) => Add(delta, asked, goesUp: false);
+    public void AddAnswers(ReportDelta? delta, TimeSpan asked) => Add(delta, asked, goesUp: false, source: null);
 
     /// <summary>Stores the reports that a downstream site has pushed, unless this node already has newer ones.</summary>
     /// <param name="timeout">
@@ -86,12 +97,12 @@ internal sealed class LatestReports(TimeProvider time)
     /// The ids of the sites whose reports must be resent in full, because this node lacks the version that their delta refers to.
     /// </returns>
     /// <exception cref="InvalidDataException">A site's id is malformed.</exception>
-    public List<ByteString> AddPushed(ReportBatch batch, TimeSpan timeout) => Add(
+    public List<ByteString> AddPushed(ReportBatch batch, TimeSpan timeout, ReportSource? source) => Add(
         batch.Delta,
         batch.NotBefore is { } reading && reading.Clock == _clock
             ? TimeSpan.FromMilliseconds(Math.Clamp(reading.Ms, 0, (long)Now.TotalMilliseconds))
             : Now - timeout,
-        goesUp: true);
+        goesUp: true, source);
 
     /// <summary>
     /// Returns a copy of a report that accounts for the time that has passed. Its age is raised to the given value, and its staleness and
@@ -122,15 +133,16 @@ internal sealed class LatestReports(TimeProvider time)
 
     public DatedReport? Find(ByteString site) => site.Length == 16 ? _known.BySite.GetValueOrDefault(CommandMessages.Id(site)) : null;
 
-    private List<ByteString> Add(ReportDelta? delta, TimeSpan asOf, bool goesUp)
+    private List<ByteString> Add(ReportDelta? delta, TimeSpan asOf, bool goesUp, ReportSource? source)
     {
         List<ByteString> unknown = [];
-        foreach (SiteReport report in delta?.Reports ?? [])
-            Add(report, asOf, goesUp);
-        foreach (ReportRenewal renewal in delta?.Renewals ?? [])
+        foreach (SiteReport report in delta?.Reports.Select(ReportSanitizer.Sanitize).OfType<SiteReport>() ?? [])
+            Add(report, asOf, goesUp, source);
+        // Each renewal copies a report, so repeated ones would multiply the cost of a small request.
+        foreach (ReportRenewal renewal in delta?.Renewals.DistinctBy(static renewal => renewal.Site) ?? [])
         {
             if (Find(renewal.Site)?.Report is { Edition: not 0 } known && known.Edition == renewal.Edition)
-                Add(ReportDeltas.Renewed(known, renewal), asOf, goesUp);
+                Add(ReportDeltas.Renewed(known, renewal), asOf, goesUp, source);
             else
                 unknown.Add(renewal.Site);
         }
@@ -140,7 +152,7 @@ internal sealed class LatestReports(TimeProvider time)
 
     /// <summary>Converts a report's age to a creation time on this node's clock, and stores the report.</summary>
     /// <param name="asOf">A lower bound on the time at which the report's age was measured.</param>
-    private void Add(SiteReport report, TimeSpan asOf, bool goesUp, bool isOwn = false)
+    private void Add(SiteReport report, TimeSpan asOf, bool goesUp, ReportSource? source, bool isOwn = false)
     {
         Guid site = CommandMessages.Id(report.Id);
         // Skip a report without an age: it is only a placeholder for a site. Also skip one whose age is large enough to overflow below,
@@ -148,7 +160,7 @@ internal sealed class LatestReports(TimeProvider time)
         if (!report.HasAgeMs || report.AgeMs > OldestMs)
             return;
         TimeSpan made = asOf - TimeSpan.FromMilliseconds(report.AgeMs);
-        DatedReport dated = new(_clones.Check(report, made, Now), made, goesUp);
+        DatedReport dated = new(_clones.Check(report, made, Now), made, goesUp) { Source = source };
         _known.Add(site, dated, isOwn, Now);
     }
 }

@@ -24,7 +24,7 @@ internal sealed class ReportSender(LatestReports latest, Func<ReportBatch, Cance
     // new copy after those permissions change.
     private static readonly TimeSpan EditionLifetime = TimeSpan.FromMinutes(1);
 
-    private readonly Dictionary<ByteString, DatedReport> _delivered = [];
+    private readonly Dictionary<ByteString, (ulong Edition, TimeSpan Made)?> _delivered = [];
     private (SiteReport? Report, TimeSpan Made) _edition;
 
     // The upstream node's clock reading from its last reply, and the local time at which that reply arrived.
@@ -92,20 +92,20 @@ internal sealed class ReportSender(LatestReports latest, Func<ReportBatch, Cance
             batch.NotBefore = new ClockReading(reading) { Ms = reading.Ms + (long)(now - arrived).TotalMilliseconds };
         List<DatedReport> sent = [];
         for (int bytes = 0; bytes < BatchBytes && pending.TryDequeue(out DatedReport? one); sent.Add(one))
-            bytes += batch.Delta.Add(one, _delivered.GetValueOrDefault(one.Report.Id)?.Report.Edition == one.Report.Edition, now);
+            bytes += batch.Delta.Add(one, _delivered.GetValueOrDefault(one.Report.Id)?.Edition == one.Report.Edition, now);
 
         ReportReceipt receipt = await send(batch, limit.Token);
         foreach (DatedReport one in sent)
-            _delivered[one.Report.Id] = one;
+            _delivered[one.Report.Id] = (one.Report.Edition, one.Made);
         foreach (ByteString site in receipt.UnknownSites)
             _delivered.Remove(site);
-        if (receipt.Answered is { } answered)
+        if (receipt.Answered is { Clock.Length: <= 16 } answered && receipt.Site.Length <= 16)
         {
             // If a different upstream node has answered, resend all reports. Otherwise it would never get the last report of a site that
             // has gone silent. It also had to estimate the ages of the reports just sent, because they were not dated by its clock.
             if (answered.Clock != _clock.Reading?.Clock)
                 _delivered.Clear();
-            (_clock, Upstream) = ((answered, latest.Now), receipt.Site);
+            (_clock, Upstream) = ((new ClockReading { Clock = answered.Clock, Ms = answered.Ms }, latest.Now), receipt.Site);
         }
 
         latest.AddAnswers(receipt.Path, now);

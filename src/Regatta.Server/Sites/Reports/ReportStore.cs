@@ -3,26 +3,35 @@ using Regatta.Server.Options;
 
 namespace Regatta.Server.Sites.Reports;
 
+/// <summary>A node without the right <c>promote</c> that sends reports. Its reports may fill only a part of the store.</summary>
+/// <param name="Identity">The names in its certificate.</param>
+internal sealed record ReportSource(string Identity, bool IsRelay);
+
 /// <summary>
 /// Holds one report per site in bounded memory. Only sites that have stopped reporting are evicted, so reports for fake sites cannot
 /// displace a live site. Thread-safe.
 /// </summary>
-internal sealed class ReportStore
+/// <param name="maxBytes">The limit on the memory of all reports.</param>
+internal sealed class ReportStore(long maxBytes)
 {
     private const int MostSites = 10_000;
     private const int MostPerName = 1_000;
 
-    // The limit on the total size of all reports. Small reports (see SmallBytes) are accepted even above it, so that large ones cannot
-    // crowd them out.
-    private const int MostBytes = 64 << 20;
-    private const int SmallBytes = 8 << 10;
+    // Larger reports cannot use the last quarter of the store, so they cannot crowd out small ones.
+    private const int SmallBytes = 16 << 10;
+
+    // The reports of one name, one edge site or one relay may use 1/N of the store.
+    private const int NameDivisor = 8;
+    private const int EdgeDivisor = 5;
+    private const int RelayDivisor = 2;
 
     // Eviction scans all reports, so it is batched and rate-limited. A flood of new reports must not cause one scan each.
     private const int EvictedAtOnce = 100;
     private static readonly TimeSpan EvictionInterval = TimeSpan.FromSeconds(1);
 
     private readonly ConcurrentDictionary<Guid, DatedReport> _bySite = new();
-    private readonly Dictionary<string, int> _perName = [];
+    private readonly Dictionary<string, (int Sites, long Bytes)> _perName = [];
+    private readonly Dictionary<ReportSource, (int Sites, long Bytes)> _perSource = [];
     private readonly Lock _gate = new();
     private long _bytes;
     private TimeSpan _nextEviction;
@@ -38,6 +47,9 @@ internal sealed class ReportStore
             DatedReport? known = BySite.GetValueOrDefault(site);
             if (known?.Made >= added.Made)
                 return;
+            // A copy from a peer or from the upstream still counts against the original sender.
+            if (added.Source is null && known?.Source is { } source)
+                added = added with { Source = source };
             if (!isOwn && Rivals(known, added) is { } isRival)
             {
                 Evict(one => !ReferenceEquals(one, known) && one.Made < added.Made && isRival(one), now);
@@ -58,12 +70,19 @@ internal sealed class ReportStore
     private Func<DatedReport, bool>? Rivals(DatedReport? known, DatedReport added)
     {
         string name = added.Report.Name;
-        if (name != known?.Report.Name && name != ServerOptions.DefaultClusterName && _perName.GetValueOrDefault(name) >= MostPerName)
+        if (name != ServerOptions.DefaultClusterName
+            && Exceeds(_perName.GetValueOrDefault(name), name == known?.Report.Name, MostPerName, maxBytes / NameDivisor))
             return one => one.Report.Name == name;
-        int growth = added.Bytes - (known?.Bytes ?? 0);
-        if (added.Bytes > SmallBytes && growth > 0 && _bytes + growth > MostBytes)
-            return static one => one.Bytes > SmallBytes;
-        return known is null && _bySite.Count >= MostSites ? static _ => true : null;
+        int divisor = added.Source is { IsRelay: true } ? RelayDivisor : EdgeDivisor;
+        if (added.Source is { } source
+            && Exceeds(_perSource.GetValueOrDefault(source), source == known?.Source, MostSites / divisor, maxBytes / divisor))
+            return one => one.Source == source;
+        long limit = added.Bytes > SmallBytes ? maxBytes / 4 * 3 : maxBytes;
+        return Exceeds((_bySite.Count, _bytes), known is not null, MostSites, limit) ? static _ => true : null;
+
+        bool Exceeds((int Sites, long Bytes) used, bool replaces, int sites, long bytes) => replaces
+            ? added.Bytes > known!.Bytes && used.Bytes - known.Bytes + added.Bytes > bytes
+            : used.Sites >= sites || used.Bytes + added.Bytes > bytes;
     }
 
     private void Evict(Func<DatedReport, bool> mayGo, TimeSpan now)
@@ -81,10 +100,17 @@ internal sealed class ReportStore
 
     private void Count(DatedReport report, int sign)
     {
-        string name = report.Report.Name;
         _bytes += sign * report.Bytes;
-        _perName[name] = _perName.GetValueOrDefault(name) + sign;
-        if (_perName[name] == 0)
-            _perName.Remove(name);
+        CountIn(_perName, report.Report.Name);
+        if (report.Source is { } source)
+            CountIn(_perSource, source);
+
+        void CountIn<TKey>(Dictionary<TKey, (int Sites, long Bytes)> usage, TKey key)
+            where TKey : notnull
+        {
+            usage.Remove(key, out (int Sites, long Bytes) used);
+            if (used.Sites + sign > 0)
+                usage[key] = (used.Sites + sign, used.Bytes + (sign * report.Bytes));
+        }
     }
 }

@@ -6,8 +6,6 @@ namespace Regatta.Server.Sites.Reports;
 /// <summary>Tells from the sites' reports which of them cannot reach a standby. Silent sites do not count. Immutable.</summary>
 internal sealed class UnreachableStandbys(IEnumerable<SiteReport> sites)
 {
-    private const int MaxLength = 1000;
-
     private readonly ILookup<ByteString, (string Name, string Reason)> _failures = sites.Where(static site => !Diagnosis.IsSilent(site))
         .SelectMany(static site => site.StandbyChecks?.Failures ?? [], static (site, failure) => (site.Name, Failure: failure))
         .ToLookup(static entry => entry.Failure.Site, static entry => (entry.Name, entry.Failure.Reason));
@@ -19,8 +17,6 @@ internal sealed class UnreachableStandbys(IEnumerable<SiteReport> sites)
             || _failures[standby.Id].ToArray() is not [var first, ..] all)
             return null;
         string names = NameList.Names([.. all.Select(static failure => failure.Name)]);
-        // The names and the reason come from other sites, which might be stolen.
-        string text = $"{names} cannot reach this standby at {first.Reason}";
-        return new string([.. text.Take(MaxLength).Where(static character => !char.IsControl(character))]);
+        return $"{names} cannot reach this standby at {first.Reason}";
     }
 }
