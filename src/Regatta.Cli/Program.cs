@@ -1,6 +1,10 @@
 using Regatta.Cli;
 using Regatta.Cli.Nodes;
 using Regatta.Cli.Running;
+using Regatta.Server.Releases.Guards;
+
+if (args is [SchemaWorker.Argument])
+    return SchemaWorker.Run();
 
 // Listen before anything slow, such as parsing. Other commands, and `regatta dev` too, should end with their terminal.
 bool isNode = args is [NodeCommand.Leader or NodeCommand.Follower, ..];

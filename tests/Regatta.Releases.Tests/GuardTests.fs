@@ -10,7 +10,9 @@ open Regatta.Testing
 open Regatta.Testing.Sites
 
 let private violations (plan: ReleasePlan) (keys: int64, size: int64) (changes: ValueChange list) =
-    GuardRules.Limited(GuardRules.Violations(plan, Array.ofList changes, struct (keys, size), CancellationToken.None))
+    GuardRules.ViolationsAsync(plan, Array.ofList changes, struct (keys, size), PlanRuleTests.inlineSchemas (), CancellationToken.None)
+    |> GuardRules.LimitedAsync
+    |> _.Result
 
 /// An empty text expects no violation.
 let private expect (text: string) (found: string array) =
@@ -65,6 +67,10 @@ let private schemas =
       "follows its declared draft", draft7, """{"a": 1}""", "does not match"
       "blames the branch, not its condition", """{"if": {"type": "string"}, "else": {"maximum": 3}}""", "4", "at most 3"
       "refuses a number that it cannot compare", """{"uniqueItems": true}""", "[1e999]", "cannot be checked"
+      "accepts the largest exponent", """{"multipleOf": 0.01}""", "1E+999", ""
+      "refuses an exponent that would fill the stack", """{"multipleOf": 0.01}""", "1e9999999", "an exponent beyond 999"
+      "refuses an exponent that would overflow", """{"items": {"maximum": 3}}""", "[/* c */ 1e4294967296,]", "an exponent beyond 999"
+      "refuses a very long number", """{"multipleOf": 7}""", String.replicate 1001 "7", "more than 1000 characters"
       "gives up on endless recursion", """{"allOf": [{"$ref": "#"}]}""", "1", "takes too long"
       "gives up on exponential recursion", doubling, String.replicate 60 "[" + String.replicate 60 "]", "takes too long" ]
     |> List.map schemaCase
@@ -96,7 +102,7 @@ let private hotfixes =
             let fixes = [| for key, value in keys -> Hotfix(Key = bytes key, Value = bytes value) |]
 
             try
-                GuardRules.CheckHotfix(plan, fixes, CancellationToken.None)
+                GuardRules.CheckHotfixAsync(plan, fixes, PlanRuleTests.inlineSchemas (), CancellationToken.None).GetAwaiter().GetResult()
                 failtest "it was accepted"
             with :? ServerException as e ->
                 Expect.stringContains e.Message text "the error"))

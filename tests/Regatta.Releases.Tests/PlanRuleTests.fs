@@ -2,6 +2,7 @@
 module Regatta.Releases.Tests.PlanRuleTests
 
 open System.IO
+open System.Threading
 open Expecto
 open Regatta.Cli.Commands.Releases
 open Regatta.Protocol.V1Ext
@@ -30,6 +31,14 @@ let withSchema (schema: string) =
     changed (fun plan ->
         plan.Guards <- ReleaseGuards()
         plan.Guards.Schemas.Add(ValueSchema(Prefix = bytes "kill/", Schema = schema, Line = 9u)))
+
+/// Evaluates schemas in this process, as the simulator does. UntrustedPlanTests has the child process.
+let internal inlineSchemas () = SchemaGuard(Simulation.InlineSchemas())
+
+let private problem (plan: ReleasePlan) =
+    match PlanRules.Problem("flags", plan) with
+    | null -> string (inlineSchemas().ThrowIfInvalidAsync(plan, CancellationToken.None).Exception)
+    | error -> string error
 
 let private invalid =
     let references = String.concat "," (List.replicate 257 """{"$ref": "#"}""")
@@ -61,6 +70,8 @@ let private invalid =
       "a URL without a scheme", checking (ReleaseCheck(Http = "shop:80/health")), "line 7: the check's URL is not valid"
       "Prometheus without a query", checking (ReleaseCheck(Prometheus = "http://p")), "line 7: a Prometheus check has no query"
       "an HTTP check with a query", checking (ReleaseCheck(Http = "http://p", Query = "up")), "line 7: an HTTP check takes no query"
+      "101 variables", checking (ReleaseCheck(Http = "http://p/" + String.replicate 101 "$ring")), "line 7: a check can use $ at most"
+      "a schema with a huge number", withSchema """{"multipleOf": 1e-9999999}""", "an exponent beyond 999"
       "a schema that is not JSON", withSchema "type: object", "line 9: the schema for 'kill/' is not valid"
       "a schema with an unknown type", withSchema """{"type": "text"}""", "line 9: the schema"
       "a schema with a broken pattern", withSchema """{"pattern": "("}""", "line 9: the schema"
@@ -71,7 +82,7 @@ let private invalid =
       "too many references", withSchema ("{\"allOf\": [" + references + "]}"), "more than 256 times"
       "a huge schema", withSchema (String.replicate (128 <<< 10) " "), "larger than 128 KiB" ]
     |> List.map (fun (name, plan, expected) ->
-        testCase $"refuses {name}" (fun () -> Expect.stringContains (string (PlanRules.Problem("flags", plan))) expected "the problem"))
+        testCase $"refuses {name}" (fun () -> Expect.stringContains (problem plan) expected "the problem"))
 
 let private valid =
     testCase "accepts plans at the limits" (fun () ->
@@ -84,7 +95,7 @@ let private valid =
               changed (fun plan -> plan.Rings[0].DeadlineMs <- 3_600_001UL)
               changed (fun plan -> plan.Thresholds <- ReleaseThresholds(MaxRejections = 49u, MinReaders = 0u))
               withSchema "true" ] do
-            Expect.isNull (PlanRules.Problem("flags", plan)) "the problem")
+            Expect.equal (problem plan) "" "the problem")
 
 let private documented =
     testCase "accepts the plan in docs/reference/release-plan.md" (fun () ->

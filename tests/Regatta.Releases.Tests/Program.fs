@@ -12,7 +12,12 @@ let private readers = [ ReaderTests.tests; LaggingReaderTests.tests ]
 let private evidence = [ EvidenceTests.tests; OutageTests.tests; CheckTests.tests ]
 
 let private guards =
-    [ PlanRuleTests.tests; GuardTests.tests; RightsTests.tests; ForwardingTests.tests; ProgressTests.tests ]
+    [ PlanRuleTests.tests
+      GuardTests.tests
+      UntrustedPlanTests.tests
+      RightsTests.tests
+      ForwardingTests.tests
+      ProgressTests.tests ]
 
 let private commands = [ PlanFileTests.tests; CommandTests.tests; WebhookTests.tests ]
 

@@ -60,7 +60,8 @@ internal sealed class NodeProcess
         BuildGrpcServer = (_, address, tls, port, services, connections, _, _) =>
             new Listener(_sockets, address, tls, connections).With(port, services),
         ServesHttp = false,
-        NewHttpHandler = _ => new InternetHandler(_node.Site.World, _sockets.Died),
+        Schemas = new InlineSchemas(),
+        NewHttpHandler = (_, _) => new InternetHandler(_node.Site.World, _sockets.Died),
     };
 
     public Task<HttpResponseMessage> SendAsync(HttpRequestMessage request, CancellationToken token)

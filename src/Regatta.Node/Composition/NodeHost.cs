@@ -171,8 +171,9 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
             .AddSingleton(directory).AddSingleton(certificates).AddSingleton(catalogue).AddSingleton(arrivals).AddSingleton(_join)
             .AddSingleton(groups).AddSingleton(groups.Site).AddSingleton(groups.Membership)
             // Checks never use the proxy, because its failure would count against the release.
-            .AddWithHttp<ReleaseChecks>(() => environment.NewHttpHandler(null))
-            .AddWithHttp<WebhookClient>(() => environment.NewHttpHandler(HttpsProxy.OfEnvironment))
+            .AddWithHttp<ReleaseChecks>(() => environment.NewHttpHandler(null, options.ReleaseHostFilter()))
+            .AddWithHttp<WebhookClient>(() => environment.NewHttpHandler(HttpsProxy.OfEnvironment, options.ReleaseHostFilter()))
+            .AddSingleton(environment.Schemas)
             .Add<LoopFailure>().AddSingleton(_settings).AddSingleton(loggers)
             .AddLoop<NodeCertificates>(static stores => stores.RunAsync)
             .AddNodeMetrics()

@@ -3,6 +3,7 @@ using System.Net;
 using Microsoft.Extensions.Logging;
 using Regatta.RaftLog.Engines;
 using Regatta.RaftLog.Log;
+using Regatta.Security.Connections;
 using Regatta.Server.Options;
 using Regatta.Storage;
 using Regatta.Storage.DataDirectory;
@@ -39,6 +40,8 @@ public sealed record NodeOptions : ServerOptions
     public ListenAddress RestAddress { get; init; } = new(IPAddress.Loopback, 8079);
 
     public ImmutableArray<string> RestAllowedHosts { get; init; } = [];
+
+    public ImmutableArray<string> ReleasesAllowedHosts { get; init; } = [];
 
     public TimeSpan RestReadTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
@@ -107,4 +110,6 @@ public sealed record NodeOptions : ServerOptions
     public TlsOptions Tls { get; init; } = new();
 
     public OidcOptions Oidc { get; init; } = new();
+
+    internal HostFilter ReleaseHostFilter() => new("releases.allowed-hosts", ReleasesAllowedHosts);
 }

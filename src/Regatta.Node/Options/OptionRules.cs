@@ -1,3 +1,4 @@
+using Regatta.Security.Connections;
 using Regatta.Server;
 using Regatta.Server.Options;
 using Regatta.Storage.DataDirectory;
@@ -30,6 +31,8 @@ internal static class OptionRules
                 + $"which is {DurationText.Format(options.Groups.ElectionTimeout)}; otherwise healthy leaders would be replaced";
         foreach (string host in options.RestAllowedHosts.Where(static host => Uri.CheckHostName(host) == UriHostNameType.Unknown))
             yield return $"rest.allowed-hosts: '{host}' is not a host name; list each name without a scheme, a port or a wildcard";
+        foreach (string host in options.ReleasesAllowedHosts.Where(static host => !HostFilter.IsValid(host)))
+            yield return $"releases.allowed-hosts: '{host}' is not valid; use a name, *.DOMAIN, an address or a CIDR range, without a port";
         bool joins = JoinSettings.Joins(options);
         if (options.Role == NodeRole.Follower && options.ReplicationLeaderAddress.IsEmpty && !joins)
             yield return "replication.leader-address must be set: the replication addresses of the leader site's nodes, "

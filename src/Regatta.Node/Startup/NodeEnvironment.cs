@@ -4,6 +4,7 @@ using Regatta.Api.Transport;
 using Regatta.Protocol.Channels;
 using Regatta.Security.Connections;
 using Regatta.Server.Options;
+using Regatta.Server.Releases.Guards;
 
 namespace Regatta.Node.Startup;
 
@@ -34,5 +35,7 @@ internal sealed record NodeEnvironment
     public bool ServesHttp { get; init; } = true;
 
     /// <summary>Creates the HTTP handlers for the health checks and webhooks of staged releases.</summary>
-    public Func<HttpsProxy?, HttpMessageHandler> NewHttpHandler { get; init; } = HttpHandlers.Create;
+    public Func<HttpsProxy?, HostFilter, HttpMessageHandler> NewHttpHandler { get; init; } = HttpHandlers.Create;
+
+    public ISchemaEvaluator Schemas { get; init; } = SchemaProcess.OfThisMachine();
 }

@@ -17,6 +17,9 @@ internal sealed record Dialer(TimeSpan PhaseTimeout, TimeProvider Time)
     /// <summary>The proxy to try first. Set it only for connections that will use TLS.</summary>
     public HttpsProxy? Proxy { get; init; }
 
+    /// <summary>Limits the targets. Null allows all.</summary>
+    public HostFilter? Filter { get; init; }
+
     public NameLookup Names { get; init; } = NameLookup.OfSystem;
 
     /// <summary>What earlier connections to the same server have shown. Null to always use the system's segment size.</summary>
@@ -32,14 +35,14 @@ internal sealed record Dialer(TimeSpan PhaseTimeout, TimeProvider Time)
     public Task<T> ConnectAsync<T>(DnsEndPoint target, Func<Socket, CancellationToken, Task<T>> handshake, CancellationToken token)
         where T : IDisposable
     {
-        if (Proxy is not { } proxy || !proxy.AppliesTo(target))
+        if (Proxy is not { } proxy || !proxy.AppliesTo(target) || Filter?.AllowsThroughProxy(target.Host) == false)
             return DirectAsync(token);
         return ConnectionRace.RunAsync<T>([ProxiedAsync, DirectAsync], FallbackDelayAsync, Summarize, token);
 
         Task<T> DirectAsync(CancellationToken attempt) => RaceAddressesAsync(target, handshake, attempt);
 
         Task<T> ProxiedAsync(CancellationToken attempt) => proxy.Address is { } address
-            ? RaceAddressesAsync(address, TunnelAsync, attempt)
+            ? (this with { Filter = null }).RaceAddressesAsync(address, TunnelAsync, attempt)
             : Task.FromException<T>(new ConnectException(ConnectPhase.Proxy, "it must have the form http://[USER:PASSWORD@]HOST:PORT"));
 
         async Task<T> TunnelAsync(Socket socket, CancellationToken attempt)
@@ -100,6 +103,7 @@ internal sealed record Dialer(TimeSpan PhaseTimeout, TimeProvider Time)
 
         Func<CancellationToken, Task<T>> AttemptAt(IPAddress address) => async attempt =>
         {
+            Filter?.ThrowIfRefused(target.Host, address);
             Socket? socket = null;
             try
             {

@@ -13,7 +13,10 @@ internal static class HttpHandlers
     /// counts towards the timeout of the request.
     /// </summary>
     /// <param name="proxy">The proxy for https:// URLs.</param>
-    public static SocketsHttpHandler Create(HttpsProxy? proxy) => new()
+    public static SocketsHttpHandler Create(HttpsProxy? proxy) => Create(proxy, filter: null);
+
+    /// <summary>Creates such a handler for URLs that a user has chosen.</summary>
+    public static SocketsHttpHandler Create(HttpsProxy? proxy, HostFilter? filter) => new()
     {
         AllowAutoRedirect = false,
         UseCookies = false,
@@ -21,7 +24,8 @@ internal static class HttpHandlers
         PooledConnectionLifetime = TimeSpan.FromMinutes(1),
         ConnectCallback = async (context, token) =>
         {
-            Dialer dialer = context.InitialRequestMessage.RequestUri?.Scheme == Uri.UriSchemeHttps ? Direct with { Proxy = proxy } : Direct;
+            bool hasTls = context.InitialRequestMessage.RequestUri?.Scheme == Uri.UriSchemeHttps;
+            Dialer dialer = Direct with { Proxy = hasTls ? proxy : null, Filter = filter };
             return new NetworkStream(await dialer.ConnectAsync(context.DnsEndPoint, token).ConfigureAwait(false), ownsSocket: true);
         },
     };

@@ -19,13 +19,18 @@ internal sealed record DraftChanges(
     long Revision, IReadOnlyList<ValueChange> Changes, IReadOnlyList<string> Violations, IReadOnlyList<ByteString> Hotfixed);
 
 /// <summary>Compares a draft table with the last completed release. Scans both in full, so it needs no changelog. Thread-safe.</summary>
-internal sealed class DraftComparison(ServedTables served, ReadScheduler scheduler)
+internal sealed class DraftComparison(ServedTables served, ReadScheduler scheduler, ISchemaEvaluator evaluator)
 {
     // A release's size is limited because it must fit into one Raft entry and one replication message.
     private const int MostKeys = 100_000;
     private const int MostBytes = 16 << 20;
 
     private const int StepBytes = 1 << 20;
+
+    private readonly SchemaGuard _schemas = new(evaluator);
+
+    // A comparison holds all changes in memory, and any reader can ask for one.
+    private SemaphoreSlim Turn { get; } = new(1);
 
     /// <param name="bytes">The total size of the changed keys and their old and new values.</param>
     /// <exception cref="ServerException">The changes are too many or too large for one release.</exception>
@@ -58,6 +63,19 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
             $"the draft table '{StagedName.DraftOf(decision.Table)}' does not exist; "
             + $"restore it from a backup, or create a new draft with `regatta release init {decision.Table} --plan FILE`").ToException();
         await draft.Group.BarrierBeforeWriteAsync(deadline);
+        await Turn.WaitAsync(deadline.Token);
+        try
+        {
+            return await ScanAsync(table, draft, decision, deadline);
+        }
+        finally
+        {
+            Turn.Release();
+        }
+    }
+
+    private async Task<DraftChanges> ScanAsync(StagedView table, ServedTable draft, Decision decision, CallDeadline deadline)
+    {
         using ITableView view = draft.Group.Reader.OpenView();
         List<ValueChange> changes = [];
         long bytes = 0;
@@ -70,9 +88,9 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
         HashSet<ByteString> hotfixed = decision.HotfixedKeys();
         ByteString[] leftOut = [.. changes.Select(static change => change.Key).Where(hotfixed.Contains)];
         changes.RemoveAll(change => hotfixed.Contains(change.Key));
-        IEnumerable<string> violations = LostHotfixes(decision, changes, view, draft.Group.Reader.Break)
-            .Concat(GuardRules.Violations(decision.Plan, changes, (comparison.Keys, comparison.Bytes), deadline.Token));
-        return new DraftChanges(view.Revision, changes, GuardRules.Limited(violations), leftOut);
+        IAsyncEnumerable<string> violations = LostHotfixes(decision, changes, view, draft.Group.Reader.Break).ToAsyncEnumerable()
+            .Concat(GuardRules.ViolationsAsync(decision.Plan, changes, (comparison.Keys, comparison.Bytes), _schemas, deadline.Token));
+        return new DraftChanges(view.Revision, changes, await GuardRules.LimitedAsync(violations), leftOut);
     }
 
     /// <summary>

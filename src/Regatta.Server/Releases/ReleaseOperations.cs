@@ -22,8 +22,11 @@ namespace Regatta.Server.Releases;
 internal sealed class ReleaseOperations(
     ReleaseAccess access, ReleaseRouter router, ServedTables served, StagedTables staged, Decisions decisions, RingUpdates rings,
     DraftComparison drafts, ReleaseQueries queries, SiteLeadership leadership, ReleaseAdmission admission, ReleaseChecks checks,
-    StagedRestores restores, TableCatalogue catalogue, Authorizer authorizer, TimeProvider time)
+    StagedRestores restores, TableCatalogue catalogue, Authorizer authorizer, ISchemaEvaluator evaluator, TimeProvider time)
 {
+    // Not shared with the drafts, so that a reader's dry runs cannot delay a hotfix.
+    private readonly SchemaGuard _schemas = new(evaluator);
+
     public Task<ReleaseStatus> InitAsync(Call call, InitReleasesRequest request)
     {
         authorizer.AuthorizeTableChange(call, request.Table);
@@ -166,7 +169,7 @@ internal sealed class ReleaseOperations(
             Validation.ThrowOnForm(ByteString.CopyFromUtf8(table.Name), write);
             Validation.ThrowOnLimits(write, table.Limits);
             next.RequireRoomFor(request.Keys);
-            GuardRules.CheckHotfix(next.Decision.Plan, request.Keys, deadline.Token);
+            await GuardRules.CheckHotfixAsync(next.Decision.Plan, request.Keys, _schemas, deadline.Token);
             // Write to the draft first, so that every release that starts after the hotfix contains it.
             (long revision, bool isMissed) = await WriteDraftAsync(next.Decision, write with { Origin = ActorOf(call).Origin }, deadline);
             next.Hotfix(request.Keys.Select(fix => new Hotfix(fix) { MissedDraft = isMissed }), revision);
@@ -180,6 +183,7 @@ internal sealed class ReleaseOperations(
             throw ServerError.Precondition(
                 "you must be authenticated to set a release plan that requires a second person's approval; "
                 + "set up access rules and use a certificate or token, or remove 'second-person' from the plan").ToException();
+        await _schemas.ThrowIfInvalidAsync(plan, deadline.Token);
         await admission.AdmitPlanAsync(table.Name, plan, deadline);
         await checks.ThrowIfUnusableAsync(table.Name, plan, staged.DecisionOf(table)?.Stable ?? 0, deadline.Token);
         // The command that turns on staged releases must choose its revision in advance, and fails if concurrent writes reach that revision

@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using System.Text;
 using System.Text.Json;
 using System.Text.RegularExpressions;
@@ -7,16 +8,20 @@ using Regatta.Protocol;
 
 namespace Regatta.Server.Releases.Guards;
 
-/// <summary>A JSON Schema that is safe to evaluate on a node: it fetches nothing, and its work is limited. Not thread-safe.</summary>
+/// <summary>A JSON Schema that fetches nothing, and gives up early on the usual kinds of endless work. Not thread-safe.</summary>
 /// <remarks>
-/// JsonSchema.Net has no limits of its own, and a stack overflow would end the process. So each keyword that can recurse or backtrack is
-/// replaced by a <see cref="Checkpoint"/>, which counts the work and then runs the original.
+/// JsonSchema.Net has no limits of its own. So each keyword that can recurse or backtrack is replaced by a <see cref="Checkpoint"/>, which
+/// counts the work and then runs the original. Other inputs can still end the process, so only a <see cref="SchemaWorker"/> uses this.
 /// </remarks>
 internal sealed class BoundedSchema
 {
     // Limits the number of $refs, because JsonSchema.Net resolves them recursively while parsing, before our work limits apply.
     private const int MostReferences = 256;
     private const int MostSchemaDepth = 32;
+
+    // JsonSchema.Net writes out all digits of a number on the stack, and its exponents overflow.
+    private const int MaxNumberLength = 1000;
+    private const int MaxExponent = 999;
 
     private const int MostEvaluationDepth = 500;
     private const int BaseSteps = 10_000;
@@ -39,11 +44,12 @@ internal sealed class BoundedSchema
     private readonly Checkpoint _checkpoint = new();
 
     /// <exception cref="FormatException">The schema is invalid or unsupported. The message says why.</exception>
-    public BoundedSchema(string text)
+    public BoundedSchema(ReadOnlySpan<byte> text)
     {
         try
         {
             JsonElement root = JsonElement.Parse(text, Syntax with { MaxDepth = MostSchemaDepth });
+            ThrowOnHugeNumber(root);
             if (CountReferences(root) > MostReferences)
                 throw new FormatException($"it uses $ref more than {MostReferences} times; use fewer references");
             _schema = JsonSchema.Build(root, Isolated(DialectOf(root)));
@@ -55,13 +61,9 @@ internal sealed class BoundedSchema
         }
     }
 
-    /// <summary>
-    /// Whether checking a value has exceeded the work limits. Callers should then stop, because other values probably would too.
-    /// </summary>
-    public bool HasGivenUp { get; private set; }
-
     /// <returns>Null if the value matches the schema. Otherwise a description of the problem, which can quote parts of the value.</returns>
-    public string? Problem(ReadOnlyMemory<byte> value, CancellationToken cancellationToken)
+    /// <exception cref="TimeoutException">The check has exceeded a limit.</exception>
+    public string? Problem(ReadOnlyMemory<byte> value)
     {
         if (!Utf8.IsValid(value.Span))
             return "it is not UTF-8 text";
@@ -69,6 +71,7 @@ internal sealed class BoundedSchema
         {
             ReadOnlySpan<byte> mark = Encoding.UTF8.Preamble;
             using JsonDocument json = JsonDocument.Parse(value.Span.StartsWith(mark) ? value[mark.Length..] : value, Syntax);
+            ThrowOnHugeNumber(json.RootElement);
             if (Evaluate(json, EvaluationOptions.Default).IsValid)
                 return null;
             return value.Length > MostExplainedBytes ? "the value is too large to locate the "
@@ -78,11 +81,6 @@ internal sealed class BoundedSchema
         {
             return $"it is not valid JSON: {JsonErrors.Describe(e)}";
         }
-        catch (TimeoutException)
-        {
-            HasGivenUp = true;
-            return "checking it takes too long; simplify the schema's patterns and references";
-        }
         catch (Exception e) when (IsBadInput(e))
         {
             return $"it cannot be checked: {e.Message}";
@@ -90,14 +88,14 @@ internal sealed class BoundedSchema
 
         EvaluationResults Evaluate(JsonDocument json, EvaluationOptions options)
         {
-            (_checkpoint.StepsLeft, _checkpoint.Cancellation) = (BaseSteps + (StepsPerByte * (long)value.Length), cancellationToken);
+            _checkpoint.StepsLeft = BaseSteps + (StepsPerByte * (long)value.Length);
             return _schema.Evaluate(json.RootElement, options);
         }
     }
 
     // Treat almost any exception as bad input, because JsonSchema.Net passes on whatever the parsers for numbers, URIs, JSON pointers and
     // regular expressions throw.
-    private static bool IsBadInput(Exception e) => e is not (OperationCanceledException or OutOfMemoryException);
+    private static bool IsBadInput(Exception e) => e is not (TimeoutException or OutOfMemoryException);
 
     private static BuildOptions Isolated(Dialect dialect) => new() { Dialect = dialect, SchemaRegistry = new(), DialectRegistry = new() };
 
@@ -106,6 +104,21 @@ internal sealed class BoundedSchema
         : Array.Find(Dialects, dialect => dialect.Id == new Uri(id.ToString()))
             ?? throw new FormatException(
                 "$schema must name draft 2020-12, 2019-09, 7 or 6 by its URI, such as https://json-schema.org/draft/2020-12/schema");
+
+    private static void ThrowOnHugeNumber(JsonElement root)
+    {
+        Utf8JsonReader json = new(
+            JsonMarshal.GetRawUtf8Value(root),
+            new JsonReaderOptions { CommentHandling = Syntax.CommentHandling, AllowTrailingCommas = Syntax.AllowTrailingCommas });
+        while (json.Read())
+        {
+            if (json.TokenType == JsonTokenType.Number && (json.ValueSpan.Length > MaxNumberLength || HasHugeExponent(json.ValueSpan)))
+                throw new FormatException($"a number has more than {MaxNumberLength} characters, or an exponent beyond {MaxExponent}");
+        }
+
+        static bool HasHugeExponent(ReadOnlySpan<byte> number) => number.IndexOfAny("eE"u8) is >= 0 and int at
+            && !(int.TryParse(number[(at + 1)..], out int exponent) && exponent is >= -MaxExponent and <= MaxExponent);
+    }
 
     private static int CountReferences(JsonElement part) => part.ValueKind switch
     {
@@ -190,8 +203,6 @@ internal sealed class BoundedSchema
 
         public long StepsLeft { get; set; }
 
-        public CancellationToken Cancellation { get; set; }
-
         public object? ValidateKeywordValue(JsonElement value) => null;
 
         public void BuildSubschemas(KeywordData keyword, BuildContext context)
@@ -200,7 +211,6 @@ internal sealed class BoundedSchema
 
         public KeywordEvaluation Evaluate(KeywordData keyword, EvaluationContext context)
         {
-            Cancellation.ThrowIfCancellationRequested();
             if (--StepsLeft < 0 || context.EvaluationPath.SegmentCount > MostEvaluationDepth)
                 throw new TimeoutException();
             KeywordData original = (KeywordData)keyword.Value!;

@@ -23,14 +23,16 @@ internal static class GuardRules
 
     /// <summary>Returns the guard violations of a set of changes. Evaluated lazily, so checking stops once the caller has enough.</summary>
     /// <param name="table">The table's number of keys and total size before the changes.</param>
-    public static IEnumerable<string> Violations(
-        ReleasePlan plan, IReadOnlyList<ValueChange> changes, (long Keys, long Bytes) table, CancellationToken cancellationToken) =>
-        plan.Guards is not { } guards ? []
-        : Deletions(guards, changes, table.Keys).Concat(Growth(guards, changes, table.Bytes))
-            .Concat(Mismatches(guards, changes, cancellationToken));
+    public static IAsyncEnumerable<string> ViolationsAsync(
+        ReleasePlan plan, IReadOnlyList<ValueChange> changes, (long Keys, long Bytes) table, SchemaGuard schemas,
+        CancellationToken cancellationToken) =>
+        plan.Guards is not { } guards ? AsyncEnumerable.Empty<string>()
+        : Deletions(guards, changes, table.Keys).Concat(Growth(guards, changes, table.Bytes)).ToAsyncEnumerable()
+            .Concat(schemas.MismatchesAsync(plan, changes, cancellationToken));
 
     /// <summary>Truncates the list to <c>MostViolations</c> messages, and appends "and more" if any were dropped.</summary>
-    public static string[] Limited(IEnumerable<string> violations) => Limited(violations, MostViolations);
+    public static async Task<string[]> LimitedAsync(IAsyncEnumerable<string> violations) =>
+        Limited(await violations.Take(MostViolations + 1).ToArrayAsync(), MostViolations);
 
     /// <summary>
     /// Builds the error for a refused release or hotfix. The audit log records only an error's first line, so the violations start on the
@@ -40,7 +42,8 @@ internal static class GuardRules
         ServerError.Precondition(string.Join("\n  ", Limited(violations, MostInAnError).Prepend(summary))).ToException();
 
     /// <exception cref="ServerException">The plan does not allow this hotfix.</exception>
-    public static void CheckHotfix(ReleasePlan plan, IReadOnlyList<Hotfix> keys, CancellationToken cancellationToken)
+    public static async Task CheckHotfixAsync(
+        ReleasePlan plan, IReadOnlyList<Hotfix> keys, SchemaGuard schemas, CancellationToken cancellationToken)
     {
         if (keys.Count == 0)
             throw ServerError.Invalid("the hotfix is empty; name at least one key").ToException();
@@ -57,7 +60,7 @@ internal static class GuardRules
         }
 
         ValueChange[] changes = [.. keys.Select(static fix => ReleaseMessages.Change(fix.Key, before: null, fix.NewValue()))];
-        if (plan.Guards is { } guards && Limited(Mismatches(guards, changes, cancellationToken)) is [_, ..] violations)
+        if (await LimitedAsync(schemas.MismatchesAsync(plan, changes, cancellationToken)) is [_, ..] violations)
             throw Refusal("a guard refused the hotfix; correct the value", violations);
     }
 
@@ -87,24 +90,6 @@ internal static class GuardRules
         }
 
         static long Size(ByteString key, ByteString? value) => value is null ? 0 : key.Length + value.Length;
-    }
-
-    private static IEnumerable<string> Mismatches(
-        ReleaseGuards guards, IReadOnlyList<ValueChange> changes, CancellationToken cancellationToken)
-    {
-        foreach (ValueSchema rule in guards.Schemas)
-        {
-            BoundedSchema? schema = null;
-            foreach (ValueChange change in changes.Where(change => change.HasAfter && change.Key.Span.StartsWith(rule.Prefix.Span)))
-            {
-                cancellationToken.ThrowIfCancellationRequested();
-                schema ??= new BoundedSchema(rule.Schema);
-                if (schema.Problem(change.After.Memory, cancellationToken) is { } problem)
-                    yield return $"{Quoted(change.Key)} does not match the schema for {Quoted(rule.Prefix)}: {problem}";
-                if (schema.HasGivenUp)
-                    break;
-            }
-        }
     }
 
     private static bool Exceeds(long part, long whole, uint percent) => part * 100 > (Int128)whole * percent;

@@ -5,7 +5,7 @@ using static Regatta.Server.Releases.Guards.Excerpt;
 
 namespace Regatta.Server.Releases.Guards;
 
-/// <summary>Validates release plans. Each problem reads "line N: what is wrong; what to do". Pure.</summary>
+/// <summary>Validates release plans, except for their schemas. Each problem reads "line N: what is wrong; what to do". Pure.</summary>
 internal static class PlanRules
 {
     // Rings never share a revision number. Each ring uses only the numbers with one remainder modulo 64, and 31 remainders are available
@@ -14,6 +14,9 @@ internal static class PlanRules
 
     // The plan's size is limited because it is stored again with every step of a release.
     private const int MostBytes = 128 << 10;
+
+    // Each is replaced by a longer name, once for every ring.
+    private const int MaxVariables = 100;
 
     private const int MostChecks = 20;
     private const int MostBakeDays = 365;
@@ -45,7 +48,6 @@ internal static class PlanRules
                 ? $"max-rejections is too high; use less than {ApplicationTally.MostRejections}"
                 : null))
             .Append(At(plan.Guards?.Line, ShareProblem("max-deleted", plan.Guards?.MaxDeletedPercent)))
-            .Concat(plan.Guards?.Schemas.Select(static schema => At(schema.Line, SchemaProblem(schema))) ?? [])
             .FirstOrDefault(static problem => problem is not null);
     }
 
@@ -111,6 +113,8 @@ internal static class PlanRules
     private static string? CheckProblem(ReleaseCheck check) => check switch
     {
         { HasHttp: false, HasPrometheus: false } => "a check has no URL; add http or prometheus",
+        _ when (check.Http + check.Prometheus + check.Query).AsSpan().Count('$') > MaxVariables =>
+            $"a check can use $ at most {MaxVariables} times; shorten it",
         // Replace '$' before parsing, because variables such as $ring are allowed in the host name.
         _ when !IsWebUrl((check.HasHttp ? check.Http : check.Prometheus).Replace('$', 'x')) =>
             "the check's URL is not valid; use the form http://HOST:PORT/PATH, or https",
@@ -132,17 +136,4 @@ internal static class PlanRules
     private static bool IsWebUrl(string url) => Uri.TryCreate(url, UriKind.Absolute, out Uri? parsed) && parsed.Scheme is "http" or "https";
 
     private static string? ShareProblem(string name, uint? percent) => percent > 100 ? $"{name} is {percent}%; use 0% to 100%" : null;
-
-    private static string? SchemaProblem(ValueSchema rule)
-    {
-        try
-        {
-            _ = new BoundedSchema(rule.Schema);
-            return null;
-        }
-        catch (FormatException e)
-        {
-            return $"the schema for {Quoted(rule.Prefix)} is not valid: {Of(e.Message, DetailLength).TrimEnd('.')}; correct the schema";
-        }
-    }
 }

@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Text.Json;
 using Regatta.Protocol.V1Ext;
+using Regatta.Server.Kv.Readers;
 using static System.FormattableString;
 
 namespace Regatta.Server.Releases.Judging;
@@ -11,6 +12,11 @@ namespace Regatta.Server.Releases.Judging;
 /// </param>
 internal sealed record CheckAnswer(ReleaseVerdict Verdict, string Detail, string? Remedy = null)
 {
+    private const int MaxDetailLength = 200;
+
+    /// <summary>What the check has returned. Shortened, because it can quote the whole response.</summary>
+    public string Detail { get; } = ShortText.Of(Detail, MaxDetailLength);
+
     public static CheckAnswer Unusable(string detail, string remedy) => new(ReleaseVerdict.Unknown, detail, remedy);
 
     public static CheckAnswer OfHttp(int status) => (status / 100) switch

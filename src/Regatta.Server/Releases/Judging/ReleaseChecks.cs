@@ -11,10 +11,14 @@ namespace Regatta.Server.Releases.Judging;
 internal sealed class ReleaseChecks(HttpClient http, TimeProvider time)
 {
     private const int MostBodyBytes = 1 << 20;
+    private const int SmallBodyBytes = 16 << 10;
     private const int MostCharacters = 200;
     private const string Reach = "make it reachable from every node of the leader site, or correct the plan and run `regatta release init`";
 
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
+
+    // A plan can run 300 checks at once, so only a few may hold a large body.
+    private SemaphoreSlim LargeBodies { get; } = new(2);
 
     /// <summary>
     /// Runs each of the release plan's health checks for every ring, to verify that the check itself works. An unhealthy or empty result is
@@ -62,7 +66,7 @@ internal sealed class ReleaseChecks(HttpClient http, TimeProvider time)
     private static string Describe(ReleaseCheck check, CheckAnswer answer)
     {
         string name = check.HasHttp ? CheckUrls.Redact(check.Http) : $"`{check.Query}` at {CheckUrls.Redact(check.Prometheus)}";
-        return $"{ShortText.Of(name, MostCharacters)} {ShortText.Of(answer.Detail, MostCharacters)}";
+        return $"{ShortText.Of(name, MostCharacters)} {answer.Detail}";
     }
 
     private async Task<CheckAnswer> AskAsync(ReleaseCheck check, CancellationToken cancellationToken)
@@ -77,12 +81,7 @@ internal sealed class ReleaseChecks(HttpClient http, TimeProvider time)
             using HttpResponseMessage response = await http.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, limit.Token);
             if (check.HasHttp)
                 return CheckAnswer.OfHttp((int)response.StatusCode);
-            await response.Content.LoadIntoBufferAsync(MostBodyBytes, limit.Token);
-            return CheckAnswer.OfPrometheus(check, (int)response.StatusCode, await response.Content.ReadAsByteArrayAsync(limit.Token));
-        }
-        catch (HttpRequestException e) when (e.HttpRequestError == HttpRequestError.ConfigurationLimitExceeded && !check.HasHttp)
-        {
-            return CheckAnswer.Unusable($"returned more than {MostBodyBytes >> 20} MiB", "aggregate the result, for example with max()");
+            return await ReadPrometheusAsync(check, response, limit.Token);
         }
         catch (Exception e) when (e is HttpRequestException or IOException)
         {
@@ -91,6 +90,28 @@ internal sealed class ReleaseChecks(HttpClient http, TimeProvider time)
         catch (OperationCanceledException)
         {
             return CheckAnswer.Unusable("did not answer in time", Reach);
+        }
+    }
+
+    private async Task<CheckAnswer> ReadPrometheusAsync(ReleaseCheck check, HttpResponseMessage response, CancellationToken token)
+    {
+        await using Stream stream = await response.Content.ReadAsStreamAsync(token);
+        byte[] body = new byte[SmallBodyBytes];
+        int length = await stream.ReadAtLeastAsync(body, body.Length, throwOnEndOfStream: false, token);
+        if (length < body.Length)
+            return CheckAnswer.OfPrometheus(check, (int)response.StatusCode, body[..length]);
+        await LargeBodies.WaitAsync(token);
+        try
+        {
+            Array.Resize(ref body, MostBodyBytes + 1);
+            length += await stream.ReadAtLeastAsync(body.AsMemory(length), body.Length - length, throwOnEndOfStream: false, token);
+            return length > MostBodyBytes
+                ? CheckAnswer.Unusable($"returned more than {MostBodyBytes >> 20} MiB", "aggregate the result, for example with max()")
+                : CheckAnswer.OfPrometheus(check, (int)response.StatusCode, body[..length]);
+        }
+        finally
+        {
+            LargeBodies.Release();
         }
     }
 }
