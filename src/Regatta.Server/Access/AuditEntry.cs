@@ -39,8 +39,15 @@ internal sealed record AuditEntry(
     public AuditEntry With(ServerError error) => this with { Result = error.General.ToString(), Reason = error.Message.Split('\n')[0] };
 
     /// <summary>Returns a copy with long fields truncated. They contain text from the request, which a client can make very long.</summary>
-    public AuditEntry Short() =>
-        this with { Who = Cut(Who)!, Site = Cut(Site), Table = Cut(Table)!, Reason = Cut(Reason), Access = Cut(Access) };
+    public AuditEntry Short() => this with
+    {
+        Who = Cut(Who)!,
+        // Only the last site is authenticated, so keep the end.
+        Site = Site?.Length > MostLetters ? "..." + Site[^MostLetters..] : Site,
+        Table = Cut(Table)!,
+        Reason = Cut(Reason),
+        Access = Cut(Access),
+    };
 
     private static string? Cut(string? text) => text?.Length > MostLetters ? text[..MostLetters] + "..." : text;
 }

@@ -5,38 +5,33 @@ using Microsoft.Extensions.Logging;
 namespace Regatta.Server.Access;
 
 /// <summary>
-/// Writes the audit log (who made which call) to a file, one JSON object per line. At <see cref="MaxBytes"/> the file is rotated to FILE.1.
-/// If writing fails, the node logs the failure and keeps serving calls. Thread-safe.
+/// Writes the audit log (who made which call) to a file, one JSON object per line. If writing fails, the node logs the failure and keeps
+/// serving calls. Thread-safe.
 /// </summary>
-internal sealed partial class AuditLog : IAsyncDisposable
+/// <remarks>
+/// Only the calls of trusted callers can rotate the file. Once it is half full, refusals go to FILE.refused, and the calls of untrusted
+/// callers to FILE.untrusted. A rate limit alone would only delay the loss of old lines.
+/// </remarks>
+internal sealed class AuditLog : IAsyncDisposable
 {
     private const long MaxBytes = 64L << 20;
     private const int MaxWaiting = 10_000;
 
-    /// <summary>
-    /// The maximum number of refused calls logged per second. Without a limit, an unauthorized client could erase older entries by flooding
-    /// the log and forcing it to rotate.
-    /// </summary>
+    // Refused calls that are logged per second. Anonymous and identified callers count separately, so that strangers cannot hide others.
     private const int MostRefused = 10;
 
     private const int MostRoutines = 10_000;
 
     private static readonly TimeSpan RoutineInterval = TimeSpan.FromMinutes(10);
 
-    private static readonly byte[] LineEnd = [(byte)'\n'];
-
-    private readonly string _path;
-    private readonly ILogger _logger;
-    private readonly Channel<(AuditEntry Entry, TaskCompletionSource? Written)> _entries =
-        Channel.CreateBounded<(AuditEntry, TaskCompletionSource?)>(new BoundedChannelOptions(MaxWaiting) { SingleReader = true });
-
+    private readonly AuditFile _main;
+    private readonly AuditFile _refused;
+    private readonly AuditFile _untrusted;
+    private readonly Channel<Line> _lines = Channel.CreateBounded<Line>(new BoundedChannelOptions(MaxWaiting) { SingleReader = true });
     private readonly Lock _gate = new();
-    private readonly Dictionary<(string? Site, string Host, string Call), (DateTimeOffset Written, int Omitted)> _routines = [];
+    private readonly Dictionary<Routine, (DateTimeOffset Written, int Omitted)> _routines = [];
+    private readonly Dictionary<bool, (long Second, int Count, int Omitted)> _refusals = [];
     private readonly Task _writing;
-    private long _second;
-    private int _refused;
-    private int _omitted;
-    private bool _hasFailed;
 
     /// <param name="path">The file; appended to if it exists.</param>
     /// <param name="withWrites">Whether to also record puts, deletes and transactions.</param>
@@ -44,9 +39,12 @@ internal sealed partial class AuditLog : IAsyncDisposable
     /// <exception cref="UnauthorizedAccessException">The process lacks permission to write the file.</exception>
     public AuditLog(string path, bool withWrites, ILogger<AuditLog> logger)
     {
-        (_path, WithWrites, _logger) = (path, withWrites, logger);
-        FileStream file = Open();
-        _writing = Task.Run(() => WriteAllAsync(file));
+        WithWrites = withWrites;
+        _main = new AuditFile(path, MaxBytes, logger);
+        _refused = new AuditFile(path + ".refused", MaxBytes, logger);
+        _untrusted = new AuditFile(path + ".untrusted", MaxBytes, logger);
+        _main.Open();
+        _writing = Task.Run(WriteAllAsync);
     }
 
     public bool WithWrites { get; }
@@ -58,96 +56,75 @@ internal sealed partial class AuditLog : IAsyncDisposable
     {
         lock (_gate)
         {
+            bool isAnonymous = entry is { Who: "", Site: null or "" };
+            (long last, int count, int omitted) = _refusals.GetValueOrDefault(isAnonymous);
             long second = entry.Time.ToUnixTimeSeconds();
-            if (second != _second)
-                (_second, _refused) = (second, 0);
-            _refused++;
-            if (_refused > MostRefused
-                || !_entries.Writer.TryWrite((entry.Short() with { Omitted = _omitted > 0 ? _omitted : null }, null)))
-                _omitted++;
-            else
-                _omitted = 0;
+            count = second == last ? count + 1 : 1;
+            _refusals[isAnonymous] = (second, count, count <= MostRefused && TryAdd(entry, omitted, _refused) ? 0 : omitted + 1);
         }
     }
 
     /// <summary>
-    /// Records a routine call from another site. Writes at most one line every ten minutes per calling node and method, with the number of
-    /// calls omitted since the previous line.
+    /// Records a routine call from another site. Writes at most one line every ten minutes per calling node, method and result, with
+    /// the number of calls omitted since the previous line.
     /// </summary>
-    public void AddRoutine(AuditEntry entry)
+    /// <param name="site">The name in the calling node's certificate. A relay can vary <see cref="AuditEntry.Site"/> at will.</param>
+    public void AddRoutine(AuditEntry entry, string? site)
     {
-        (string?, string, string) key = (entry.Site, entry.From[..Math.Max(0, entry.From.LastIndexOf(':'))], entry.Call);
+        Routine key = new(site, entry.From[..Math.Max(0, entry.From.LastIndexOf(':'))], entry.Call, entry.Result);
         lock (_gate)
         {
             if (!_routines.TryGetValue(key, out (DateTimeOffset Written, int Omitted) last) && _routines.Count >= MostRoutines)
                 _routines.Clear();
-            bool isWritten = (entry.Time - last.Written).Duration() >= RoutineInterval
-                && _entries.Writer.TryWrite((entry.Short() with { Omitted = last.Omitted > 0 ? last.Omitted : null }, null));
+            bool isWritten = (entry.Time - last.Written).Duration() >= RoutineInterval && TryAdd(entry, last.Omitted, _untrusted);
             _routines[key] = isWritten ? (entry.Time, 0) : (last.Written, last.Omitted + 1);
         }
     }
 
     /// <summary>Queues an entry, waiting if the queue is full. If <c>waits</c> is true, also waits until the line is written.</summary>
-    public async Task AddAsync(AuditEntry entry, bool waits)
+    /// <param name="isTrusted">Whether the line may cause a rotation of the main file.</param>
+    public async Task AddAsync(AuditEntry entry, bool waits, bool isTrusted)
     {
         TaskCompletionSource? written = waits ? new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously) : null;
-        await _entries.Writer.WriteAsync((entry.Short(), written));
+        await _lines.Writer.WriteAsync(new Line(entry.Short(), isTrusted ? _main : _untrusted, written));
         if (written is not null)
             await written.Task;
     }
 
     public async ValueTask DisposeAsync()
     {
-        _entries.Writer.Complete();
+        _lines.Writer.Complete();
         await _writing;
+        _main.Dispose();
+        _refused.Dispose();
+        _untrusted.Dispose();
     }
 
-    private FileStream Open() => new(_path, FileMode.Append, FileAccess.Write, FileShare.Read | FileShare.Delete);
+    private bool TryAdd(AuditEntry entry, int omitted, AuditFile overflow) =>
+        _lines.Writer.TryWrite(new Line(entry.Short() with { Omitted = omitted > 0 ? omitted : null }, overflow, Written: null));
 
-    private async Task WriteAllAsync(FileStream? file)
+    private async Task WriteAllAsync()
     {
-        List<TaskCompletionSource> written = [];
-        while (await _entries.Reader.WaitToReadAsync())
+        while (await _lines.Reader.WaitToReadAsync())
         {
-            try
+            while (_lines.Reader.TryRead(out Line next))
             {
-                file ??= Open();
-                while (_entries.Reader.TryRead(out (AuditEntry Entry, TaskCompletionSource? Written) next))
-                {
-                    if (next.Written is not null)
-                        written.Add(next.Written);
-                    await file.WriteAsync(JsonSerializer.SerializeToUtf8Bytes(next.Entry, AuditJson.Default.AuditEntry));
-                    await file.WriteAsync(LineEnd);
-                }
-
-                await file.FlushAsync();
-                if (file.CanSeek && file.Length >= MaxBytes)
-                {
-                    await file.DisposeAsync();
-                    file = null;
-                    File.Move(_path, _path + ".1", overwrite: true);
-                }
-
-                _hasFailed = false;
-            }
-            catch (Exception e)
-            {
-                if (!_hasFailed)
-                    LogFailed(_path, e);
-                _hasFailed = true;
-                // Drop the unwritten lines and release their callers, so that the node keeps serving.
-                while (_entries.Reader.TryRead(out (AuditEntry Entry, TaskCompletionSource? Written) lost))
-                    lost.Written?.SetResult();
+                AuditFile file = _main.IsHalfFull ? next.Overflow : _main;
+                file.Add(JsonSerializer.SerializeToUtf8Bytes(next.Entry, AuditJson.Default.AuditEntry));
+                if (next.Written is null)
+                    continue;
+                file.Flush();
+                next.Written.SetResult();
             }
 
-            written.ForEach(static entry => entry.SetResult());
-            written.Clear();
+            _main.Flush();
+            _refused.Flush();
+            _untrusted.Flush();
         }
-
-        if (file is not null)
-            await file.DisposeAsync();
     }
 
-    [LoggerMessage(LogLevel.Error, "Audit log {File} cannot be written. Calls are still served, but not recorded")]
-    private partial void LogFailed(string file, Exception e);
+    /// <param name="Overflow">The file that takes the line if the main file is half full.</param>
+    private readonly record struct Line(AuditEntry Entry, AuditFile Overflow, TaskCompletionSource? Written);
+
+    private readonly record struct Routine(string? Site, string Host, string Call, string Result);
 }

@@ -58,7 +58,7 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     public void AdmitSite(Call call)
     {
         Authorize(call);
-        audit?.AddRoutine(Entry(call, [], subject: null) with { Who = "", Result = "Admitted" });
+        audit?.AddRoutine(Entry(call, [], subject: null) with { Who = "", Result = "Admitted" }, call.Site?.Name);
     }
 
     /// <summary>Whether the site at the other end of the connection has the right <c>follow</c>.</summary>
@@ -123,7 +123,7 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     /// <param name="subject">The rule being changed or the owner of the tokens, for the audit log.</param>
     public void AuthorizeAccessChange(Call call, string subject) => Authorize(call, [RequiredAccess.SiteAdmin], subject);
 
-    /// <summary>Authorizes a change that another site requests. Such calls are always recorded in the audit log.</summary>
+    /// <summary>Authorizes a change that another site requests. Such calls are recorded in the audit log.</summary>
     /// <param name="subject">What the call changes, for the audit log.</param>
     public void AuthorizeSiteChange(Call call, AccessRights right, string subject) =>
         Authorize(call, [RequiredAccess.OfSite(right)], subject);
@@ -140,7 +140,7 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
         AuditEntry entry = Entry(call, [], subject) with { Who = "" };
         call.Audit = audit is null || refusal is not null
             ? null
-            : error => audit.AddAsync(error is null ? entry : entry.With(error), waits: true);
+            : error => audit.AddAsync(error is null ? entry : entry.With(error), waits: true, isTrusted: false);
         if (refusal is null)
             return;
         audit?.AddRefused(entry.With(refusal));
@@ -244,13 +244,41 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
         if (isAdmin || (audit.WithWrites && required.Any(static access => access.Right == AccessRights.Write)))
         {
             AuditEntry entry = Entry(call, required, subject);
+            bool isOfSite = required.All(static access => access.IsOfSite);
+            bool isTrusted = IsTrusted(call, isOfSite);
             call.Audit = error =>
-                audit.AddAsync((error is null ? entry : entry.With(error)) with { Detail = call.AuditDetail }, waits: isAdmin);
+            {
+                AuditEntry ended = (error is null ? entry : entry.With(error)) with { Detail = call.AuditDetail };
+                if (isTrusted || !isOfSite)
+                    return audit.AddAsync(ended, waits: isAdmin, isTrusted);
+                audit.AddRoutine(ended, call.Site?.Name);
+                return Task.CompletedTask;
+            };
         }
     }
 
-    private AuditEntry Entry(Call call, IEnumerable<RequiredAccess> required, string? subject) => new(
-        time.GetUtcNow(), options.EffectiveNodeName, CallerOf(call).Name, call.Peer, call.Method,
-        required.Select(static access => access.Table).FirstOrDefault(""), Result: "OK", Reason: null, subject)
-    { Site = call.Site is null ? null : string.Join(" via ", call.Sites.Select(static site => site.Name)) };
+    /// <summary>False if there are rules, and the call is anonymous or involves a site without the right <c>promote</c>.</summary>
+    private bool IsTrusted(Call call, bool isOfSite)
+    {
+        AccessPolicy policy = control.Policy;
+        return policy.IsOpen || (call.IsFromSite
+            ? call.Sites.All(MayLead) && (isOfSite || call.Identity.IsKnown)
+            : CallerOf(call) is { IsKnown: true } who && (!who.IsServer || !policy.Grants(who, AccessRights.Follow) || MayLead(who)));
+
+        bool MayLead(Caller site) => policy.Grants(site, AccessRights.Promote);
+    }
+
+    private AuditEntry Entry(Call call, IEnumerable<RequiredAccess> required, string? subject)
+    {
+        // A site states the names of the client and of earlier sites in headers. They count only if it may forward calls.
+        int forwarders = call.Sites.Reverse().TakeWhile(MayForward).Count();
+        bool hasClient = !call.IsFromSite || (forwarders == call.Sites.Count && required.Any(static access => !access.IsOfSite));
+        return new AuditEntry(
+            time.GetUtcNow(), options.EffectiveNodeName, hasClient ? CallerOf(call).Name : "", call.Peer, call.Method,
+            required.Select(static access => access.Table).FirstOrDefault(""), Result: "OK", Reason: null, subject)
+        { Site = call.Site is null ? null : string.Join(" via ", call.Sites.TakeLast(forwarders + 1).Select(static site => site.Name)) };
+
+        bool MayForward(Caller site) =>
+            site.IsKnown && control.Policy is var policy && (policy.IsOpen || policy.Grants(site, AccessRights.Forward));
+    }
 }
