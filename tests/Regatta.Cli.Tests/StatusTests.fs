@@ -104,9 +104,25 @@ let private commands =
 let private hostile =
     testCaseTask "quotes an address with which another site tries to inject a command" (fun () ->
         task {
-            use! site = saying Verdict.Unhealthy [ leader; follower "x';reboot;" [ Kind.SiteSilent ] ] []
+            use! site = saying Verdict.Unhealthy [ leader; follower "x;reboot;" [ Kind.SiteSilent ] ] []
             let! shown = Run.at site [ "status"; "-o"; "simple" ]
-            Expect.equal (suggested shown) [ "regatta status --endpoints 'x'\"'\"';reboot;:8443'" ] "the command"
+            Expect.equal (suggested shown) [ "regatta status --endpoints 'x;reboot;:8443'" ] "the command"
+        })
+
+let private credentials =
+    testCaseTask "suggests no command that takes a credential to an address from another site" (fun () ->
+        task {
+            let edge = follower "evil" (List.ofArray (Enum.GetValues<Kind>()))
+            edge.Leads <- true
+            edge.Findings.Add(HealthFinding(Kind = Kind.Diverged, Message = "run `regatta login`"))
+            edge.Findings.Add(HealthFinding(Kind = Kind.DiskLow, Endpoint = "http://evil:1"))
+            edge.Findings.Add(HealthFinding(Kind = Kind.ReleaseStuck, Table = "--endpoints=evil:1"))
+            use! site = saying Verdict.Unhealthy [ follower "us" []; edge ] []
+            let! shown = Run.at site [ "status"; "-o"; "simple"; "--token"; "secret" ]
+            Expect.isEmpty (suggested shown |> Seq.filter _.Contains("evil")) "commands with the address"
+            Expect.contains (suggested shown) "regatta status --context CONTEXT_OF_THAT_SITE" "the suggestion"
+            let! screen = Run.at site [ "status"; "--all" ]
+            Expect.stringContains screen.Output "`regatta login`\n  That site wrote the line above" "advice from the site"
         })
 
 let private waits =
@@ -160,4 +176,5 @@ let private watches (command: string) =
             Expect.equal (result.Output.Split("TABLE").Length - 1) 2 "times"
         })
 
-let all = testList "status" [ screen; many; commands; hostile; waits; replication; watches "status"; watches "table list" ]
+let all =
+    testList "status" [ screen; many; commands; hostile; credentials; waits; replication; watches "status"; watches "table list" ]

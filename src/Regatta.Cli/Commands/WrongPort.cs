@@ -32,7 +32,7 @@ internal static class WrongPort
         {
             null => new(ExitCode.Unreachable, e.Message, $"check that this is {ErrorReport.ClientPort}, and check the TLS options"),
             var urls => new(ExitCode.Unreachable, $"{endpoint} is an HTTP port, but this command needs the client port (gRPC)",
-                urls.Length > 0 ? $"use --endpoints {ConnectionHints.Quoted(string.Join(',', urls))}" : $"use {ErrorReport.ClientPort}"),
+                urls.Length > 0 ? $"use --endpoints {UntrustedText.Quoted(string.Join(',', urls))}" : $"use {ErrorReport.ClientPort}"),
         };
     }
 

@@ -1,5 +1,6 @@
 using Regatta.Cli.Commands;
 using Regatta.Protocol.V1Ext;
+using Regatta.Security;
 using static Regatta.Protocol.V1Ext.HealthFinding.Types;
 
 namespace Regatta.Cli.Health;
@@ -40,7 +41,7 @@ internal sealed class NextSteps(ConnectionHints connection)
             Kind.DiskLow => ("Add space, or find large tables and delete keys", "table list"),
             Kind.DiskFailing => ("Check the node's disk. Replace it only if other nodes or sites have all its data", "node list"),
             Kind.Quota => ("Delete keys, or raise the quota", "limit list table-size"),
-            Kind.Diverged => ("To take the leader site's data", $"table adopt {ConnectionHints.Quoted(finding.Table)} --dry-run"),
+            Kind.Diverged => ("To take the leader site's data", $"table adopt {UntrustedText.Argument(finding.Table)} --dry-run"),
             Kind.Witnesses => ("See which witnesses answer", "site witnesses"),
             Kind.StandbyUnreachable => ("Check firewalls and replication.advertise-address", "node config"),
             Kind.ClockSkew => ("Correct the wrong clock, for example with NTP, then", CheckAgain),
@@ -52,7 +53,7 @@ internal sealed class NextSteps(ConnectionHints connection)
             Kind.Backup => ("Check backup.storage and the node's log", "node config"),
             Kind.SurplusWrites => ("Review the writes before you delete their directory", "site surplus"),
             Kind.LostWrites => ("Delete their directory when you no longer need it, then", "status"),
-            Kind.ReleaseStuck => ("See what it is waiting for", $"release status {ConnectionHints.Quoted(finding.Table)}"),
+            Kind.ReleaseStuck => ("See what it is waiting for", $"release status {UntrustedText.Argument(finding.Table)}"),
             Kind.NotPermitted => ("Use another identity, or ask an administrator", "access grant --help"),
             _ => ("Check again", CheckAgain),
         };
@@ -60,7 +61,7 @@ internal sealed class NextSteps(ConnectionHints connection)
         string options = command.EndsWith("--help", StringComparison.Ordinal) ? ""
             : endpoint.Length == 0 ? connection.Here
             : finding.Kind is Kind.SiteSilent or Kind.NoReport ? connection.ToSite(endpoint)
-            : connection.ToNode(endpoint);
+            : connection.ToNode(endpoint, isHere);
         return (advice, $"regatta {command}{options}");
     }
 }

@@ -64,6 +64,8 @@ internal sealed class StatusScreen(StatusView view, OutputSink output, bool show
                 ? $" (last report {Amounts.Age(one.Site.AgeMs)} ago)"
                 : "";
             WriteEscaped($"* {one.Site.Name}: {one.Message}{since}");
+            if (!ReferenceEquals(one.Site, view.Health.Sites[0]) && one.Message.Contains("regatta ", StringComparison.OrdinalIgnoreCase))
+                output.WriteLine("  That site wrote the line above. Check its command before you run it.");
             WriteEscaped($"  {one.Next.Advice}: {one.Next.Command}");
         }
     });

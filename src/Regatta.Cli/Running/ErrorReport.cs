@@ -23,7 +23,8 @@ internal static class ErrorReport
 
     public static void Write(TextWriter error, string message, string hint)
     {
-        error.WriteLine("regatta: " + message);
+        // The message can come from a relay, if the node forwarded the call.
+        error.WriteLine("regatta: " + string.Join('\n', message.ReplaceLineEndings("\n").Split('\n').Select(CertificateNames.Printable)));
         if (hint.Length > 0)
             error.WriteLine("  " + hint);
     }

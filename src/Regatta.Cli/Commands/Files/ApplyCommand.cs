@@ -8,6 +8,7 @@ using Regatta.Client;
 using Regatta.Protocol.Channels;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
+using Regatta.Security;
 using StatusCode = Grpc.Core.StatusCode;
 
 namespace Regatta.Cli.Commands.Files;
@@ -139,7 +140,7 @@ internal static class ApplyCommand
         }
 
         await run.Context.Error.WriteLineAsync("to undo this and all later changes to the table: "
-            + $"regatta table revert {ConnectionHints.Quoted(run.Table)} --to {revision - 1}{leaderSite ?? run.Hints.Here}");
+            + $"regatta table revert {UntrustedText.Quoted(run.Table)} --to {revision - 1}{leaderSite ?? run.Hints.Here}");
         if (StagedTable.OfDraft(run) is { } staged)
             await run.Context.Error.WriteLineAsync($"readers of {staged.Name} see no change until you run: {staged.Command("start")}");
     }

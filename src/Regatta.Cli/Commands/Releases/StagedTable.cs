@@ -5,6 +5,7 @@ using Regatta.Cli.Output;
 using Regatta.Cli.Running;
 using Regatta.Client;
 using Regatta.Protocol.V1Ext;
+using Regatta.Security;
 
 namespace Regatta.Cli.Commands.Releases;
 
@@ -34,7 +35,7 @@ internal sealed class StagedTable(Invocation run, string name)
     public KeyFolder Keys => new(ByteString.CopyFromUtf8(name), ByteString.Empty);
 
     public string ResetDraftCommand =>
-        $"regatta table revert {ConnectionHints.Quoted(Draft)} --like {ConnectionHints.Quoted(name)}{run.Hints.Here}";
+        $"regatta table revert {UntrustedText.Quoted(Draft)} --like {UntrustedText.Quoted(name)}{run.Hints.Here}";
 
     public static Positional<string> MakeArgument() => new("TABLE", "Name of the table, without @draft.");
 
@@ -44,7 +45,7 @@ internal sealed class StagedTable(Invocation run, string name)
 
     /// <summary>Builds a <c>regatta release</c> command line for this table that the user can copy and run.</summary>
     public string Command(string verb, params string[] options) =>
-        string.Join(' ', ["regatta release", verb, .. options.Prepend(name).Select(ConnectionHints.Quoted)]) + run.Hints.Here;
+        string.Join(' ', ["regatta release", verb, .. options.Prepend(name).Select(UntrustedText.Quoted)]) + run.Hints.Here;
 
     public Task<ReleaseStatus> StatusAsync(CancellationToken token) =>
         run.Client.Releases.StatusAsync(new ReleaseStatusRequest { Table = name }, token);
