@@ -30,8 +30,7 @@ let rec private paths (message: MessageDescriptor) =
     [ for field in message.Fields.InFieldNumberOrder() do
           yield [ field ]
 
-          if field.FieldType = FieldType.Message then
-              for rest in paths field.MessageType -> field :: rest ]
+          if field.FieldType = FieldType.Message then for rest in paths field.MessageType -> field :: rest ]
 
 let private set (message: IMessage) (field: FieldDescriptor) (value: obj) =
     match field.Accessor.GetValue message with

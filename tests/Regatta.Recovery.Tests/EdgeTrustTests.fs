@@ -22,6 +22,7 @@ type Authority(issued: IssuedCertificates) =
             issued.Issue("ca", name, [ "127.0.0.1" ])
 
     member _.Tls(name: string) = tls (issued.Files(Some name, "ca"))
+    member _.Store(name: string) = issued.Store(Some name, "ca")
     member _.Dial(name: string, port: int) = dial port (Some(issued.Store(Some name, "ca")))
     member _.Root (node: Node) (line: string) = runAs (issued.Files(Some "root", "ca")) node line
 

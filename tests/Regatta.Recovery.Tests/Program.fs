@@ -18,7 +18,8 @@ let private commands =
       StoredDataTests.tests
       UpgradeTests.tests ]
 
-let private access = [ AccessTests.tests; SiteRightsTests.tests; EdgeTrustTests.tests ]
+let private access =
+    [ AccessTests.tests; SiteRightsTests.tests; EdgeTrustTests.tests; RegistrationTests.tests; AuditTests.tests ]
 
 let private lastDisk = [ LastDiskTests.tests; StartTests.tests; WitnessTests.tests ]
 

@@ -120,7 +120,7 @@ internal static class SiteMetadata
     private static Caller Parse(string text)
     {
         string[] names = text.Split('\0');
-        return new Caller(names[0], [.. names[1..]]);
+        return Caller.Of(names[0], [.. names[1..]]);
     }
 
     private static string? ReadText(IHeaderDictionary headers, string name)

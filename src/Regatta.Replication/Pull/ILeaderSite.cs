@@ -1,5 +1,6 @@
 using Regatta.Core;
 using Regatta.Replication.Feed;
+using Regatta.Security;
 
 namespace Regatta.Replication.Pull;
 
@@ -76,7 +77,8 @@ public enum LeaderSiteFailure
 }
 
 /// <summary>A request to the leader site failed. The message tells the operator why, and names the address.</summary>
-public sealed class LeaderSiteException(LeaderSiteFailure failure, string message, Exception? cause = null) : Exception(message, cause)
+public sealed class LeaderSiteException(LeaderSiteFailure failure, string message, Exception? cause = null)
+    : Exception(UntrustedText.Line(message), cause)
 {
     public LeaderSiteFailure Failure { get; } = failure;
 

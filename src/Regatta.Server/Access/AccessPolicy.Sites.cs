@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using Regatta.Security;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 
@@ -97,7 +98,7 @@ internal sealed partial record AccessPolicy
         string action = right == AccessRights.Follow ? "copy" : "forward the calls of any client except administrators to";
         // A grant replaces the existing rule, so the suggested command also lists the rights that the rule already has.
         return $"{lack}; to let it {action} {(LimitOf(site) is null ? "all" : "its")} tables, an administrator can run "
-            + $"`regatta access grant {who} '*' {AccessRule.Text(RightsOf(who) | right)}` at the leader site";
+            + $"`regatta access grant {UntrustedText.Argument(who)} '*' {AccessRule.Text(RightsOf(who) | right)}` at the leader site";
 
         AccessRights RightsOf(string name) =>
             Rules.FirstOrDefault(rule => rule.Who == name && rule is { Tables: AccessRule.AllTables, Prefix.IsEmpty: true })?.Rights

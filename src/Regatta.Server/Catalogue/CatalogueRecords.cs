@@ -1,6 +1,7 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
 using System.Text.Json.Serialization.Metadata;
+using Regatta.Server.Calls;
 using Regatta.Server.Options;
 
 namespace Regatta.Server.Catalogue;
@@ -79,6 +80,17 @@ internal sealed record SiteNodeRecord(
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] string? Who = null,
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] string[]? Groups = null)
 {
+    /// <summary>
+    /// The relay that stated <see cref="Who"/> and <see cref="Groups"/> without proof, or null if they come from the node's certificate.
+    /// Such names never make a node trusted, whatever rights they get later.
+    /// </summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
+    public string? ClaimedBy { get; init; }
+
+    /// <summary>The identity that decides whether the node has the right <c>promote</c>.</summary>
+    [JsonIgnore]
+    public Caller ProvenIdentity => ClaimedBy is null ? new Caller(Who ?? "", [.. Groups ?? []]) : Caller.Unknown;
+
     /// <inheritdoc cref="NameOf"/>
     [JsonIgnore]
     public string Name => NameOf(Site, SiteName);

@@ -43,6 +43,8 @@ internal sealed partial class EpochGossip(
     // For each address that this node has called: the site that last answered there, and when.
     private readonly ConcurrentDictionary<Uri, (ByteString? Site, long At)> _answers = new();
 
+    private readonly RegistrationQuota _quota = new(catalogue.AllSiteNodes);
+
     private volatile Believed? _believed =
         announcements.Stored is { Signature.IsEmpty: false } stored ? new(CommandMessages.Read(stored.Epoch), stored, At: null) : null;
 
@@ -99,7 +101,7 @@ internal sealed partial class EpochGossip(
         if (_unrecorded is { Answers: >= PromptRegistrations } && !leadership.Leads)
         {
             yield return "the leader site has not recorded this node's address: check that its certificate names the site, that no other "
-                + "site has the address, that no second machine runs as this node, "
+                + "site has the address, that no second machine runs as this node, that site-name is printable, "
                 + "and that each relay on the way has all tables and the right 'forward' ('promote' for a standby)";
         }
 
@@ -175,7 +177,8 @@ internal sealed partial class EpochGossip(
         else if (leadership.Leads && known.Any(node => node.Site != leadership.Site))
             await RegisterSelfAsync(cancellationToken);
 
-        bool IsOwn(SiteNodeRecord node) => node.Who == rights.Own?.Name && (rights.Own?.Groups ?? []).SequenceEqual(node.Groups ?? []);
+        bool IsOwn(SiteNodeRecord node) =>
+            node.ClaimedBy is null && node.Who == rights.Own?.Name && (rights.Own?.Groups ?? []).SequenceEqual(node.Groups ?? []);
     }
 
     /// <summary>Handles a gossip message from another site, and replies with the latest epoch that this node knows.</summary>
@@ -195,7 +198,7 @@ internal sealed partial class EpochGossip(
         // the right to be promoted, require every relay on the path to have that right too.
         bool isVouched = rights.Objection(identity) is not null || path.All(site => rights.Objection(site) is null);
         if (leadership.Leads && isVouched && theirs.Node is { } node)
-            await RegisterAsync(node, identity, cancellationToken);
+            await RegisterAsync(node, identity, rights.ClaimantOf(theirs, path), cancellationToken);
         return Message();
     }
 
@@ -217,8 +220,9 @@ internal sealed partial class EpochGossip(
 
     /// <summary>Makes a node and its address known to all sites. Runs at the leader site.</summary>
     /// <param name="identity">The calling site, as named in its certificate. See <see cref="Call.Site"/>.</param>
+    /// <param name="claimedBy">See <see cref="SiteNodeRecord.ClaimedBy"/>.</param>
     /// <exception cref="InvalidDataException">The node's site id is malformed.</exception>
-    public async Task RegisterAsync(SiteNode node, Caller? identity, CancellationToken cancellationToken)
+    public async Task RegisterAsync(SiteNode node, Caller? identity, string? claimedBy, CancellationToken cancellationToken)
     {
         Guid site = CommandMessages.Id(node.Site);
         // Register this node first, so that any catalogue that lists a follower site also has the leader site's address.
@@ -227,7 +231,7 @@ internal sealed partial class EpochGossip(
         // site that has that right.
         if (rights.Objection(identity) is null || (site != leadership.Site
             && !Listed().Any(known => known.Site == site && known.NodeId == (long)node.NodeId && rights.MayLead(known))))
-            await StoreAsync(node, identity, cancellationToken);
+            await StoreAsync(node, identity, claimedBy, cancellationToken);
     }
 
     /// <summary>Returns the replication URLs of a site's nodes, or an empty array if none are known.</summary>
@@ -265,7 +269,7 @@ internal sealed partial class EpochGossip(
         using TimeLimit limit = new(RoundTrips.Longest, time, cancellationToken);
         try
         {
-            Hear(await sites.RegisterAsync(Message(), limit.Token));
+            Hear(await sites.RegisterAsync(rights.SignRegistration(Message()), limit.Token));
             _unrecorded = new Unrecorded((_unrecorded?.Answers ?? 0) + 1, time.GetTimestamp());
         }
         catch (Exception e) when (e is LeaderSiteException or OperationCanceledException or InvalidDataException)
@@ -276,16 +280,24 @@ internal sealed partial class EpochGossip(
     }
 
     private Task RegisterSelfAsync(CancellationToken cancellationToken) =>
-        own.AreBound ? StoreAsync(Self, rights.Own, cancellationToken) : Task.CompletedTask;
+        own.AreBound ? StoreAsync(Self, rights.Own, claimedBy: null, cancellationToken) : Task.CompletedTask;
 
-    private async Task StoreAsync(SiteNode node, Caller? identity, CancellationToken cancellationToken)
+    private Task StoreAsync(SiteNode node, Caller? identity, string? claimedBy, CancellationToken cancellationToken)
     {
-        if (SiteAddress.TryRead(node.Address, out Uri? address) || node.Address.Length == 0)
-            await catalogue.RegisterAsync(
-                new SiteNodeRecord(
-                    CatalogueRecords.CurrentFormat, CommandMessages.Id(node.Site), (long)node.NodeId, node.SiteName,
-                    address is null ? "" : Text(address), identity?.Name, identity?.Groups.ToArray()),
-                cancellationToken);
+        if (!SiteAddress.TryRead(node.Address, out Uri? address) && node.Address.Length > 0)
+            return Task.CompletedTask;
+        SiteNodeRecord record = new(
+            CatalogueRecords.CurrentFormat, CommandMessages.Id(node.Site), (long)node.NodeId, node.SiteName,
+            address is null ? "" : Text(address), identity?.Name, identity?.Groups.ToArray())
+        { ClaimedBy = claimedBy };
+        return rights.MayLead(record) ? catalogue.RegisterAsync(record, cancellationToken) : _quota.WriteAsync(record, WriteAsync);
+
+        // The caller must not cancel the write: the record would leave the quota, and still be committed.
+        async Task WriteAsync()
+        {
+            using TimeLimit limit = new(RoundTrips.Longest, time, CancellationToken.None);
+            await catalogue.RegisterAsync(record, limit.Token);
+        }
     }
 
     /// <summary>Verifies the epoch that another node has announced, and adopts it unless it is invalid or outdated.</summary>

@@ -25,8 +25,34 @@ internal sealed class PromotionRights(CertificateStore certificates, Func<Caller
     /// <param name="site">The site's identity, or null if the connection does not use TLS.</param>
     public ServerError? Objection(Caller? site) => site is null ? null : objection(site);
 
-    public bool MayLead(SiteNodeRecord node) =>
-        certificates.Current.Certificate is null || objection(new Caller(node.Who ?? "", [.. node.Groups ?? []])) is null;
+    public bool MayLead(SiteNodeRecord node) => certificates.Current.Certificate is null || objection(node.ProvenIdentity) is null;
+
+    /// <summary>Signs this node's description, so that the leader site need not take a relay's word for it.</summary>
+    public Meeting SignRegistration(Meeting message)
+    {
+        (string signer, byte[] signature) = certificates.Current.Sign(Registration(message));
+        return new Meeting(message) { NodeSigner = signer, NodeSignature = ByteString.CopyFrom(signature) };
+    }
+
+    /// <summary>Returns the name of a relay that could have forged a registration, or null if none could.</summary>
+    /// <param name="path">See <see cref="Call.Sites"/>. A relay can invent all sites before it, so the last untrusted one counts.</param>
+    public string? ClaimantOf(Meeting message, IReadOnlyList<Caller> path)
+    {
+        // Without rules every relay may lead. That proves nothing for the time when there are rules.
+        if (path.Skip(1).LastOrDefault(site => objection(site) is not null || objection(Caller.Unknown) is null) is not { } relay)
+            return null;
+        try
+        {
+            using X509Certificate2 certificate =
+                certificates.Current.Verify(Registration(message), message.NodeSigner, message.NodeSignature.ToByteArray());
+            Caller signer = Caller.OfSite(certificate);
+            return signer.IsKnown && signer.Name == path[0].Name && signer.Groups.SequenceEqual(path[0].Groups) ? null : relay.Name;
+        }
+        catch (CertificateException)
+        {
+            return relay.Name;
+        }
+    }
 
     public void Sign(Meeting announcement)
     {
@@ -54,6 +80,10 @@ internal sealed class PromotionRights(CertificateStore certificates, Func<Caller
             return e.Message;
         }
     }
+
+    private static byte[] Registration(Meeting message) => Encoding.UTF8.GetBytes(string.Join(
+        '\n', "regatta site node 1", message.HistoryId.ToBase64(), message.Node.Site.ToBase64(), $"{message.Node.NodeId}",
+        Uri.EscapeDataString(message.Node.SiteName), Uri.EscapeDataString(message.Node.Address)));
 
     /// <summary>
     /// Returns the bytes to sign. The fixed first line ensures that they cannot be confused with anything else that the key signs.

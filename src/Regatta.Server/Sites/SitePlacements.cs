@@ -2,6 +2,7 @@ using System.Collections.Immutable;
 using Regatta.Core;
 using Regatta.Protocol.Replication;
 using Regatta.Replication;
+using Regatta.Security;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
@@ -90,7 +91,8 @@ internal sealed class SitePlacements(
     public bool MayClaim(Call call, SiteNode claimed)
     {
         (Guid id, string name) = (CommandMessages.Id(claimed.Site), claimed.SiteName);
-        if (IsForgotten(id, name) || !call.Sites.Skip(1).All(MayVouch))
+        if (!UntrustedText.IsName(name) || !UntrustedText.IsName(claimed.Address)
+            || IsForgotten(id, name) || !call.Sites.Skip(1).All(MayVouch))
             return false;
         if (call.Sites is not [var first, ..] || IsTrusted(first))
             return true;
@@ -138,7 +140,8 @@ internal sealed class SitePlacements(
     /// <summary>A snapshot of the catalogue's node records for all sites, indexed by site name and site id.</summary>
     private sealed record Index(ImmutableArray<SiteNodeRecord> Nodes)
     {
-        public ILookup<string, SiteNodeRecord> ByName { get; } = Nodes.ToLookup(static node => node.SiteName);
+        public ILookup<string, SiteNodeRecord> ByName { get; } =
+            Nodes.OrderBy(static node => node.ClaimedBy is not null).ToLookup(static node => node.SiteName);
 
         public ILookup<Guid, SiteNodeRecord> ById { get; } = Nodes.ToLookup(static node => node.Site);
 

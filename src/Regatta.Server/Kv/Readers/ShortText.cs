@@ -1,4 +1,4 @@
-using System.Text;
+using Regatta.Security;
 
 namespace Regatta.Server.Kv.Readers;
 
@@ -12,6 +12,5 @@ internal static class ShortText
         string.Join(", ", names.Take(MostNames)) + (names.Count - MostNames is > 0 and int more ? $" and {more} more" : "");
 
     /// <summary>Truncates text to <c>most</c> characters, and replaces line breaks and other control characters with spaces.</summary>
-    public static string Of(string text, int most) =>
-        string.Concat(text.EnumerateRunes().Take(most).Select(static rune => Rune.IsControl(rune) ? new Rune(' ') : rune));
+    public static string Of(string text, int most) => UntrustedText.Line(text, most);
 }

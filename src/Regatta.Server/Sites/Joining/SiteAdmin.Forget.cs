@@ -26,7 +26,8 @@ internal sealed partial class SiteAdmin
             ILookup<bool, SiteNodeRecord> isGone =
                 catalogue.AllSiteNodes().ToLookup(node => node.SiteName == name || node.Site.ToString("N") == name);
             Caller[] gone = [Caller.OfSiteName(name), .. isGone[true].Select(SitePlacements.IdentityOf)];
-            Caller[] others = [placements.Own, .. isGone[false].Select(SitePlacements.IdentityOf)];
+            SiteNodeRecord[] claimed = [.. isGone[false].Where(node => gone.Any(relay => relay.Name == node.ClaimedBy))];
+            Caller[] others = [placements.Own, .. isGone[false].Except(claimed).Select(SitePlacements.IdentityOf)];
             // Revoke only the rules that name this site or its nodes. Keep the rules for other groups that it belongs to, because sites
             // that we do not know of might rely on them.
             ImmutableArray<AccessRule> revoked = [.. policy.Rules.Where(rule => (rule.Rights & AccessRights.OfSites) != 0
@@ -51,6 +52,8 @@ internal sealed partial class SiteAdmin
                 $"site {name} will leave all lists of sites, and get no tables until `regatta limit set site-tables {name} unlimited`");
             if (lease.Witnesses?.AllNames().Contains(name) == true)
                 change.Plan.Add("it is a witness, and will no longer vote: replace it with `regatta site witnesses`");
+            if (claimed.Length > 0)
+                change.Plan.Add($"{claimed.Length} nodes that it has registered without proof will be unlisted until they register again");
             if (uninvited.Length > 0)
                 change.Plan.Add("its join tokens and their certificates will be revoked: only `regatta site invite` lets it return");
             change.Plan.AddRange(revoked.Select(static rule => $"this rule will be revoked: {rule}"));
@@ -61,7 +64,8 @@ internal sealed partial class SiteAdmin
                 AccessRecords.Put(forgotten),
                 .. uninvited,
                 .. revoked.Select(static rule => TableCatalogue.Delete(AccessRecords.KeyOf(rule))),
-                .. isGone[true].Select(static node => TableCatalogue.Delete(CatalogueKeys.SiteNode(node.Site, node.NodeId))),
+                .. isGone[true].Concat(claimed)
+                    .Select(static node => TableCatalogue.Delete(CatalogueKeys.SiteNode(node.Site, node.NodeId))),
             ];
         });
 

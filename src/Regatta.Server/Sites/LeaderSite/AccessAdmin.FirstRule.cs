@@ -1,5 +1,6 @@
 using Google.Protobuf;
 using Regatta.Core;
+using Regatta.Security;
 using Regatta.Server.Access;
 using Regatta.Server.Catalogue;
 
@@ -13,8 +14,9 @@ internal sealed partial class AccessAdmin
     {
         foreach (AccessRule rule in kept)
         {
+            string who = UntrustedText.Argument(rule.Who);
             yield return $"{rule.Who} follows this site, and was granted 'follow'. To let it forward writes: "
-                + $"`regatta access grant {rule.Who} '*' follow,forward`. If it is not yours: `regatta access revoke {rule.Who} '*'`";
+                + $"`regatta access grant {who} '*' follow,forward`. If it is not yours: `regatta access revoke {who} '*'`";
         }
 
         if (kept.Length > 0)

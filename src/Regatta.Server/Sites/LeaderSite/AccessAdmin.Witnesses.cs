@@ -39,6 +39,7 @@ internal sealed partial class AccessAdmin
         static bool MayVote(AccessPolicy policy, SiteNodeRecord node) =>
             !policy.IsForgotten(node.Name) && !policy.IsForgotten(node.Site.ToString("N")) && (node.Who is null
                 || (SitePlacements.IdentityOf(node) is var site && policy.LimitOf(site) is null
-                    && (policy.IsOpen || (policy.Grants(site, AccessRights.Follow) && policy.Grants(site, AccessRights.Promote)))));
+                    && (policy.IsOpen
+                        || (policy.Grants(site, AccessRights.Follow) && policy.Grants(node.ProvenIdentity, AccessRights.Promote)))));
     }
 }

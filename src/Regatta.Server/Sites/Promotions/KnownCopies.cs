@@ -1,6 +1,7 @@
 using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1Ext;
 using Regatta.Replication;
+using Regatta.Security;
 using SiteEpoch = Regatta.Core.SiteEpoch;
 
 namespace Regatta.Server.Sites.Promotions;
@@ -69,7 +70,7 @@ internal sealed class KnownCopies(InventoryResponse own, IReadOnlyList<AskedNode
         return $"it is ahead in {tables}, but is not trusted, because it lacks the right 'promote'" + (
             ahead.Any(copy => copy.Position.Epoch > Best(own.Catalogue).Position.Epoch)
                 ? "; it claims a promotion that no trusted site knows, so its data may be forged"
-                : $" (if you are sure that nobody has tampered with it, add --trust-sites {node.Site})");
+                : $" (if you are sure that nobody has tampered with it, add --trust-sites {UntrustedText.Argument(node.Site)})");
 
         bool IsAhead(KnownCopy copy) =>
             copy.Position.CompareTo(Best(copy.State).Position) > 0 || (copy.State.HasArrived && CompleteAt(copy.State) is null);

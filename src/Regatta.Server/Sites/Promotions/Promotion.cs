@@ -162,7 +162,7 @@ internal sealed partial class Promotion(
                     + $"the current leader site would erase tables that the new leader site still needs, because {limit}. "
                     + $"First remove the limit with `regatta limit set site-tables '{limit.Sites}' unlimited`").ToException();
         // Register the new leader site's address before its epoch begins, so that every site that learns of the promotion can reach it.
-        await gossip.RegisterAsync(node, identity, deadline.Token);
+        await gossip.RegisterAsync(node, identity, claimedBy: null, deadline.Token);
         if (successor == leadership.Site || gossip.AddressesOf(successor).IsEmpty)
             throw NoAddress.ToException();
         await BeginAsync(leadership.Current.EpochToAppoint(successor), deadline);

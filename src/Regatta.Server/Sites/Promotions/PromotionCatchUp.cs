@@ -4,6 +4,7 @@ using Regatta.Protocol.Replication;
 using Regatta.Protocol.V1Ext;
 using Regatta.RaftLog;
 using Regatta.Replication.Pull;
+using Regatta.Security;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
@@ -215,8 +216,9 @@ internal sealed partial class PromotionCatchUp(
                     throw ServerError.Precondition(
                         $"{NotPromoted}: it and site {node.Site} have conflicting writes in table '{name}', probably because one of them "
                         + $"was restored from an older backup or disk copy. Only one version can be kept. To keep that of {node.Site}, "
-                        + $"promote {node.Site}. To keep this site's writes instead, "
-                        + $"add --skip-sites {string.Join(',', others.Select(static one => one.Site).Distinct())}").ToException();
+                        + $"promote {node.Site}. To keep this site's writes instead, add --skip-sites "
+                        + $"{string.Join(',', others.Select(static one => UntrustedText.Argument(one.Site)).Distinct())}")
+                        .ToException();
                 }
 
                 if (status.State is PullState.LeaderBehind or PullState.Refused || pulling.IsCompleted

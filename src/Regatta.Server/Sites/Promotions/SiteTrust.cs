@@ -24,7 +24,7 @@ internal sealed class SiteTrust(ITableView catalogue, bool hasTls, IReadOnlyColl
 
     /// <summary>
     /// Checks whether the site at an address is trusted, and returns its name if it is not. The name comes from the site's certificate, so
-    /// the site cannot pose as another.
+    /// the site cannot pose as another. If only a relay has stated that name, the result is the address.
     /// </summary>
     /// <returns>Null if the site at the address is trusted.</returns>
     public string? UntrustedName(Uri address)
@@ -35,6 +35,7 @@ internal sealed class SiteTrust(ITableView catalogue, bool hasTls, IReadOnlyColl
         {
             null => address.Authority,
             var node when MayLead(node) => null,
+            { ClaimedBy: not null } => address.Authority,
             var node when SitePlacements.IdentityOf(node).HasName(node.SiteName) => node.SiteName,
             var node => node.Who is { Length: > 0 } name ? name : address.Authority,
         };
@@ -65,9 +66,10 @@ internal sealed class SiteTrust(ITableView catalogue, bool hasTls, IReadOnlyColl
     /// Returns the node registered at an address, or the most privileged one if there are several. A site gains nothing by registering
     /// another site's address, because it cannot answer calls to that address.
     /// </summary>
-    private SiteNodeRecord? At(Uri address) => _certified[address].MaxBy(node => (MayLead(node), LimitOf(node) is null));
+    private SiteNodeRecord? At(Uri address) =>
+        _certified[address].MaxBy(node => (MayLead(node), node.ClaimedBy is null, LimitOf(node) is null));
 
-    private bool MayLead(SiteNodeRecord node) => _policy.Grants(SitePlacements.IdentityOf(node), AccessRights.Promote);
+    private bool MayLead(SiteNodeRecord node) => _policy.Grants(node.ProvenIdentity, AccessRights.Promote);
 
     private Placement? LimitOf(SiteNodeRecord node) => _policy.LimitOf(SitePlacements.IdentityOf(node));
 

@@ -5,6 +5,7 @@ using Regatta.Protocol.Replication;
 using Regatta.Replication;
 using Regatta.Replication.Pull;
 using Regatta.Replication.Relays;
+using Regatta.Security;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
@@ -154,7 +155,7 @@ internal sealed class Offers(
             if (CommandMessages.Read(reply.Epoch) != leadership.Latest)
                 await gossip.ExchangeAsync([node], cancellationToken);
             routes.Learn(
-                node, reply.IsFounder ? null : new NamedSite(CommandMessages.Id(other.Site), other.SiteName),
+                node, reply.IsFounder ? null : new NamedSite(CommandMessages.Id(other.Site), UntrustedText.Line(other.SiteName)),
                 reply.Founder.IsEmpty ? null : CommandMessages.Id(reply.Founder));
             return offer;
         }
