@@ -97,7 +97,8 @@ let private commands =
             let tree = Regatta.Cli.CommandLine.Tree(Run.context Run.plain Stream.Null TextWriter.Null, false)
 
             for command in suggested shown do
-                let parsed = tree.Parse(Array.tail (command.Split ' '))
+                let completed = command.Replace("--context CONTEXT_OF_THAT_SITE", "--endpoints asia:8443")
+                let parsed = tree.Parse(Array.tail (completed.Split ' '))
                 Expect.equal (parsed.Errors.Count, parsed.UnmatchedTokens.Count) (0, 0) command
         })
 
