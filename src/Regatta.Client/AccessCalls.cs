@@ -1,3 +1,4 @@
+using Grpc.Core;
 using Regatta.Protocol.V1Ext;
 
 namespace Regatta.Client;
@@ -52,6 +53,22 @@ public sealed class AccessCalls
     public async Task<string> CreateTokenAsync(string who, CancellationToken token) =>
         (await _runner.WriteAsync(
             (invoker, options) => new Access.AccessClient(invoker).CreateTokenAsync(new() { Who = who }, options), token)).Token;
+
+    /// <summary>Creates a bearer token that expires after <paramref name="ttl"/>, which is from 1 ms to 3650 days.</summary>
+    public async Task<string> CreateTokenAsync(string who, TimeSpan ttl, CancellationToken token)
+    {
+        ArgumentOutOfRangeException.ThrowIfLessThan(ttl, TimeSpan.FromMilliseconds(1));
+        CreateTokenRequest request = new() { Who = who, TtlMs = (ulong)ttl.TotalMilliseconds };
+        CreateTokenResponse created =
+            await _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).CreateTokenAsync(request, options), token);
+        return created.ExpiryMs != 0 ? created.Token : throw new RegattaException(
+            FailureKind.Refused, StatusCode.Unimplemented,
+            "the node runs an older version, and created a permanent token, which is not shown", "upgrade all nodes first");
+    }
+
+    /// <summary>Makes all nodes refuse every certificate with the given key, for good.</summary>
+    public Task<AccessChanged> RevokeKeyAsync(RevokeKeyRequest request, CancellationToken token) =>
+        _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).RevokeKeyAsync(request, options), token);
 
     /// <summary>Creates a join token for each node of a new site. Save the tokens, because they cannot be retrieved later.</summary>
     public Task<InviteResponse> InviteAsync(InviteRequest request, CancellationToken token) =>

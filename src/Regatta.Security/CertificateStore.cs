@@ -33,6 +33,9 @@ public sealed partial class CertificateStore
     /// <summary>The certificates from the most recent valid version of the files.</summary>
     public Certificates Current => _files.Current;
 
+    /// <inheritdoc cref="TrustedConnections.IsRevoked"/>
+    internal Func<string, bool> IsRevoked { get => _connections.IsRevoked; init => _connections.IsRevoked = value; }
+
     /// <summary>
     /// Closes the connections to peers whose CA was removed from the trusted CA file. Call it regularly, from one thread at a time. A
     /// connection is closed only on the second call after the removal, which gives requests in flight time to finish.
@@ -46,7 +49,8 @@ public sealed partial class CertificateStore
     /// <inheritdoc cref="ReloadedFiles{T}.Reload"/>
     internal void Reload() => _files.Reload();
 
-    [LoggerMessage(LogLevel.Warning, "Connections closed: their certificates come from a CA that is no longer trusted")]
+    [LoggerMessage(LogLevel.Warning,
+        "Connections closed: their certificates have expired, were revoked, or come from a CA that is no longer trusted")]
     private partial void LogClosed();
 
     [LoggerMessage(LogLevel.Information, "Certificate {File} was read again; it expires at {NotAfter}")]

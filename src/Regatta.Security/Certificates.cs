@@ -83,7 +83,12 @@ public sealed class Certificates
     /// Called by <see cref="CertificateStore.CloseUntrusted"/> to close the connection once the client's CA is no longer trusted. Must not
     /// throw.
     /// </param>
-    public SslServerAuthenticationOptions ForServer(bool needsClientCertificate, Action<string> refused, Action close)
+    public SslServerAuthenticationOptions ForServer(bool needsClientCertificate, Action<string> refused, Action close) =>
+        ForServer(needsClientCertificate, refused, close, expiryClock: null);
+
+    /// <summary>Builds the TLS options for a server. Given a clock, it also closes a connection when its certificate expires.</summary>
+    internal SslServerAuthenticationOptions ForServer(
+        bool needsClientCertificate, Action<string> refused, Action close, TimeProvider? expiryClock)
     {
         SslServerAuthenticationOptions options = new()
         {
@@ -102,7 +107,7 @@ public sealed class Certificates
             if (problem is not null)
                 refused(problem);
             else
-                _connections.Add(stream, chain!, close);
+                _connections.Add(stream, chain!, close, expiryClock);
             return problem is null;
         };
         return options;
@@ -131,7 +136,7 @@ public sealed class Certificates
         {
             if (Problem(certificate, chain, errors, server) is { } problem)
                 throw new AuthenticationException(problem);
-            _connections.Add(stream, chain!, () => close((SslStream)stream));
+            _connections.Add(stream, chain!, () => close((SslStream)stream), expiryClock: null);
             return true;
         },
     };
@@ -230,6 +235,8 @@ public sealed class Certificates
         if (RemoteCertificate.Problem(certificate, chain, errors, expected) is { } problem)
             return problem;
         X509Certificate2 remote = (X509Certificate2)certificate!;
+        if (_connections.IsRevoked(CertificateNames.HashOf(remote.PublicKey)))
+            return $"the certificate of {CertificateNames.Subject(remote)} has a revoked key";
         return (CertificateNames.JoinedSite(remote), IsJoinAuthority(chain!.ChainElements[^1].Certificate)) switch
         {
             (null, true) => $"the certificate of {CertificateNames.Subject(remote)} is from the join CA, "
@@ -295,7 +302,7 @@ public sealed class Certificates
 
     private X509ChainPolicy Policy()
     {
-        // Do not check revocation lists. Regatta relies on short certificate lifetimes and revocable access rights instead.
+        // Do not check the CA's revocation lists, which a site that is cut off cannot fetch. Regatta replicates its own revoked keys.
         X509ChainPolicy policy = new() { RevocationMode = X509RevocationMode.NoCheck, DisableCertificateDownloads = true };
         if (_authorities is null)
             return policy;

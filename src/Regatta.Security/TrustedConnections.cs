@@ -4,18 +4,25 @@ using System.Security.Cryptography.X509Certificates;
 namespace Regatta.Security;
 
 /// <summary>
-/// Remembers the peer's CA for each TLS connection, so that the connection can be closed when that CA is no longer trusted. Connections are
+/// Remembers the peer's key and CA for each TLS connection, to close the connection when either is no longer trusted. Connections are
 /// held weakly, so closed ones need not be removed. Thread-safe, except for <see cref="CloseUntrusted"/>.
 /// </summary>
 internal sealed class TrustedConnections
 {
     private readonly ConditionalWeakTable<object, Connection> _open = [];
 
-    /// <summary>Registers a connection, so that it is closed if the peer's root CA stops being trusted.</summary>
+    /// <summary>Tells whether a key is revoked, given its <see cref="CertificateNames.HashOf">hash</see>.</summary>
+    public Func<string, bool> IsRevoked { get; set; } = static _ => false;
+
+    /// <summary>Registers a connection, so that it is closed if the peer's certificate stops being trusted.</summary>
     /// <param name="stream">The connection's TLS stream.</param>
     /// <param name="chain">The peer's certificate chain, as validated by the handshake.</param>
-    public void Add(object stream, X509Chain chain, Action close) =>
-        _open.AddOrUpdate(stream, new Connection(chain.ChainElements[^1].Certificate.GetPublicKey(), close));
+    /// <param name="expiryClock">If set, the connection is also closed when a certificate of the chain expires.</param>
+    public void Add(object stream, X509Chain chain, Action close, TimeProvider? expiryClock) => _open.AddOrUpdate(
+        stream,
+        new Connection(
+            chain.ChainElements[^1].Certificate.GetPublicKey(), CertificateNames.HashOf(chain.ChainElements[0].Certificate.PublicKey),
+            expiryClock is null ? static () => false : CountDown(chain, expiryClock), close));
 
     /// <summary>
     /// Closes the connections that both this call and the previous one found untrusted. The delay lets requests in flight finish.
@@ -27,7 +34,7 @@ internal sealed class TrustedConnections
         foreach ((object stream, Connection connection) in _open)
         {
             bool wasUntrusted = connection.IsUntrusted;
-            connection.IsUntrusted = !current.Trusts(connection.AuthorityKey);
+            connection.IsUntrusted = !current.Trusts(connection.AuthorityKey) || IsRevoked(connection.KeyHash) || connection.HasExpired();
             if (!wasUntrusted || !connection.IsUntrusted)
                 continue;
             _open.Remove(stream);
@@ -38,11 +45,19 @@ internal sealed class TrustedConnections
         return hasClosed;
     }
 
-    /// <summary>An open TLS connection: the peer's root CA, and a callback that closes the connection.</summary>
+    // Counts elapsed time from the handshake on, so that a later jump of the time of day closes no connection.
+    private static Func<bool> CountDown(X509Chain chain, TimeProvider time)
+    {
+        TimeSpan left = chain.ChainElements.Min(static one => one.Certificate.NotAfter.ToUniversalTime()) - time.GetUtcNow().UtcDateTime;
+        long opened = time.GetTimestamp();
+        return () => time.GetElapsedTime(opened) > left;
+    }
+
+    /// <summary>An open TLS connection: the peer's root CA and key, and a callback that closes the connection.</summary>
     /// <param name="AuthorityKey">
     /// The root CA's public key. Comparing keys keeps connections open when a CA certificate is renewed with the same key.
     /// </param>
-    private sealed record Connection(byte[] AuthorityKey, Action Close)
+    private sealed record Connection(byte[] AuthorityKey, string KeyHash, Func<bool> HasExpired, Action Close)
     {
         public bool IsUntrusted { get; set; }
     }

@@ -67,7 +67,7 @@ internal sealed class PeerConnection : IDisposable
     /// Runs the connection until it is closed and its loops have ended. Handlers of incoming requests are then cancelled, but not awaited.
     /// </summary>
     /// <param name="untrusted">
-    /// Completes when the CA of the peer's certificate is no longer trusted. Null if the connection has no TLS.
+    /// Completes when the peer's certificate is no longer trusted. Null if the connection has no TLS.
     /// </param>
     /// <returns>The reason why the connection ended.</returns>
     public async Task<string> RunAsync(Task? untrusted, CancellationToken stopping)
@@ -155,12 +155,12 @@ internal sealed class PeerConnection : IDisposable
     }
 
     /// <summary>
-    /// Ends the connection once the peer's CA is no longer trusted. Pending calls in both directions first get time to finish, so that
+    /// Ends the connection once the peer is no longer trusted. Pending calls in both directions first get time to finish, so that
     /// replacing a CA does not leave writes with an unknown outcome.
     /// </summary>
     private async Task<string> DrainAsync(Task untrusted)
     {
-        const string Reason = "the CA of its certificate is no longer trusted";
+        const string Reason = "its certificate was revoked, or its CA is no longer trusted";
         await untrusted.WaitAsync(_down.Token).ConfigureAwait(false);
         _outbox.RefuseCalls(Reason);
         _outbox.Reply(FrameKind.Closing, group: 0, id: 0, method: 0, body: default);

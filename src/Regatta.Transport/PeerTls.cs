@@ -16,7 +16,7 @@ internal sealed class PeerTls : IAsyncDisposable
 
     private PeerTls(SslStream stream, Task untrusted) => (_stream, Untrusted) = (stream, untrusted);
 
-    /// <summary>Completes when the CA of <see cref="Remote"/> is no longer trusted.</summary>
+    /// <summary>Completes when <see cref="Remote"/> is revoked or its CA is no longer trusted, but not when it expires.</summary>
     public Task Untrusted { get; }
 
     /// <summary>The certificate of the other node, which is valid and signed by a trusted CA.</summary>

@@ -206,6 +206,7 @@ const steps = {
     await regatta('dave', eu, 'backup restore backups --yes').fails(/you are not an administrator/)
     await regatta('carol', eu, 'backup restore backups --yes').succeeds()
     await regatta('carol', eu, 'kv get promoted').succeeds(/yes/)
+    await regatta('carol', eu, 'access token create carol --ttl 30d').fails(/would outlive your own token/)
     await regatta('dave', eu, 'table list').fails(/no access rule names you/)
   },
 }

@@ -31,6 +31,8 @@ let private placement: Test list =
 let private joining: Test list =
     [ Regatta.Fleet.Tests.JoinTests.all
       Regatta.Fleet.Tests.JoinAttackTests.all
+      Regatta.Fleet.Tests.ExpiringTokenTests.tests
+      Regatta.Fleet.Tests.RevokedKeyTests.tests
       Regatta.Fleet.Tests.RestoredSiteTests.tests
       Regatta.Fleet.Tests.AuthorityTests.tests
       Regatta.Fleet.Tests.CloneTests.tests

@@ -131,6 +131,7 @@ let private least =
           "Access.GetSignIn", ""
           "Access.CreateToken", "admin"
           "Access.DeleteTokens", "admin"
+          "Access.RevokeKey", "admin"
           "Access.SetPlacement", "admin"
           "Access.UnsetPlacement", "admin"
           "Access.ListPlacements", "admin"

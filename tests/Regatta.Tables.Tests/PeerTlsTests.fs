@@ -3,6 +3,7 @@ module Regatta.Tables.Tests.PeerTlsTests
 
 open System
 open System.IO
+open System.Threading.Tasks
 open Expecto
 open Regatta.Security
 open Regatta.Testing
@@ -111,4 +112,22 @@ let private impostor =
                 Expect.isEmpty (journal.About "replaced by a newer connection") "the member keeps its connection"
             })
 
-let tests = testList "Raft / peers with TLS" (accepted :: impostor :: refusals)
+let private expiry =
+    taskCase "two nodes stay connected when their clocks pass the expiry of their certificates"
+    <| fun () ->
+        withCertificates (fun issued ->
+            task {
+                let age = 1.0 - TimeSpan.FromSeconds(8.0).TotalDays
+                let stores = [ for id in 1..2 -> (certificate issued "ours" [ $"node-%d{id}" ] age).Value ]
+                use site = new Site({ usual [ 1L; 2L ] with Certificates = fun id -> Some stores[int id - 1] })
+                let! one, _ = pairOf site echo echo
+
+                while DateTimeOffset.UtcNow < stores.Head.Current.NotAfter.Value.AddSeconds 1.0 do
+                    stores |> List.iter _.CloseUntrusted()
+                    do! Task.Delay 100
+
+                let! reply = call one 2L 1L [| 1uy |]
+                Expect.equal reply [| 1uy |] "the reply"
+            })
+
+let tests = testList "Raft / peers with TLS" (accepted :: impostor :: Tier.medium expiry :: refusals)

@@ -33,7 +33,7 @@ internal sealed partial class TlsPort(string option, PortSecurity security, Time
             {
                 ClientConnection connection = context.Connection.Features.Get<ClientConnection>()!;
                 return ValueTask.FromResult(Security.Certificates.Current.ForServer(
-                    Security.NeedsClientCertificate, Refused, () => connection.Close("its CA is no longer trusted", time)));
+                    Security.NeedsClientCertificate, Refused, () => connection.Close("its certificate is no longer valid", time), time));
             },
         });
         listen.Use(static next => connection => BatchedOutput.ServeAsync(connection, next));

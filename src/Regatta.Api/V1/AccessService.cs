@@ -21,12 +21,26 @@ internal sealed class AccessService(AccessAdmin admin, SiteAdmin sites, SiteInvi
 
     public override async Task<ListAccessResponse> List(ListAccessRequest request, ServerCallContext context)
     {
-        (IEnumerable<AccessRule> rules, IEnumerable<string> owners) = await admin.ListAsync(GrpcCall.Of(context));
-        return new ListAccessResponse { Rules = { rules.Select(Write) }, Tokens = { owners } };
+        AccessPolicy policy = await admin.ListAsync(GrpcCall.Of(context));
+        IEnumerable<AccessRule> rules = policy.Rules.OrderBy(static rule => rule.Who, StringComparer.Ordinal)
+            .ThenBy(static rule => rule.Tables, StringComparer.Ordinal);
+        TokenInfo[] tokens = [.. policy.TokensByHash.Values
+            .Select(static token => new TokenInfo { Who = token.Owner.Name, ExpiryMs = token.Expires?.ToUnixTimeMilliseconds() ?? 0 })
+            .OrderBy(static token => token.Who, StringComparer.Ordinal).ThenBy(static token => token.ExpiryMs)];
+        return new ListAccessResponse
+        {
+            Rules = { rules.Select(Write) },
+            Tokens = { tokens.Select(static token => token.Who).Distinct() },
+            TokenDetails = { tokens },
+            RevokedKeys = { policy.RevokedKeys.Order(StringComparer.Ordinal) },
+        };
     }
 
-    public override async Task<CreateTokenResponse> CreateToken(CreateTokenRequest request, ServerCallContext context) =>
-        new() { Token = await admin.CreateTokenAsync(GrpcCall.Of(context), request.Who) };
+    public override Task<CreateTokenResponse> CreateToken(CreateTokenRequest request, ServerCallContext context) =>
+        admin.CreateTokenAsync(GrpcCall.Of(context), request.Who, request.TtlMs);
+
+    public override Task<AccessChanged> RevokeKey(RevokeKeyRequest request, ServerCallContext context) =>
+        ChangedAsync(admin.RevokeKeyAsync(GrpcCall.Of(context), request.KeyHash));
 
     public override Task<AccessChanged> DeleteTokens(DeleteTokensRequest request, ServerCallContext context) =>
         ChangedAsync(admin.DeleteTokensAsync(GrpcCall.Of(context), request.Who));

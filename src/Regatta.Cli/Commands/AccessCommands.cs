@@ -43,9 +43,14 @@ internal static class AccessCommands
             "Comma-separated list of rights. Clients can have read, write, release, hotfix, reject, and admin (which includes them all). "
                 + "A site's nodes can have follow, forward and promote, on '*' only.");
         ValueOption<string?> prefix = new("--prefix", "PREFIX", "Limit the rule to keys with this prefix.");
+        Flag certificate = new("--certificate",
+            "Revoke the key of a client or node for good, instead of a rule. WHO is its certificate file, or the SHA-256 of the public key "
+                + "in hexadecimal. TABLES must be '*'.");
         Command command = new(name, description) { who, tables };
         if (needsRights)
             command.Add(rights);
+        else
+            command.Add(certificate);
         command.Add(prefix);
         return common.Runs(command, async (run, token) =>
         {
@@ -55,6 +60,12 @@ internal static class AccessCommands
                 Tables = run.Get(tables),
                 Prefix = ByteString.CopyFromUtf8(run.Get(prefix) ?? ""),
             };
+            if (!needsRights && run.Get(certificate))
+            {
+                await KeyRevocation.RunAsync(run, rule, token);
+                return;
+            }
+
             if (needsRights)
                 Set(rule, run.Get(rights));
             AccessChanged changed =
@@ -97,22 +108,46 @@ internal static class AccessCommands
 
     private static Command List(CommonOptions common)
     {
-        Command command = new("list", "List access rules.");
+        Flag credentials = new("--credentials", "List the tokens with their expiry, and the revoked keys, instead of the rules.");
+        Command command = new("list", "List access rules.") { credentials };
         return common.Runs(command, async (run, token) =>
         {
             ListAccessResponse reply = await run.Client.Access.ListAsync(token);
+            if (run.Get(credentials))
+            {
+                await run.PrintRowsAsync(["kind", "who", "expires"], Credentials(reply));
+                return;
+            }
+
             await run.PrintRowsAsync(["who", "tables", "prefix", "rights"], reply.Rules.Select(
                 static rule => (object[])[rule.Who, rule.Tables, rule.Prefix, Rights(rule)]));
         });
     }
 
+    private static IEnumerable<object?[]> Credentials(ListAccessResponse reply)
+    {
+        // Version 1.0.0-rc.1 lists only the owners.
+        foreach (TokenInfo token in reply.TokenDetails.Count > 0 ? reply.TokenDetails : reply.Tokens.Select(Permanent))
+            yield return ["token", token.Who, token.ExpiryMs == 0 ? null : Time(token.ExpiryMs)];
+        foreach (string hash in reply.RevokedKeys)
+            yield return ["revoked key", hash, null];
+
+        static TokenInfo Permanent(string who) => new() { Who = who };
+
+        static string Time(long milliseconds) => Records.TimeText(DateTimeOffset.FromUnixTimeMilliseconds(milliseconds));
+    }
+
     private static Command Token(CommonOptions common)
     {
         Positional<string> who = new("WHO", "The identity that owns the token.");
-        Command create = new("create", "Create a token that authenticates a client as WHO. The token is shown only once.") { who };
+        ValueOption<string?> ttl = new("--ttl", "DURATION",
+            "How long the token is valid, such as 12h or 90d. Without it, the token never expires. It cannot outlive your own token.");
+        Command create = new("create", "Create a token that authenticates a client as WHO. The token is shown only once.") { who, ttl };
         common.Runs(create, async (run, token) =>
         {
-            string created = await run.Client.Access.CreateTokenAsync(run.Get(who), token);
+            string created = run.Get(ttl) is { } lifetime
+                ? await run.Client.Access.CreateTokenAsync(run.Get(who), Duration.ParseLifetime(lifetime, "--ttl"), token)
+                : await run.Client.Access.CreateTokenAsync(run.Get(who), token);
             // The simple format prints only the token, so the output can be saved and passed to --token-file.
             await (run.Format() == OutputFormat.Simple ? run.Context.PrintLineAsync(created) : run.PrintFieldsAsync(("token", created)));
         });

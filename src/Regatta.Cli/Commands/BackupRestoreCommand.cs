@@ -71,6 +71,7 @@ internal static class BackupRestoreCommand
                 run.Warn(string.Join("; ", caveats), "run `regatta backup list` to see what each backup contains");
             }
 
+            rules ??= access.RevokesKeys ? all.NewestRules : null;
             bool hasInstalled = (await RestoreAccessAsync(run, rules, isDryRun: false, token)).Installed;
             if (hasInstalled)
                 run.Warn($"{AccessOf(rules!)} are installed", "see `regatta access list` and `regatta limit list site-tables`");

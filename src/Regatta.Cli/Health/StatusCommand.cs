@@ -108,6 +108,8 @@ internal sealed class StatusCommand(Invocation run, NextSteps steps, bool showsA
 
     private Task PrintAsync(HealthResponse health)
     {
+        foreach (string warning in health.Warnings)
+            run.Warn(warning);
         StatusView view = new(health, steps);
         return run.Format(OutputFormat.Table) switch
         {

@@ -18,6 +18,16 @@ internal static class Duration
         ? value
         : throw CommandException.Usage($"{option}: \"{text}\" is not a duration from 1ms to 24h", "use a value such as 500ms, 5s or 1m");
 
+    /// <summary>Parses the lifetime of a credential, which can also be a whole number of days.</summary>
+    /// <inheritdoc cref="Parse"/>
+    public static TimeSpan ParseLifetime(string text, string option)
+    {
+        string inHours = text.EndsWith('d') && ushort.TryParse(text[..^1], out ushort days) ? $"{days * 24}h" : text;
+        return TryParse(inHours, TimeSpan.FromSeconds(1), TimeSpan.FromDays(3650), out TimeSpan value)
+            ? value
+            : throw CommandException.Usage($"{option}: \"{text}\" is not a duration from 1s to 3650d", "use a value such as 12h or 90d");
+    }
+
     /// <summary>Parses a duration from 1 ms to 24 hours.</summary>
     public static bool TryParse(string text, out TimeSpan value) =>
         TryParse(text, TimeSpan.FromMilliseconds(1), TimeSpan.FromDays(1), out value);

@@ -100,11 +100,12 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
         });
         if (directory.RepairSmallFiles(time.GetUtcNow()) is { } repaired)
             LogRepaired(directory.Root, repaired);
-        if (await _join.StartAsync(directory, cancellationToken) is { } joined)
+        RevokedKeys revoked = new(directory.RevokedKeysPath, time, loggers.CreateLogger<RevokedKeys>());
+        if (await _join.StartAsync(directory, revoked, cancellationToken) is { } joined)
             options = JoinSettings.Complete(options, joined);
         ThrowUnlessItFits(directory.Identity);
 
-        NodeCertificates certificates = new(options, time, loggers.CreateLogger<CertificateStore>());
+        NodeCertificates certificates = new(options, revoked, time, loggers.CreateLogger<CertificateStore>());
         _settings.CertificateReloadRequested += certificates.Reload;
         _close.Push(_ =>
         {
@@ -178,6 +179,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
             .AddLoop<NodeCertificates>(static stores => stores.RunAsync)
             .AddNodeMetrics()
             .AddServer(options)
+            .AddLoop<AccessControl>(control => token => certificates.Revoked.RunAsync(control, token))
             .AddApi(options, catalogue.FollowsGoRegatta, environment.OpenChannel)
             // Start this loop after the ports, because promoting this site needs the address of this node's replication port.
             .AddLoop<RecoveredSite>(static site => site.RunAsync);

@@ -49,6 +49,10 @@ public static partial class OptionCatalog
             "CA certificates used to verify clients, follower sites and the other nodes in this site (PEM)."),
         Option("tls.client-auth", OptionKinds.Flag, o => o.Tls.ClientAuth, (o, v) => o with { Tls = o.Tls with { ClientAuth = v } },
             "Require clients and follower sites to present a certificate signed by tls.ca. Nodes in the same site always need one."),
+        Option("access.require-admin-cert", OptionKinds.Flag, o => o.RequiresAdminCertificate,
+            (o, v) => o with { RequiresAdminCertificate = v },
+            "Require an administrator's client certificate, instead of a token, to change access, sites or witnesses, and to promote a "
+                + "site. Set it on every node of the sites that can lead."),
         Option("insecure", OptionKinds.Flag, o => o.Tls.IsInsecure, (o, v) => o with { Tls = o.Tls with { IsInsecure = v } },
             "Allow listening without TLS on addresses that other machines can reach. Anyone who can connect can read and write all data."),
         File("api.cert-filename", t => t.Api.Files, (t, f) => t with { Api = t.Api with { Files = f } }, f => f.Certificate, (f, v) =>

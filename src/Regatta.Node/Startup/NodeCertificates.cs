@@ -1,8 +1,10 @@
+using System.Security.Cryptography.X509Certificates;
 using Microsoft.Extensions.Logging;
 using Regatta.Api.Transport;
 using Regatta.Node.Options;
 using Regatta.Security;
 using Regatta.Server;
+using Regatta.Server.Access;
 
 namespace Regatta.Node.Startup;
 
@@ -19,9 +21,9 @@ internal sealed class NodeCertificates
     private readonly ILogger _logger;
 
     /// <exception cref="CertificateException">A certificate, key or CA file is unreadable or invalid.</exception>
-    public NodeCertificates(NodeOptions options, TimeProvider time, ILogger logger)
+    public NodeCertificates(NodeOptions options, RevokedKeys revoked, TimeProvider time, ILogger logger)
     {
-        (_time, _logger) = (time, logger);
+        (Revoked, _time, _logger) = (revoked, time, logger);
         TlsOptions tls = options.Tls;
         Api = Port(tls.ApiFiles, tls.ApiClientAuth);
         CertificateFiles forSites = tls.Joined ?? tls.ReplicationFiles with { JoinAuthorities = options.Join.Authorities };
@@ -35,9 +37,16 @@ internal sealed class NodeCertificates
         PortSecurity? Port(CertificateFiles files, bool needsClientCertificate) =>
             files.Certificate.Length > 0 ? new PortSecurity(Store(files), needsClientCertificate) : null;
 
-        CertificateStore Store(CertificateFiles files) =>
-            _stores.TryGetValue(files, out CertificateStore? known) ? known : _stores[files] = new CertificateStore(files, time, logger);
+        CertificateStore Store(CertificateFiles files) => _stores.TryGetValue(files, out CertificateStore? known)
+            ? known
+            : _stores[files] = new CertificateStore(files, time, logger) { IsRevoked = revoked.Contains };
     }
+
+    public RevokedKeys Revoked { get; }
+
+    /// <summary>The hashes of the keys in this node's certificates.</summary>
+    public IEnumerable<string> OwnKeys =>
+        _stores.Values.Select(static store => store.Current.Certificate?.PublicKey).OfType<PublicKey>().Select(CertificateNames.HashOf);
 
     /// <summary>The TLS settings of the client ports, or null if they do not use TLS.</summary>
     public PortSecurity? Api { get; }
@@ -59,11 +68,12 @@ internal sealed class NodeCertificates
         .OrderBy(static expiry => expiry.NotAfter).DistinctBy(static expiry => expiry.File);
 
     /// <summary>
-    /// Periodically closes connections whose certificates are no longer trusted after a CA file has changed. Runs until cancelled.
+    /// Periodically closes connections whose certificates have expired, were revoked, or have lost their CA. Runs until cancelled.
     /// </summary>
-    public Task RunAsync(CancellationToken cancellationToken) => _stores.Keys.All(static files => files.Authorities.Length == 0)
-        ? Task.CompletedTask
-        : WorkLoop.RunAsync(CloseUntrustedAsync, [], _time, _logger, cancellationToken);
+    public Task RunAsync(CancellationToken cancellationToken) =>
+        _stores.Keys.All(static files => files is { Authorities: "", Certificate: "" })
+            ? Task.CompletedTask
+            : WorkLoop.RunAsync(CloseUntrustedAsync, [], _time, _logger, cancellationToken);
 
     /// <summary>Reads all certificate files now.</summary>
     public void Reload()

@@ -15,7 +15,7 @@ namespace Regatta.Server.Access;
 internal sealed partial class AccessControl(
     TableCatalogue catalogue, ServedTables served, TimeProvider time, ILogger<AccessControl> logger, IdTokens? idTokens = null)
 {
-    /// <summary>How often to check for expired ID tokens. A stream stays open at most this long after its token expires.</summary>
+    /// <summary>How often to check for expired tokens. A stream stays open at most this long after its token expires.</summary>
     private static readonly TimeSpan SweepInterval = TimeSpan.FromSeconds(2);
 
     private readonly Lock _gate = new();
@@ -24,7 +24,7 @@ internal sealed partial class AccessControl(
 
     public AccessPolicy Policy => _isReceived || Receive() ? Current() : AccessPolicy.Pending;
 
-    /// <summary>Raised when the rules or the tokens change, or an ID token expires.</summary>
+    /// <summary>Raised when the rules, the tokens or the revoked keys change, or a token expires.</summary>
     public Signal Changed { get; } = new();
 
     /// <summary>Returns the owner of a token, or a <see cref="Caller.Refused"/> caller if the token is not accepted.</summary>
@@ -37,10 +37,14 @@ internal sealed partial class AccessControl(
                 : Policy.AdmitSignedIn(idTokens.Read(token));
         }
 
-        return Policy.Tokens.TryGetValue(AccessRecords.HashOf(token), out string? name)
-            ? new Caller(name, [])
+        return Policy.TokensByHash.TryGetValue(AccessRecords.HashOf(token), out StoredToken? stored)
+            ? stored.Identify(time)
             : Caller.Refused("the token is unknown to this site: it may have been deleted");
     }
+
+    /// <summary>Returns the identity in a certificate, or a refused caller if its key was revoked after the handshake.</summary>
+    public Caller OwnerOf(Caller certified) =>
+        Volatile.Read(ref _policy).ObjectionToKey(certified) is { } revoked ? Caller.Refused(revoked.Message) : certified;
 
     /// <summary>Returns the settings that a client needs to sign in, and the caller's current identity.</summary>
     public SignInInfo Describe(Caller caller) =>
@@ -87,17 +91,37 @@ internal sealed partial class AccessControl(
         _ =>
         {
             if (idTokens?.Sweep() == true)
-            {
-                // Make open streams check access again. They do so when the policy object changes, so replace it with a copy. Then raise
-                // the signal to wake the watches.
-                lock (_gate)
-                    Volatile.Write(ref _policy, _policy with { });
-                Changed.Raise();
-            }
-
+                ReauthorizeStreams();
             return Task.CompletedTask;
         },
         SweepInterval, time, logger, cancellationToken);
+
+    /// <summary>Makes all open streams check access again when one of Regatta's own tokens expires. Runs until cancelled.</summary>
+    public Task ExpireStoredTokensAsync(CancellationToken cancellationToken)
+    {
+        HashSet<string> expired = [];
+        return WorkLoop.RunAsync(
+            _ =>
+            {
+                DateTimeOffset now = time.GetUtcNow();
+                StoredToken[] tokens = [.. Volatile.Read(ref _policy).TokensByHash.Values.Where(static token => token.Expires is not null)];
+                HashSet<string> before = expired;
+                expired = [.. tokens.Where(token => token.Expires <= now).Select(static token => token.Hash)];
+                if (!expired.IsSubsetOf(before))
+                    ReauthorizeStreams();
+                // Poll instead of waiting for the next expiry, because the time of day can jump.
+                return Task.FromResult(tokens.Length > 0 ? SweepInterval : TimeSpan.FromDays(1));
+            },
+            [Changed], time, logger, cancellationToken);
+    }
+
+    // Open streams check access again when the policy object changes, so replace it with a copy. The signal wakes the watches.
+    private void ReauthorizeStreams()
+    {
+        lock (_gate)
+            Volatile.Write(ref _policy, _policy with { });
+        Changed.Raise();
+    }
 
     /// <summary>
     /// Returns the cached policy. A policy without rules allows everything, so it is reloaded here if the catalogue has changed. Leaving
@@ -136,7 +160,7 @@ internal sealed partial class AccessControl(
     private void Publish(AccessPolicy policy)
     {
         bool isSame = policy.Rules.SequenceEqual(_policy.Rules) && policy.Tokens.Count == _policy.Tokens.Count
-            && policy.Invitations.AdmitsSameAs(_policy.Invitations)
+            && policy.Invitations.AdmitsSameAs(_policy.Invitations) && policy.RevokedKeys.SetEquals(_policy.RevokedKeys)
             && policy.Tokens.All(token => _policy.Tokens.GetValueOrDefault(token.Key) == token.Value)
             && policy.Placements.Count == _policy.Placements.Count && policy.Placements.All(_policy.Placements.Contains);
         Volatile.Write(ref _policy, policy);

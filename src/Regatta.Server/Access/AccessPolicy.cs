@@ -10,7 +10,7 @@ namespace Regatta.Server.Access;
 /// The access rules and tokens at one revision; decides whether a caller has a right. While there are no rules, every client that can
 /// connect may do everything. Immutable and thread-safe.
 /// </summary>
-/// <param name="Tokens">Maps the hash of each bearer token to the name of its owner.</param>
+/// <param name="Tokens">Maps the <see cref="StoredToken.Id"/> of each bearer token to the name of its owner.</param>
 internal sealed partial record AccessPolicy(long Revision, ImmutableArray<AccessRule> Rules, FrozenDictionary<string, string> Tokens)
 {
     public const string Listing = "list tables, nodes and sites";
@@ -47,7 +47,7 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
     {
         if (this == Pending)
             return NotReceived;
-        if (access.IsOfSite && Invitations.Objection(caller) is { } revoked)
+        if (access.IsOfSite && (ObjectionToKey(caller) ?? Invitations.Objection(caller)) is { } revoked)
             return revoked;
         if (IsOpen)
             return null;

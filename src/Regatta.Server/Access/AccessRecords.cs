@@ -62,6 +62,11 @@ internal sealed record PlacementRecord(
     [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] ImmutableArray<string>? Former = null)
     : AccessRecord(Format, Who);
 
+/// <summary>A revoked key. Its catalogue key is <c>access/revoked/HASH</c>, and it is never deleted.</summary>
+/// <param name="Format">The version of the record format, currently 1.</param>
+/// <param name="RevokedKey">The hash of the public key.</param>
+internal sealed record RevokedKeyRecord(int Format, string RevokedKey) : AccessRecord(Format, Who: "");
+
 /// <summary>
 /// Encodes and reads the access records in the catalogue. Rules are stored at <c>access/rule/HASH</c>, tokens at <c>access/token/HASH</c>,
 /// and join tokens at <c>access/invitation/HASH</c>. A rule's key uses a hash because the names and the key prefix in a rule can have any
@@ -72,6 +77,7 @@ internal sealed record PlacementRecord(
 [JsonSerializable(typeof(TokenRecord))]
 [JsonSerializable(typeof(InvitationRecord))]
 [JsonSerializable(typeof(PlacementRecord))]
+[JsonSerializable(typeof(RevokedKeyRecord))]
 internal sealed partial class AccessRecords : JsonSerializerContext
 {
     public const int CurrentFormat = 1;
@@ -83,6 +89,7 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     private static readonly byte[] Invitations = "access/invitation/"u8.ToArray();
     private static readonly byte[] InvitationsEnd = "access/invitation0"u8.ToArray();
     private static readonly byte[] Placements = "access/site/"u8.ToArray();
+    private static readonly byte[] Revoked = "access/revoked/"u8.ToArray();
 
     /// <summary>
     /// Every transaction that changes a rule also writes this key. That makes concurrent changes conflict, so that they cannot combine to
@@ -93,8 +100,35 @@ internal sealed partial class AccessRecords : JsonSerializerContext
     public static byte[] KeyOf(AccessRule rule) =>
         [.. Rules, .. Encoding.ASCII.GetBytes(Hash([.. Encoding.UTF8.GetBytes($"{rule.Who}\0{rule.Tables}\0"), .. rule.Prefix.Span]))];
 
-    /// <param name="tokenHash">The token's hash, as returned by <see cref="HashOf"/>.</param>
-    public static byte[] KeyOfToken(string tokenHash) => [.. Tokens, .. Encoding.ASCII.GetBytes(tokenHash)];
+    /// <param name="id">See <see cref="StoredToken.Id"/>.</param>
+    public static byte[] KeyOfToken(string id) => [.. Tokens, .. Encoding.ASCII.GetBytes(id)];
+
+    /// <summary>Returns the put that revokes the public key with the given hash.</summary>
+    public static TxnOp.Put RevokeKey(string hash) =>
+        new((byte[])[.. Revoked, .. Encoding.ASCII.GetBytes(hash)], Encode(new RevokedKeyRecord(CurrentFormat, hash)), WantPrevious: false);
+
+    /// <summary>Returns the hash from a catalogue key of the form <c>access/revoked/HASH</c>, or null for any other key.</summary>
+    public static string? RevokedKeyIn(ReadOnlySpan<byte> key) =>
+        key.StartsWith(Revoked) ? Encoding.ASCII.GetString(key[Revoked.Length..]) : null;
+
+    /// <summary>Whether a JSON entry in a backup's list of rules is a revoked key. See <see cref="IsPlacement"/>.</summary>
+    public static bool IsRevokedKey(string stored) => stored.Contains("\"revokedKey\":\"", StringComparison.Ordinal);
+
+    /// <exception cref="InvalidDataException">This version of Regatta cannot decode the record.</exception>
+    public static string DecodeRevokedKey(ReadOnlySpan<byte> json) =>
+        Decode(json, Default.RevokedKeyRecord).RevokedKey is var hash && RevokedKeys.IsHash(hash)
+            ? hash
+            : throw new InvalidDataException("the hash of a revoked key is malformed");
+
+    /// <exception cref="InvalidDataException">This version of Regatta cannot decode a record.</exception>
+    public static ImmutableHashSet<string> ReadRevokedKeys(ITableView view)
+    {
+        List<string> found = [];
+        using ITableCursor cursor = view.Scan(KeyRange.WithPrefix(Revoked));
+        while (cursor.MoveNext())
+            found.Add(DecodeRevokedKey(cursor.Value));
+        return [.. found];
+    }
 
     public static byte[] KeyOfPlacement(string sites) => [.. Placements, .. Encoding.UTF8.GetBytes(sites)];
 
@@ -189,6 +223,7 @@ internal sealed partial class AccessRecords : JsonSerializerContext
             Invitations = new SiteInvitations(invitations),
             PendingRevocations = pending.DrainToImmutable(),
             Placements = ReadPlacements(view),
+            RevokedKeys = ReadRevokedKeys(view),
         };
 
         T Noted<T>(T record)
@@ -211,6 +246,8 @@ internal sealed partial class AccessRecords : JsonSerializerContext
             return policy with { Placements = put is null ? others : others.Add(sites, DecodePlacement(put.Value.Span)) };
         }
 
+        if (RevokedKeyIn(key.Span) is { } hash)
+            return policy with { RevokedKeys = policy.RevokedKeys.Add(hash) };
         if (!key.Span.StartsWith(Rules))
             return policy;
         ImmutableArray<AccessRule> kept = policy.Rules.RemoveAll(rule => key.Span.SequenceEqual(KeyOf(rule)));
@@ -225,6 +262,8 @@ internal sealed partial class AccessRecords : JsonSerializerContext
             Rules = { policy.Rules.Select(static rule => Encoding.UTF8.GetString(Encode(rule))) },
             Tokens = { policy.Tokens },
         };
+        // Revoked keys go with the rules, so that a version that does not know them refuses the rules too.
+        copy.Rules.AddRange(policy.RevokedKeys.Select(static hash => Encoding.UTF8.GetString(RevokeKey(hash).Value.Span)).Order());
         // Placements go with the rules, so that no version restores a site's rights without its limit.
         (policy.IsOpen ? copy.Placements : copy.Rules)
             .AddRange(policy.Placements.Values.Select(static placement => Encoding.UTF8.GetString(Put(placement).Value.Span)).Order());

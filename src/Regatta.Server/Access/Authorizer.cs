@@ -13,7 +13,7 @@ namespace Regatta.Server.Access;
 /// does anything else. Thread-safe.
 /// </summary>
 /// <param name="audit">The audit log, or null if auditing is off.</param>
-internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerOptions options, TimeProvider time)
+internal sealed partial class Authorizer(AccessControl control, AuditLog? audit, ServerOptions options, TimeProvider time)
 {
     // Compare hashes instead of tokens. Hashes all have the same length, so the time that a comparison takes reveals nothing about the
     // token.
@@ -29,7 +29,8 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     private bool IsIdle => audit is null && control.Policy.AllowsAll;
 
     /// <summary>Returns the caller's identity, from its token or its certificate, even if no access rules exist.</summary>
-    public Caller CallerOf(Call call) => !call.IsFromSite && call.BearerToken is { } token ? control.OwnerOf(token) : call.Identity;
+    public Caller CallerOf(Call call) =>
+        !call.IsFromSite && call.BearerToken is { } token ? control.OwnerOf(token) : control.OwnerOf(call.Identity);
 
     /// <summary>Returns the settings that a client needs to sign in, and the caller's current identity. Requires no rights.</summary>
     public Protocol.V1Ext.SignInInfo DescribeSignIn(Call call) => control.Describe(CallerOf(call));
@@ -107,7 +108,7 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
     /// <summary>Like <see cref="AuthorizeListing"/>, but for an HTTP page. Returns the error, or null if access is allowed.</summary>
     /// <param name="certified">The identity in the client's certificate.</param>
     public ServerError? ObjectionToListing(string? token, Caller certified) =>
-        control.Policy.ObjectionToListing(token is null ? certified : control.OwnerOf(token));
+        control.Policy.ObjectionToListing(token is null ? control.OwnerOf(certified) : control.OwnerOf(token));
 
     /// <summary>Authorizes a call that creates or deletes a table, or its draft and rings.</summary>
     public void AuthorizeTableChange(Call call, string table)
@@ -119,9 +120,9 @@ internal sealed class Authorizer(AccessControl control, AuditLog? audit, ServerO
                 "creating and deleting tables is disabled on this node; use a node where tables.enabled is true").ToException();
     }
 
-    /// <summary>Authorizes a change of the rules or tokens.</summary>
-    /// <param name="subject">The rule being changed or the owner of the tokens, for the audit log.</param>
-    public void AuthorizeAccessChange(Call call, string subject) => Authorize(call, [RequiredAccess.SiteAdmin], subject);
+    /// <summary>Authorizes a change of a quota.</summary>
+    /// <param name="subject">What the call changes, for the audit log.</param>
+    public void AuthorizeQuotaChange(Call call, string subject) => Authorize(call, [RequiredAccess.SiteAdmin], subject);
 
     /// <summary>Authorizes a change that another site requests. Such calls are recorded in the audit log.</summary>
     /// <param name="subject">What the call changes, for the audit log.</param>

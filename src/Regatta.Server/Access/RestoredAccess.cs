@@ -11,15 +11,22 @@ namespace Regatta.Server.Access;
 /// <summary>The access records of a backup, as a restore installs them. No invitation among them admits anybody. Immutable.</summary>
 internal sealed record RestoredAccess(ImmutableArray<AccessRule> Rules, ImmutableArray<Placement> Placements, SiteInvitations Invitations)
 {
+    public ImmutableHashSet<string> RevokedKeys { get; private init; } = [];
+
     /// <exception cref="ServerException">A record is invalid.</exception>
     public static RestoredAccess Read(AccessCopy copy)
     {
         try
         {
             return new RestoredAccess(
-                [.. copy.Rules.Where(static json => !AccessRecords.IsPlacement(json)).Select(ReadRule)],
+                [.. copy.Rules.Where(static json => !AccessRecords.IsPlacement(json) && !AccessRecords.IsRevokedKey(json))
+                    .Select(ReadRule)],
                 [.. copy.Rules.Where(AccessRecords.IsPlacement).Concat(copy.Placements).Select(ReadPlacement)],
-                new SiteInvitations(copy.Invitations.Select(static entry => ReadInvitation(entry.Key, entry.Value))));
+                new SiteInvitations(copy.Invitations.Select(static entry => ReadInvitation(entry.Key, entry.Value))))
+            {
+                RevokedKeys = [.. copy.Rules.Where(AccessRecords.IsRevokedKey)
+                    .Select(static json => AccessRecords.DecodeRevokedKey(Encoding.UTF8.GetBytes(json)))],
+            };
         }
         catch (InvalidDataException e)
         {

@@ -26,19 +26,36 @@ internal static class Revocations
         .Where(static change => change.Replaced != 0 && AccessRecords.IsRecord(change.Key.Span))
         .TakeLast(Most)
         .Select(change => Of(catalogue, change))
-        .OfType<Revocation>();
+        .OfType<Revocation>()
+        .Concat(OfKeys(catalogue));
 
     /// <summary>
     /// Returns the catalogue writes that apply another site's revocations at the leader site. Skips revocations that are already applied.
     /// </summary>
-    public static TxnOp[] Repeat(IEnumerable<Revocation> revocations, ITableReader catalogue, AccessPolicy policy)
+    public static TxnOp[] Repeat(IReadOnlyCollection<Revocation> revocations, ITableReader catalogue, AccessPolicy policy)
     {
         Revoked[] open = [.. revocations.Select(one => Find(one, catalogue)).OfType<Revoked>().DistinctBy(static one => one.Key)];
         // If the revocations would lock out every administrator, do not apply those that affect administrators. Mark them as pending
         // instead, so that an operator can decide.
         bool locksOut = LocksOut(open, policy);
-        bool Waits(Revoked one) => locksOut && IsOfAdministrator(one.Record, policy);
-        return [.. open.Where(one => !(Waits(one) && one.Record.IsRevocationPending)).Select(one => Waits(one) ? one.Mark() : one.Apply())];
+        bool Waits(Revoked one) => locksOut && !one.IsExpiringToken && IsOfAdministrator(one.Record, policy);
+        // A revoked key never waits: its owner keeps all rights, and needs only a new certificate. If this site has no rules yet, the other
+        // site keeps its catalogue and reports again.
+        IEnumerable<string> keys = policy.IsOpen
+            ? []
+            : revocations.Select(static one => AccessRecords.RevokedKeyIn(one.Key.Span) ?? "").Where(RevokedKeys.IsHash);
+        return
+        [
+            .. open.Where(one => !(Waits(one) && one.Record.IsRevocationPending)).Select(one => Waits(one) ? one.Mark() : one.Apply()),
+            .. keys.Except(policy.RevokedKeys).Select(AccessRecords.RevokeKey),
+        ];
+    }
+
+    private static IEnumerable<Revocation> OfKeys(ITableReader catalogue)
+    {
+        using ITableView view = catalogue.OpenView();
+        return AccessRecords.ReadRevokedKeys(view).Order(StringComparer.Ordinal)
+            .Select(static hash => new Revocation { Key = ByteString.CopyFrom(AccessRecords.RevokeKey(hash).Key.Span) });
     }
 
     private static Revocation? Of(ITableReader catalogue, WatchEvent change)
@@ -85,13 +102,14 @@ internal static class Revocations
         rights.HasFlag(AccessRights.Admin) ? rights | AccessRights.Read | AccessRights.Write | AccessRights.OfReleases : rights;
 
     /// <summary>
-    /// Whether the revocations would leave no administrator. An administrator whose last token is revoked counts as removed, because we
-    /// cannot know whether they also have a certificate.
+    /// Whether the revocations would leave no administrator. An administrator who has tokens counts only if a permanent one remains,
+    /// because we cannot know whether they also have a certificate.
     /// </summary>
     private static bool LocksOut(Revoked[] open, AccessPolicy policy) => !policy.Rules.Any(rule => rule.IsFullAdmin
         && !open.Any(one => one.Record is RuleRecord revoked && revoked.Rule == rule && !one.Remaining.HasFlag(AccessRights.Admin))
-        && (open.Count(one => one.Record is TokenRecord && one.Record.Who == rule.Who) is var lost
-            && (lost == 0 || lost < policy.Tokens.Values.Count(owner => owner == rule.Who))));
+        && (!policy.Tokens.Values.Contains(rule.Who)
+            || open.Count(one => one is { Record: TokenRecord, IsExpiringToken: false } && one.Record.Who == rule.Who)
+                < policy.PermanentAdminTokens().Count(token => token.Owner.Name == rule.Who)));
 
     private static bool IsOfAdministrator(AccessRecord record, AccessPolicy policy) =>
         record is RuleRecord rule ? rule.Rule.IsFullAdmin : policy.Rules.Any(other => other.IsFullAdmin && other.Who == record.Who);
@@ -100,6 +118,8 @@ internal static class Revocations
     /// <param name="Remaining">The rights that a rule keeps. If there are none, the record is deleted.</param>
     private sealed record Revoked(ByteString Key, AccessRecord Record, AccessRights Remaining)
     {
+        public bool IsExpiringToken => Record is TokenRecord && !StoredToken.IsPermanent(Key.Span);
+
         public TxnOp Apply() => Record is RuleRecord rule && Remaining != AccessRights.None
             ? Put(rule with { Rights = Remaining, IsRevocationPending = false })
             : new TxnOp.DeleteRange(KeyRange.Single(Key.Memory), WantPrevious: false, WantCount: false);

@@ -28,6 +28,12 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
     /// </summary>
     public string? JoinedKey { get; private init; }
 
+    /// <summary>The hash of the public key in the caller's certificate. Null if no certificate identifies the caller.</summary>
+    public string? KeyHash { get; private init; }
+
+    /// <summary>When the caller's token expires. Null for a permanent token, and for a certificate.</summary>
+    public DateTimeOffset? Expires { get; init; }
+
     /// <summary>Why the caller's token or certificate was rejected. Null if it was accepted, or if none was sent.</summary>
     public string? Problem { get; private init; }
 
@@ -52,9 +58,10 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
     public static Caller Of(X509Certificate2 certificate)
     {
         Caller named = Of(CertificateNames.CommonName(certificate), CertificateNames.Organizations(certificate));
+        string key = CertificateNames.HashOf(certificate.PublicKey);
         return named.Groups.Append(named.Name).Any(static name => name.StartsWith(IssuerPrefix, StringComparison.Ordinal))
             ? Refused($"names that begin with '{IssuerPrefix}' are reserved for sign-in; use another certificate")
-            : named with { IsServer = CertificateNames.IsForServers(certificate) };
+            : named with { IsServer = CertificateNames.IsForServers(certificate), KeyHash = key };
     }
 
     /// <summary>Creates a caller from the user name and groups in a verified OpenID Connect ID token.</summary>
@@ -71,8 +78,8 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
     public static Caller OfSite(X509Certificate2? certificate) => certificate switch
     {
         null => UncertifiedSite,
-        _ when CertificateNames.JoinedSite(certificate) is { } site =>
-            Of(site, [site]) with { IsServer = true, JoinedKey = CertificateNames.HashOf(certificate.PublicKey) },
+        _ when CertificateNames.JoinedSite(certificate) is { } site && CertificateNames.HashOf(certificate.PublicKey) is var key =>
+            Of(site, [site]) with { IsServer = true, JoinedKey = key, KeyHash = key },
         _ when CertificateNames.IsForServers(certificate) => Of(certificate),
         _ => Refused(
             "the nodes of a site need a certificate with the extended key usage serverAuth; `regatta certs create --nodes` makes one"),

@@ -94,6 +94,9 @@ public record ServerOptions
     /// <summary>The bearer token that calls of the Tables service must carry. If empty, they need none.</summary>
     public string TablesToken { get; init; } = "";
 
+    /// <summary>Whether changes of access and promotions need an administrator's client certificate, so that no token suffices.</summary>
+    public bool RequiresAdminCertificate { get; init; }
+
     /// <summary>The directory of webhook signing secrets, with one file per staged table. Empty if not configured.</summary>
     public string WebhookSecretsDir { get; init; } = "";
 

@@ -46,7 +46,7 @@ public sealed partial class NodeDirectory
         string[] files =
         [
             IdentityPath(Root), ArrivalsPath, AnnouncementPath, IssuerPath, RefusalsPath, VoterPath, LacksWritesPath, PromotedPath,
-            RepairsPath, .. joined,
+            RepairsPath, RevokedKeysPath, .. joined,
         ];
         string names =
             string.Join(", ", files.Select(MirroredFile.Repair).OfType<string>().Select(path => Path.GetRelativePath(Root, path)));

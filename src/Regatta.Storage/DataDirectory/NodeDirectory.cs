@@ -16,6 +16,7 @@ namespace Regatta.Storage.DataDirectory;
 /// place                  inode and creation time, to detect a copy
 /// arrivals.json          from which revision each table of another site is complete
 /// epoch.json             the latest epoch that another site has announced
+/// revoked-keys           the hashes of the keys whose certificates the node refuses
 /// issuer.json            the public keys of the OpenID Connect issuer
 /// refusals               nodes of other sites that object to this site's lead
 /// voter.json             what the node has promised as a witness
@@ -89,6 +90,9 @@ public sealed partial class NodeDirectory : IDisposable
 
     /// <summary>The file with the public keys of the OpenID Connect issuer. It might not exist.</summary>
     public string IssuerPath => Path.Combine(Root, "issuer.json");
+
+    /// <summary>The file with the hashes of revoked keys, one per line. It might not exist.</summary>
+    public string RevokedKeysPath => Path.Combine(Root, "revoked-keys");
 
     /// <summary>The file that lists nodes of other sites that reject this site as the leader site. It might not exist.</summary>
     public string RefusalsPath => Path.Combine(Root, "refusals");

@@ -58,7 +58,7 @@ internal sealed class IdTokens(OidcOptions options, IssuerKeys keys, TimeProvide
         if (!result.IsValid)
             return Refusal(result.Exception);
         JsonWebToken valid = (JsonWebToken)result.SecurityToken;
-        Caller caller = OwnerOf(valid);
+        Caller caller = OwnerOf(valid) with { Expires = new DateTimeOffset(valid.ValidTo, TimeSpan.Zero) };
         if (_cache.Count < MostCached)
             _cache[token] = new Verified(caller, valid.ValidTo, published);
         else

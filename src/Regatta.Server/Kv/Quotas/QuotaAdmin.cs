@@ -79,7 +79,7 @@ internal sealed class QuotaAdmin(
 
     private void AdmitChange(Call call, string subject)
     {
-        access.AuthorizeAccessChange(call, subject);
+        access.AuthorizeQuotaChange(call, subject);
         access.CheckTablesToken(call);
         served.ThrowIfClosed();
         leadership.ThrowIfHeld();

@@ -35,6 +35,8 @@ internal static class CatalogueSurplus
                 yield return Worded(change, $"the tables of the sites {sites}", placement);
             }
 
+            if (table.Length == 0 && AccessRecords.RevokedKeyIn(change.Key.Span) is { } hash)
+                yield return Worded(change, $"the revocation of the key {hash}", "");
             if (table.Length > 0 || !AccessRecords.IsRecord(change.Key.Span))
                 continue;
             KeyRecord? stored = change.IsDelete ? past.Find(change.Key, change.Replaced, change.Revision) : change.Record;

@@ -45,6 +45,7 @@ internal sealed class HealthCheck(
         own.StandbyChecks = Diagnosis.IsSilent(known.Sites[0]) ? null : known.Sites[0].StandbyChecks;
         SitePatterns.ThrowUnlessEachMatches(sites, [.. known.Sites.Select(static one => one.Name)]);
         HealthResponse health = Diagnosis.Of(own, [.. known.Sites.Skip(1)], sites, known.IsPartial, latest.Now, leadership.SincePromotion);
+        health.Warnings.AddRange(status.ExpiringTokens(seesAll ? null : access.CallerOf(call).Name));
         health.Nodes.AddRange(site.Nodes);
         health.CheckedNodes.AddRange(site.CheckedNodes.Select(static node => (ulong)node));
         health.Tables.AddRange(Tables(call, site.Following).OrderBy(static table => table.Name, StringComparer.Ordinal));

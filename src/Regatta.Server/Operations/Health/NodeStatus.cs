@@ -81,6 +81,14 @@ internal sealed class NodeStatus(
         $"{what} was revoked at a former leader site, but is still valid here, because no administrator would remain without it; "
             + "add an administrator and revoke it again, or grant it again to keep it");
 
+    /// <summary>Returns a warning that names the tokens that expire soon, if there are any.</summary>
+    /// <param name="owner">Whose tokens to include, or null for all.</param>
+    public IEnumerable<string> ExpiringTokens(string? owner) => control.Policy.ExpiringTokens(time.GetUtcNow())
+        .Where(token => owner is null || token.Owner.Name == owner)
+        .Select(static token => $"{token.Owner} at {token.Expires:u}").ToArray() is [_, ..] tokens
+        ? [$"tokens expire soon: {NameList.Names(tokens)}; create new ones with `regatta access token create`"]
+        : [];
+
     /// <summary>At the leader site, names the joined sites that are still refused after a restore.</summary>
     public IEnumerable<string> WaitingSites() => leadership.Leads && control.Policy.Invitations.Waiting.ToArray() is [_, ..] sites
         ? [$"joined sites wait to be admitted after a restore: {NameList.Names(sites)}"]

@@ -63,6 +63,7 @@ internal sealed partial class SiteAdmin(
             if (pattern != "*" && !policy.Invitations.Sites.Any(site => Placement.Matches(pattern, site)))
                 throw ServerError.NotFound(
                     "no invited site matches that name; if the backup lacks the site, give it a new join token").ToException();
+            access.ThrowIfOutlivesCaller(call, expires: null, "the certificate of an admitted site");
             string[] admitted = [.. policy.Invitations.Waiting.Where(site => Placement.Matches(pattern, site))];
             change.Plan.AddRange(admitted.Select(site => $"admit {site}, with {Privileges(policy, Caller.OfSiteName(site))}"));
             change.Plan.Add(admitted.Length == 0

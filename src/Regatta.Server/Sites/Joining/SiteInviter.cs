@@ -39,6 +39,7 @@ internal sealed class SiteInviter(
     {
         access.AuthorizeAccessChange(call, $"{request.Site} with {request.Nodes.Count} nodes");
         access.CheckTablesToken(call);
+        access.ThrowIfOutlivesCaller(call, expires: null, "the certificate of an invited site");
         if (Problem(request) is { } problem)
             throw ServerError.Invalid(problem).ToException();
         if (!leadership.Leads)

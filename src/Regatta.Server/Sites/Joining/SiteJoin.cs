@@ -3,6 +3,7 @@ using Regatta.Protocol.Replication;
 using Regatta.Replication;
 using Regatta.Security;
 using Regatta.Security.Connections;
+using Regatta.Server.Access;
 using Regatta.Server.Options;
 using Regatta.Storage.DataDirectory;
 
@@ -33,6 +34,7 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
 
     private JoinedFiles? _joined;
     private NodeDirectory? _directory;
+    private RevokedKeys? _revoked;
 
     // The timestamp of the last successful redemption since this node started.
     private long? _redeemedAt;
@@ -43,9 +45,9 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
     /// </summary>
     /// <returns>The node's join files, or null if it was set up without a token.</returns>
     /// <exception cref="JoinException">The token is refused. The node's earlier token and certificate, if any, are unchanged.</exception>
-    public async Task<JoinedFiles?> StartAsync(NodeDirectory directory, CancellationToken cancellationToken)
+    public async Task<JoinedFiles?> StartAsync(NodeDirectory directory, RevokedKeys revoked, CancellationToken cancellationToken)
     {
-        _directory = directory;
+        (_directory, _revoked) = (directory, revoked);
         JoinedFiles? stored = JoinedFiles.Find(directory.Root);
         if ((ConfiguredToken(hasJoined: stored is not null) ?? stored?.Token) is not { } token)
             return null;
@@ -168,8 +170,10 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
         _ = _directory!.RepairSmallFiles(time.GetUtcNow());
         // Do not trust the CA that signs the certificates of sites that joined with a token. Otherwise any such site could impersonate the
         // node that we call, receive our token's secret, and reply with its own CAs for this node to trust.
-        CertificateStore trusted =
-            new(new CertificateFiles { Authorities = files.UsesTls ? files.ForSites.Authorities : "" }, time, logger);
+        CertificateStore trusted = new(new CertificateFiles { Authorities = files.UsesTls ? files.ForSites.Authorities : "" }, time, logger)
+        {
+            IsRevoked = _revoked!.Contains,
+        };
         List<ServerError> failures = [];
         foreach (Uri node in preferred.Union(files.Token.Issuers.Select(static issuer => new Uri(issuer)))
             .Where(node => !files.UsesTls || node.Scheme == Uri.UriSchemeHttps))

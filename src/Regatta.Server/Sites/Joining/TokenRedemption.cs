@@ -51,6 +51,8 @@ internal sealed class TokenRedemption(
 
     private ServerError? Objection(InvitationRecord? invitation, string keyHash) => invitation switch
     {
+        not null when catalogue.Group.Reader.Get(AccessRecords.RevokeKey(keyHash).Key.Span, withValue: false).Found =>
+            Denied($"this node's key was revoked: get a new token with `regatta site invite {invitation.Who} --add`"),
         not null when invitation.KeyHash == keyHash => null,
         // Not a final refusal: a node whose certificate has expired keeps asking until it is admitted.
         not null when invitation.Admitted().KeyHash == keyHash => ServerError.Unavailable(SiteInvitations.NotAdmitted(invitation.Who)),

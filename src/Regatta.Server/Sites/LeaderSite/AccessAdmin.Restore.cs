@@ -14,7 +14,7 @@ internal sealed partial class AccessAdmin
         "cannot restore the backup, because you are not an administrator under its access rules; nothing was changed. "
             + "Use the certificate or token of an administrator of the site that was backed up, or restore with --without-access-rules");
 
-    /// <summary>Installs all access records of a backup in one revision, unless the site has its own.</summary>
+    /// <summary>Installs all access records of a backup in one revision, unless the site has its own. Always adds revoked keys.</summary>
     /// <param name="isDryRun">Whether to run only the checks, without changing anything.</param>
     public async Task<RestoreAccessResponse> RestoreAsync(Call call, AccessCopy? copy, bool isDryRun)
     {
@@ -41,7 +41,11 @@ internal sealed partial class AccessAdmin
             // Unlike a first rule, a restore grants nothing to the sites that follow: a revoked site can connect while there are no rules.
             if (RulesForFollowers(policy, changes) is [_, ..] missing)
                 response.Notes.Add($"the backup's rules do not let {Names([.. missing.Select(static rule => rule.Who)])} follow this site");
-            return changes;
+            string[] revoked = [.. backup.RevokedKeys.Except(policy.RevokedKeys).Order(StringComparer.Ordinal)];
+            response.RevokesKeys = revoked.Length > 0;
+            if (response.RevokesKeys)
+                response.Notes.Add($"the keys that are revoked in the backup are revoked here too: {Names(revoked)}");
+            return [.. changes, .. revoked.Select(AccessRecords.RevokeKey)];
         }
     }
 
@@ -49,11 +53,16 @@ internal sealed partial class AccessAdmin
     {
         if (copy.Rules.Count == 0)
             return [];
-        Caller caller = call.BearerToken is { } carried && copy.Tokens.TryGetValue(AccessRecords.HashOf(carried), out string? owner)
-            ? new Caller(owner, [])
-            : access.CallerOf(call);
+        StoredToken[] tokens = [.. copy.Tokens.Select(StoredToken.Parse)];
+        string? carried = call.BearerToken is { } sent ? AccessRecords.HashOf(sent) : null;
+        Caller caller = tokens.FirstOrDefault(token => token.Hash == carried)?.Identify(time) ?? access.CallerOf(call);
         if (AccessPolicy.LockOut(backup.Rules, caller) is not null)
             throw NoAdministrator.ToException();
+        DateTimeOffset? limit = access.CallerOf(call).Expires ?? caller.Expires;
+        if (backup.Rules.Any(static rule => rule.Who == AccessRule.Everybody))
+            Authorizer.ThrowIfOutlives(limit, expires: null, "the backup's rule for everybody");
+        foreach (StoredToken token in tokens)
+            Authorizer.ThrowIfOutlives(limit, token.Expires, "a token in the backup");
         return
         [
             // Delete the existing tokens, because while there were no rules, anybody could create a token for any name.

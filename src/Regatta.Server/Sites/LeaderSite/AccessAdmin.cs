@@ -1,6 +1,4 @@
-using System.Buffers.Text;
 using System.Collections.Immutable;
-using System.Security.Cryptography;
 using Regatta.Core;
 using Regatta.Protocol.Channels;
 using Regatta.Protocol.Replication;
@@ -17,12 +15,11 @@ namespace Regatta.Server.Sites.LeaderSite;
 /// Lets administrators list and change the access rules and tokens in the catalogue. Refuses any change that would lock the caller out.
 /// Methods that make a change return the catalogue's revision. Thread-safe.
 /// </summary>
+/// <param name="ownKeys">Returns the hashes of the keys in this node's certificates.</param>
 internal sealed partial class AccessAdmin(
     TableCatalogue catalogue, AccessControl control, Authorizer access, SiteLeadership leadership, CallDeadlines deadlines,
-    ServedTables served, SiteLease lease, LeaseRenewal renewal, TimeProvider time)
+    ServedTables served, SiteLease lease, LeaseRenewal renewal, TimeProvider time, Func<IEnumerable<string>> ownKeys)
 {
-    private const int TokenBytes = 32;
-
     private static readonly ServerError Elsewhere =
         new(ErrorKind.FailedPrecondition,
             "this node is not at the leader site, so it cannot change access rules, tokens or sites; use a node of the leader site");
@@ -30,19 +27,13 @@ internal sealed partial class AccessAdmin(
     private static readonly ServerError NoRule = ServerError.NotFound(
         "no access rule has exactly this identity or group, table pattern and key prefix; `regatta access list` shows all rules");
 
-    private static readonly ServerError NoTokens = ServerError.NotFound("that identity has no tokens to delete");
-
-    private static readonly ServerError OnlyOwnToken = ServerError.NotFound(
-        "nothing was deleted: that identity's only token is the one that you are using; to delete it, use another credential");
-
-    private static readonly ServerError NoName = ServerError.Invalid(
-        $"the name of a token's owner must not be empty, contain control characters or begin with '{AccessRule.GroupPrefix}'");
-
     public async Task<AccessChanged> GrantAsync(Call call, AccessRule rule)
     {
         access.AuthorizeAccessChange(call, rule.ToString());
         if (rule.Problem() is { } problem)
             throw ServerError.Invalid(problem).ToException();
+        if (rule.Who == AccessRule.Everybody)
+            access.ThrowIfOutlivesCaller(call, expires: null, "a rule for everybody");
         string[] notes = [];
         long revision = await ChangeAsync(
             policy =>
@@ -73,42 +64,12 @@ internal sealed partial class AccessAdmin(
             call);
     }
 
-    /// <returns>The access rules and the names of all token owners, both sorted.</returns>
-    public async Task<(IEnumerable<AccessRule> Rules, IEnumerable<string> TokenOwners)> ListAsync(Call call)
+    public async Task<AccessPolicy> ListAsync(Call call)
     {
         access.Authorize(call, RequiredAccess.SiteAdmin);
         using CallDeadline deadline = deadlines.Start(call);
         await catalogue.Group.BarrierAsync(deadline);
-        AccessPolicy policy = Policy();
-        return (
-            policy.Rules.OrderBy(static rule => rule.Who, StringComparer.Ordinal)
-                .ThenBy(static rule => rule.Tables, StringComparer.Ordinal),
-            policy.Tokens.Values.Distinct(StringComparer.Ordinal).Order(StringComparer.Ordinal));
-    }
-
-    public async Task<string> CreateTokenAsync(Call call, string who)
-    {
-        access.AuthorizeAccessChange(call, who);
-        if (who.Length == 0 || who.Any(char.IsControl) || who.StartsWith(AccessRule.GroupPrefix, StringComparison.Ordinal))
-            throw NoName.ToException();
-        if (who.StartsWith(Caller.IssuerPrefix, StringComparison.Ordinal))
-            throw ServerError.Invalid(
-                $"cannot create a token for this name: names that begin with '{Caller.IssuerPrefix}' "
-                    + "are reserved for sign-in through an identity provider; choose another name").ToException();
-        string token = Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(TokenBytes));
-        byte[] key = AccessRecords.KeyOfToken(AccessRecords.HashOf(token));
-        await ChangeAsync(_ => [new TxnOp.Put(key, AccessRecords.EncodeToken(who, time.GetUtcNow()), WantPrevious: false)], call);
-        return token;
-    }
-
-    public Task<long> DeleteTokensAsync(Call call, string who)
-    {
-        access.AuthorizeAccessChange(call, who);
-        return ChangeAsync(
-            policy => Deletions(policy, owner => owner == who, call) is { Length: > 0 } deletions
-                ? deletions
-                : throw (policy.Tokens.Any(token => token.Value == who) ? OnlyOwnToken : NoTokens).ToException(),
-            call);
+        return Policy();
     }
 
     /// <summary>
@@ -170,17 +131,6 @@ internal sealed partial class AccessAdmin(
         bool Loses(Caller site) => after.LimitOf(site) is { } limit && !(before.LimitOf(site) is { } had && limit.Includes(had));
     }
 
-    /// <summary>
-    /// Returns operations that delete the matching tokens, except the one that the caller is using. An administrator can therefore use a
-    /// new token to delete their old ones.
-    /// </summary>
-    private static TxnOp[] Deletions(AccessPolicy policy, Func<string, bool> isOf, Call call)
-    {
-        string? carried = call.BearerToken is { } token ? AccessRecords.HashOf(token) : null;
-        return [.. policy.Tokens.Where(token => token.Key != carried && isOf(token.Value))
-            .Select(static token => TableCatalogue.Delete(AccessRecords.KeyOfToken(token.Key)))];
-    }
-
     private static bool IsSame(AccessRule one, AccessRule other) =>
         (one.Who, one.Tables, one.Prefix) == (other.Who, other.Tables, other.Prefix);
 
@@ -209,6 +159,8 @@ internal sealed partial class AccessAdmin(
             TxnOp[] wanted = changes(policy);
             if (wanted.Length == 0)
                 return catalogue.Group.Reader.Revision;
+            if (!call.IsFromSite)
+                ThrowIfCredentialsAreAtRisk(policy, wanted, call);
             ThrowIfHandoverIsAtRisk(policy, wanted);
             ThrowIfLeaseIsAtRisk(policy, wanted);
             Compare unchanged = new(KeyRange.Single(AccessRecords.VersionKey), CompareOperator.Equal, CompareTarget.ModRevision, default,

@@ -199,7 +199,7 @@ internal sealed partial class Promotion(
 
     private void Admit(Call call)
     {
-        access.Authorize(call, RequiredAccess.SiteAdmin);
+        access.AuthorizeAccessChange(call, subject: null);
         access.CheckTablesToken(call);
         served.ThrowIfClosed();
         if (progress.Obstacle(table: null) is not null)

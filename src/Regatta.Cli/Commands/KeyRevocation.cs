@@ -1,0 +1,38 @@
+using System.Security.Cryptography;
+using System.Security.Cryptography.X509Certificates;
+using Regatta.Cli.Input;
+using Regatta.Cli.Running;
+using Regatta.Protocol.V1Ext;
+using Regatta.Security;
+
+namespace Regatta.Cli.Commands;
+
+/// <summary><c>regatta access revoke --certificate</c>: makes all nodes refuse the key of a certificate.</summary>
+internal static class KeyRevocation
+{
+    /// <param name="given">The command's arguments. <c>Who</c> is a certificate file, or the hash of a key.</param>
+    public static async Task RunAsync(Invocation run, AccessRule given, CancellationToken token)
+    {
+        if (given is not { Tables: "*", Prefix.IsEmpty: true })
+            throw CommandException.Usage("a certificate can only be revoked for all tables", "write '*', and leave --prefix out");
+        bool isHash = given.Who.Length == 2 * SHA256.HashSizeInBytes && given.Who.All(char.IsAsciiHexDigit);
+        string hash = isHash ? given.Who : KeyHashIn(given.Who);
+        AccessChanged changed = await run.Client.Access.RevokeKeyAsync(new() { KeyHash = hash }, token);
+        await run.PrintFieldsAsync(("key", hash), ("revision", changed.Revision));
+    }
+
+    private static string KeyHashIn(string file)
+    {
+        try
+        {
+            using X509Certificate2 certificate = X509Certificate2.CreateFromPem(UserFile.ReadText(file));
+            return certificate.Extensions.OfType<X509BasicConstraintsExtension>().Any(static one => one.CertificateAuthority)
+                ? throw CommandException.Usage($"{file} is the certificate of a CA", "to stop trusting a CA, remove it from tls.ca")
+                : CertificateNames.HashOf(certificate.PublicKey);
+        }
+        catch (CryptographicException)
+        {
+            throw CommandException.Usage($"{file} has no certificate in PEM format", "name the .crt file");
+        }
+    }
+}

@@ -1,0 +1,45 @@
+using Regatta.Server.Calls;
+
+namespace Regatta.Server.Access;
+
+// Limits what an administrator can do with a token. See docs/design/decisions/0084.
+internal sealed partial class Authorizer
+{
+    /// <summary>Authorizes a change of who has access, or of which site leads.</summary>
+    /// <param name="subject">What the call changes, for the audit log.</param>
+    public void AuthorizeAccessChange(Call call, string? subject)
+    {
+        Authorize(call, [RequiredAccess.SiteAdmin], subject);
+        // The right must come from the certificate. Otherwise an edge site could combine its own certificate with a token that it has seen.
+        // Without rules, a token that identifies nobody can be tables.token.
+        if (!options.RequiresAdminCertificate
+            || (call.Identity.KeyHash is not null && (call.BearerToken is null || (!HasRules && !CallerOf(call).IsKnown))))
+            return;
+        // PERMISSION_DENIED tells `regatta backup restore` that the site has rules, and that it can go on without those of the backup.
+        throw new ServerException(
+            HasRules ? ErrorKind.PermissionDenied : ErrorKind.FailedPrecondition,
+            "this call needs an administrator's client certificate, because access.require-admin-cert is set; "
+                + "use --cert and --key, and no token");
+    }
+
+    /// <summary>Refuses to create a credential that would outlive the caller's token. Authorize the call first.</summary>
+    /// <param name="expires">When the new credential expires, or null if it never does.</param>
+    /// <param name="what">The new credential, for the error message.</param>
+    public void ThrowIfOutlivesCaller(Call call, DateTimeOffset? expires, string what)
+    {
+        Caller caller = CallerOf(call);
+        // A token that has become invalid since the call was authorized must not pass for a permanent one.
+        if (caller.Problem is { } problem && HasRules)
+            throw new ServerException(ErrorKind.IdentityRefused, problem);
+        ThrowIfOutlives(caller.Expires, expires, what);
+    }
+
+    /// <summary>Like <see cref="ThrowIfOutlivesCaller"/>, given the expiry of the caller's token.</summary>
+    public static void ThrowIfOutlives(DateTimeOffset? callerExpires, DateTimeOffset? expires, string what)
+    {
+        if (callerExpires is { } end && (expires is null || expires > end))
+            throw ServerError.Precondition(
+                $"{what} would outlive your own token, which expires at {end:u}; nothing was changed. "
+                    + "Use a client certificate or a permanent token").ToException();
+    }
+}

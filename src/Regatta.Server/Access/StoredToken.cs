@@ -1,0 +1,38 @@
+using System.Globalization;
+using Regatta.Server.Calls;
+
+namespace Regatta.Server.Access;
+
+/// <summary>A bearer token, as the catalogue and backups know it. Immutable.</summary>
+/// <remarks>
+/// The expiry is part of the id, so that no copy of a token can lose it. Version 1.0.0-rc.1 takes the whole id for a hash. It therefore
+/// never accepts an expiring token, but still deletes, backs up and restores it.
+/// </remarks>
+/// <param name="Id">The token's hash. If the token expires, an @ and the time in Unix milliseconds follow.</param>
+internal sealed record StoredToken(string Id, string Hash, Caller Owner)
+{
+    private const char Separator = '@';
+
+    public DateTimeOffset? Expires => Owner.Expires;
+
+    public static string IdOf(string hash, DateTimeOffset? expires) =>
+        expires is { } end ? string.Create(CultureInfo.InvariantCulture, $"{hash}{Separator}{end.ToUnixTimeMilliseconds()}") : hash;
+
+    /// <summary>Whether a token's catalogue key has no expiry.</summary>
+    public static bool IsPermanent(ReadOnlySpan<byte> key) => !key.Contains((byte)Separator);
+
+    /// <summary>Reads a token's id and owner. If the expiry is malformed, the token has expired.</summary>
+    public static StoredToken Parse(KeyValuePair<string, string> stored)
+    {
+        if (stored.Key.Split(Separator, 2) is not [var hash, var expiry])
+            return new(stored.Key, stored.Key, new Caller(stored.Value, []));
+        bool isValid = long.TryParse(expiry, NumberStyles.None, CultureInfo.InvariantCulture, out long end)
+            && end <= DateTimeOffset.MaxValue.ToUnixTimeMilliseconds();
+        return new(stored.Key, hash, new Caller(stored.Value, []) { Expires = DateTimeOffset.FromUnixTimeMilliseconds(isValid ? end : 0) });
+    }
+
+    /// <summary>Returns the owner, or a refused caller if the token has expired.</summary>
+    public Caller Identify(TimeProvider time) => Expires is { } end && end <= time.GetUtcNow()
+        ? Caller.Refused($"the token expired at {end:u}; ask an administrator for a new one") with { Expires = end }
+        : Owner;
+}
