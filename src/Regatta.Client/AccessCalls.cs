@@ -62,7 +62,7 @@ public sealed class AccessCalls
         CreateTokenResponse created =
             await _runner.WriteAsync((invoker, options) => new Access.AccessClient(invoker).CreateTokenAsync(request, options), token);
         return created.ExpiryMs != 0 ? created.Token : throw new RegattaException(
-            FailureKind.Refused, StatusCode.Unimplemented,
+            FailureKind.Refused, StatusCode.FailedPrecondition,
             "the node runs an older version, and created a permanent token, which is not shown", "upgrade all nodes first");
     }
 
