@@ -50,6 +50,7 @@ let private reports: Test list =
 let private quotas: Test list =
     [ Regatta.Fleet.Tests.QuotaRuleTests.tests
       Regatta.Fleet.Tests.QuotaTests.tests
+      Regatta.Fleet.Tests.Fuzzing.FuzzTests.tests
       Regatta.Fleet.Tests.FullDiskTests.tests ]
 
 let private contracts: Test list =
