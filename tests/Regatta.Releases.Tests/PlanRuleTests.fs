@@ -44,6 +44,7 @@ let private invalid =
     let references = String.concat "," (List.replicate 257 """{"$ref": "#"}""")
 
     [ "no plan", Unchecked.defaultof<ReleasePlan>, "the plan is missing"
+      "many unknown fields", ReleasePlan.Parser.ParseFrom(Array.create 5000 120uy), "fields that this version does not know"
       "one ring", ringsOf 1, "line 1: a plan needs at least two rings"
       "16 rings", ringsOf 16, "line 16: a plan can have at most 15 rings"
       "a ring without a name", changed (fun plan -> plan.Rings[1].Name <- ""), "line 2: a ring has no name"

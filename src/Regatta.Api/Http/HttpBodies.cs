@@ -17,7 +17,7 @@ internal static class HttpBodies
 
     private const int StatusClientClosed = 499;
 
-    /// <exception cref="RpcException">INVALID_ARGUMENT: the body is too large or incomplete.</exception>
+    /// <exception cref="RpcException">INVALID_ARGUMENT: the body is too large or incomplete. CANCELLED: the connection broke.</exception>
     public static async Task<byte[]> ReadAsync(HttpContext http)
     {
         PipeReader body = http.Request.BodyReader;
@@ -33,6 +33,12 @@ internal static class HttpBodies
         catch (BadHttpRequestException e)
         {
             throw new RpcException(new Status(StatusCode.InvalidArgument, e.Message, e));
+        }
+        catch (IOException e)
+        {
+            // The read can fail before Kestrel knows that the client is gone. Kestrel would then log the exception as a bug.
+            http.Abort();
+            throw new RpcException(new Status(StatusCode.Cancelled, "the connection broke during the request", e));
         }
     }
 

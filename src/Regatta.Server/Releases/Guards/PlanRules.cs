@@ -1,3 +1,4 @@
+using Google.Protobuf;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Kv.Readers;
@@ -18,6 +19,9 @@ internal static class PlanRules
     // Each is replaced by a longer name, once for every ring.
     private const int MaxVariables = 100;
 
+    // Unknown fields grow a hundredfold in memory, and every site keeps the plan. This leaves room for the settings of a newer version.
+    private const int MostUnknownBytes = 4 << 10;
+
     private const int MostChecks = 20;
     private const int MostBakeDays = 365;
     private const int DetailLength = 500;
@@ -29,6 +33,8 @@ internal static class PlanRules
             return ServerError.Invalid("the plan is missing from the request; provide one with at least two rings");
         if (plan.CalculateSize() > MostBytes)
             return ServerError.Invalid($"the plan and its schemas are larger than {MostBytes >> 10} KiB; shorten the schemas");
+        if (UnknownBytes(plan) > MostUnknownBytes)
+            return ServerError.Invalid("the plan has too many fields that this version does not know; remove them, or upgrade the site");
         if (plan.Rings.Count < 2)
             return At(plan.Rings.FirstOrDefault()?.Line, "a plan needs at least two rings; add one for the sites that go first");
         if (plan.Rings.Count > MostRings)
@@ -59,6 +65,9 @@ internal static class PlanRules
             ? At(empty.Line, $"ring '{empty.Name}' matches no known site; start the site first, or use one of: "
                 + Of(string.Join(", ", sites.Distinct().Order(StringComparer.Ordinal)), DetailLength))
             : null;
+
+    private static int UnknownBytes(ReleasePlan plan) =>
+        plan.CalculateSize() - ReleasePlan.Parser.WithDiscardUnknownFields(true).ParseFrom(plan.ToByteArray()).CalculateSize();
 
     private static ServerError? At(uint? line, string? problem) => problem is null ? null : ServerError.Invalid(problem).AtLine(line ?? 0);
 
