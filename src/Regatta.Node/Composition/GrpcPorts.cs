@@ -58,8 +58,8 @@ internal sealed partial class GrpcPorts(
         {
             ReplicationAddress = await StartAsync(
                 "replication.address", options.ReplicationAddress!, certificates.Replication,
-                V1 with { Admit = admission.Admit, Strangers = admission, IsForSites = true }, AddSiteServices, factory.ForSites(), http: null,
-                cancellationToken);
+                V1 with { Admit = admission.Admit, Strangers = admission, IsForSites = true }, AddSiteServices, factory.ForSites(),
+                http: null, cancellationToken);
             addresses.ForSites = options.ReplicationAdvertiseAddress ?? addresses.UrlOf(ReplicationAddress);
         }
 
