@@ -34,6 +34,7 @@ export const sections = {
     'docs/how-to/witnesses.md': 'Witnesses',
     'docs/how-to/security.md': 'Security',
     'docs/how-to/sign-in.md': 'Sign-in',
+    'docs/how-to/identity-providers.md': 'Identity providers',
     'docs/how-to/tables-per-site.md': 'Tables per site',
     'docs/how-to/quotas.md': 'Quotas',
     'docs/how-to/add-site.md': 'Add a site',

@@ -80,8 +80,11 @@ public sealed record ClientOptions
     /// <inheritdoc cref="ChannelSettings.OpenChannel"/>
     internal OpenChannel? OpenChannel { get; init; }
 
-    /// <summary>If set, supplies the bearer token for each call, and overrides <see cref="Token"/>. Can be called on any thread.</summary>
-    internal Func<string>? TokenSource { get; init; }
+    /// <summary>
+    /// Supplies a bearer token that changes, such as a pod's ID token. Overrides <see cref="Token"/>. It is called for every request, on
+    /// any thread, so it must be fast and must not throw. It must return the same token until that is renewed.
+    /// </summary>
+    public Func<string>? TokenSource { get; init; }
 
     /// <summary>If set, nodes of other sites refuse the calls that change a site.</summary>
     internal ByteString? SiteId { get; init; }

@@ -51,6 +51,7 @@ let main argv =
               EveryCommandTests.all
               HttpCacheTests.all
               Tier.medium ProxyTests.all
+              Tier.medium LoginTests.tests
               Tier.medium ConsoleTests.all
               Tier.medium TelemetryTests.all ])
         argv

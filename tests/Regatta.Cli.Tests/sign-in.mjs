@@ -57,10 +57,10 @@ function startNode(site, command) {
 let server, lifetime = 3600
 
 /** Alice is in as many groups as Entra ID puts into a token. */
-async function startIssuer() {
+async function startIssuer(more) {
   const groups = ['ops', ...Array.from({ length: 199 }, () => crypto.randomUUID())]
   const findAccount = (_, sub) => ({ accountId: sub, claims: () => ({ sub, groups: sub === 'alice' ? groups : [] }) })
-  server = provider(issuer, [`${eu.rest}/`, `${us.rest}/`], { findAccount, ttl: { IdToken: () => lifetime } }).listen(ports[2], '127.0.0.1')
+  server = provider(issuer, [`${eu.rest}/`, `${us.rest}/`], { findAccount, ttl: { IdToken: () => lifetime }, ...more }).listen(ports[2], '127.0.0.1')
   await once(server, 'listening')
 }
 
@@ -120,7 +120,7 @@ const steps = {
   async 'another site gets the token only after a login there, and forwards the identity'() {
     await regatta('alice', us, 'kv get greeting').fails(/identify yourself/)
     await regatta('alice', eu, `diff --to-endpoints ${us.api}`).fails(/you have not signed in at/)
-    await regatta('alice', us, 'login').succeeds(/oidc:alice/)
+    await (await confirm(regatta('alice', us, 'login'), 'alice')).succeeds(/oidc:alice/)
     await regatta('alice', us, 'kv put forwarded yes').succeeds()
     await regatta('alice', eu, 'kv history forwarded').succeeds(/oidc:alice/)
   },
@@ -179,7 +179,12 @@ const steps = {
   },
 
   async 'a new key replaces the old one, and signing out revokes the refresh token'() {
-    await startIssuer()
+    // From now on the console has a client of its own with a secret, as at Google.
+    const grant_types = ['refresh_token', 'urn:ietf:params:oauth:grant-type:device_code']
+    await startIssuer({ clients: [
+      { client_id: 'regatta', token_endpoint_auth_method: 'none', grant_types, response_types: [], redirect_uris: [] },
+      { client_id: 'web', client_secret: 'published', token_endpoint_auth_method: 'client_secret_post', redirect_uris: [`${us.rest}/`] },
+    ] })
     await (await confirm(regatta('bob', us, 'login'), 'alice')).succeeds(/oidc:alice/)
     await regatta('alice', us, 'kv get greeting').fails(/not signed with a key/)
     const body = new URLSearchParams({ grant_type: 'refresh_token', client_id: 'regatta', refresh_token: saved('bob')['refresh-token'] })
@@ -190,7 +195,7 @@ const steps = {
 
   async 'the console signs in at a node whose API requires client certificates'() {
     await us.node.kill()
-    await startNode(us, `${follow} --tls.client-auth true`)
+    await startNode(us, `${follow} --tls.client-auth true --access.oidc-console-client-id web --access.oidc-console-public-secret published`)
     const page = await open(`${us.rest}/#/tables/default`)
     await click(page, 'Sign in with 127.0.0.1')
     await enter(page, 'alice')

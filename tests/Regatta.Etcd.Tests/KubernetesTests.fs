@@ -13,6 +13,7 @@ open System.Threading.Tasks
 open Expecto
 open Regatta.Testing
 open Regatta.Testing.Nodes
+open Regatta.Testing.Sites
 open Regatta.Etcd.Tests.Site
 
 let private binary = "kube-apiserver"
@@ -253,4 +254,52 @@ let private shares =
             .GetAwaiter()
             .GetResult())
 
-let tests = testList "Kubernetes" [ shares; recovers ]
+/// Creates the service account `shop` if it is missing, and returns a token for it.
+let private tokenOf (server: ApiServer) (audience: string) =
+    task {
+        let accounts = "/api/v1/namespaces/default/serviceaccounts"
+        let! _ = server.Ask(HttpMethod.Post, accounts, """{"metadata":{"name":"shop"}}""")
+        let! code, text = server.Ask(HttpMethod.Post, $"{accounts}/shop/token", $$$"""{"spec":{"audiences":["{{{audience}}}"]}}""")
+        Expect.equal code HttpStatusCode.Created text
+        use reply = JsonDocument.Parse text
+        return nonNull (reply.RootElement.GetProperty("status").GetProperty("token").GetString())
+    }
+
+let private signsIn =
+    drill "service accounts of two clusters with the same issuer URL sign in, each under its own name" (fun fleet ->
+        task {
+            Machine.needsCommand "Kubernetes" binary
+            use scratch = new Scratch()
+            use ports = Ports.Take()
+            let! store = fleet.Leader()
+            use east = new ApiServer(scratch, "east", ports.Clients, [ etcdOf store.Ports ])
+            use west = new ApiServer(scratch, "west", ports.Rest, [ etcdOf store.Ports ])
+            let settings = ResizeArray()
+
+            for name, server in [ "east", east; "west", west ] do
+                do! ready server
+                let! _, keys = server.Ask(HttpMethod.Get, "/openid/v1/jwks", "")
+                let file = scratch.Sub $"{name}.json"
+                File.WriteAllText(file, keys)
+                settings.Add $"{name}.issuer=https://kubernetes.default.svc,{name}.client-id=regatta"
+                settings.Add $"{name}.keys-file={file},{name}.groups-claim=/kubernetes.io/namespace"
+
+            let! node = fleet.Leader [ "--access.oidc-issuers"; String.concat "," settings ]
+            let! root = node.Run "access token create root" |> output
+            let account = "system:serviceaccount:default:shop"
+
+            for rule in [ "root * admin"; $"oidc.east:{account} default write"; "group:oidc.west:default default read" ] do
+                do! node.Run $"access grant {rule} --token {root}" |> succeeds
+
+            for server, audience, line, expected in
+                [ east, "regatta", "kv put k written", "revision 1"
+                  west, "regatta", "kv get k", "written"
+                  west, "regatta", "kv put k v", $"'oidc.west:{account}' may not"
+                  east, "https://kubernetes.default.svc", "kv put k v", "other than east.client-id" ] do
+                let! token = tokenOf server audience
+                File.WriteAllText(scratch.Sub "token", token)
+                let! outcome = node.Run $"""{line} --token-file {scratch.Sub "token"}"""
+                Expect.stringContains (outcome.Output + outcome.Errors) expected line
+        })
+
+let tests = testList "Kubernetes" [ shares; recovers; signsIn ]

@@ -72,7 +72,23 @@ type private Rig() =
         let options = OidcOptions(Issuer = defaultArg issuer url, ClientId = "regatta", NameClaim = defaultArg nameClaim "sub")
         let keys = IssuerKeys(options, rig.File, new IssuerClient(handler), rig.Time, NullLogger<IssuerKeys>.Instance)
         keys.RunAsync stopping.Token |> ignore
-        IdTokens(options, keys, rig.Time), keys
+        Issuers([| options |], (fun _ -> keys), rig.Time), keys
+
+    /// Starts a node with named issuers, each with its URL and a file with its key.
+    member rig.StartNamed(issuers: (string * string * ECDsaSecurityKey) list) =
+        let options =
+            [| for name, issuer, key in issuers ->
+                   let file = Path.Combine(scratch.Path, name)
+                   File.WriteAllText(file, keySet key)
+                   OidcOptions(Name = name, Issuer = issuer, ClientId = "regatta", KeysFile = file, GroupsClaim = "/k8s.io/namespace") |]
+
+        let keysOf (one: OidcOptions) =
+            let keys = IssuerKeys(one, one.KeysFile + ".json", IssuerClient.Create(), rig.Time, NullLogger<IssuerKeys>.Instance)
+            keys.RunAsync stopping.Token |> ignore
+            keys.RefreshAsync().Wait()
+            keys
+
+        Issuers(options, keysOf, rig.Time)
 
     interface IDisposable with
         member _.Dispose() =
@@ -84,11 +100,11 @@ let private case name body =
         use rig = new Rig()
         body rig)
 
-let private accepts (tokens: IdTokens) token =
+let private accepts (tokens: Issuers) token =
     let caller = tokens.Read token
     Expect.equal (caller.Name, List.ofSeq caller.Groups) ("oidc:alice", [ "oidc:a"; "oidc:b" ]) $"the caller: {caller.Problem}"
 
-let private refuses (tokens: IdTokens) reason token =
+let private refuses (tokens: Issuers) reason token =
     let caller = tokens.Read token
     Expect.isFalse caller.IsKnown "the caller is identified"
     Expect.stringContains (nonNull caller.Problem) reason "the reason"
@@ -150,6 +166,49 @@ let tests =
               accepts tokens (rig.Sign(claims.Add("email_verified", true)))
               refuses tokens "not verified" (rig.Sign(claims.Add("email_verified", false)))
               refuses tokens "not verified" (rig.Sign claims))
+
+          case "an email address of Entra ID names a user only if the tenant owns its domain" (fun rig ->
+              let tokens, _ = rig.Start(nameClaim = "email")
+              let claims = alice.Add("email", "alice")
+              accepts tokens (rig.Sign(claims.Add("xms_edov", true)))
+              accepts tokens (rig.Sign(claims.Add("xms_edov", "1")))
+              refuses tokens "not verified" (rig.Sign(claims.Add("xms_edov", false)))
+              refuses tokens "not verified" (rig.Sign(claims.Add("xms_edov", true).Add("email_verified", false))))
+
+          case "Google may leave out its scheme, and vouches only for the email addresses that it manages" (fun rig ->
+              let google = "https://accounts.google.com"
+              rig.Metadata <- metadata google $"{url}/keys"
+              let tokens, _ = rig.Start(google, "email")
+
+              for issuer in [ google; "accounts.google.com" ] do
+                  let claims = alice.Add("iss", issuer).Add("email", "alice").Add("email_verified", true)
+                  accepts tokens (rig.Sign(claims.Add("hd", "example.com")))
+                  Expect.isTrue (tokens.Read(rig.Sign(claims.Add("email", "a@gmail.com"))).IsKnown) "Gmail"
+                  refuses tokens "does not manage" (rig.Sign claims))
+
+          case "each issuer has its own names, groups and keys, even if two have the same URL" (fun rig ->
+              let east, west, ci = newKey "k", newKey "k", newKey "k"
+              let tokens = rig.StartNamed [ "east", url, east; "west", url, west; "ci", "https://ci.example", ci ]
+              let pod = alice.Add("k8s.io", Dictionary(Map<string, obj> [ "namespace", "shop" ])).Add("exp", minutes 1.)
+
+              for name, key in [ "east", east; "west", west ] do
+                  let caller = tokens.Read(sign (signer key) pod)
+                  Expect.equal (caller.Name, List.ofSeq caller.Groups) ($"oidc.{name}:alice", [ $"oidc.{name}:shop" ]) name
+                  refuses tokens $"{name}.client-id" (sign (signer key) (pod.Add("aud", "apiserver")))
+
+              refuses tokens unknownKey (sign (signer ci) pod)
+              Expect.isEmpty (tokens.Read(sign (signer east) (pod.Add("k8s.io", "flat"))).Groups) "the groups without a nested claim"
+              Expect.equal (tokens.Describe().Issuer) "" "the issuer for people"
+              rig.Time.Advance(TimeSpan.FromMinutes 1.)
+              Expect.equal [ tokens.Sweep(); tokens.Sweep() ] [ true; false ] "after the expiry")
+
+          case "a malformed token is refused without an exception" (fun rig ->
+              let tokens, _ = rig.Start()
+              let parts = [ ""; "[]"; "{"; "{}"; """{"iss":1}"""; """{"iss":{}}"""; """{"iss":"\ud800"}"""; """{"exp":1e999,"alg":[]}""" ]
+              let encoded = "%" :: [ for part in parts -> Base64UrlEncoder.Encode part ]
+
+              for header, payload in List.allPairs encoded encoded do
+                  refuses tokens "the token" $"{header}.{payload}.AA")
 
           case "after a rotation the first token of the new key is accepted, and cached tokens of the old key are not" (fun rig ->
               let tokens, _ = rig.Start()

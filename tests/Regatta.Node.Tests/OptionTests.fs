@@ -50,6 +50,7 @@ let private accepted =
       "api.address", "http://localhost:9000", "http://127.0.0.1:9000"
       "api.address", "http://[::1]:9000", "http://[::1]:9000"
       "replication.connect-to", "DB:80=[::1]:2, a:1=b:2", "a:1=b:2,db:80=[::1]:2"
+      "access.oidc-issuers", "ci.client-id=c, ci.issuer=https://a", "ci.issuer=https://a,ci.client-id=c"
       "tables.enabled", "False", "false"
       "log-level", "warn", "WARN"
       "tables.names", "b, a", "b,a"
@@ -144,6 +145,16 @@ let private refused =
       "db1:8444",
       "replication.advertise-address must be http://HOST:PORT or https://HOST:PORT, not \"db1:8444\""
       "replication.connect-to", "a:1", "replication.connect-to must be a list of HOST:PORT=HOST:PORT separated by commas, not \"a:1\""
+      "access.oidc-issuers",
+      "a:b.issuer=x",
+      "access.oidc-issuers must be a list of ISSUER.SETTING=VALUE, where ISSUER has up to 32 characters of a-z, 0-9 and '-', not \"a:b.issuer=x\""
+      "access.oidc-issuers", "ci.issuer=https://a", "access.oidc-issuers must set both ci.issuer and ci.client-id"
+      "access.oidc-issuers",
+      "ci.issuer=http://a,ci.client-id=c",
+      "ci.issuer in access.oidc-issuers must be an https:// URL, not 'http://a'; http:// is only allowed for localhost"
+      "access.oidc-issuers",
+      "a.issuer=https://a,a.client-id=c,b.issuer=https://a,b.client-id=c",
+      "b.client-id in access.oidc-issuers must differ from a.client-id in access.oidc-issuers: both have the same issuer"
       "api.adress", "x", "api.adress is not an option; did you mean api.address?"
       "nonsense", "x", "nonsense is not an option" ]
 
@@ -187,6 +198,7 @@ let tests =
                             "list", "x,y"
                             "url", "http://a:1"
                             "urls", "http://a:1,http://b:2"
+                            "issuers", "ci.client-id=a"
                             "routes", "a:1=b:2"
                             "members", "1=h:1" ]
 

@@ -191,6 +191,7 @@ let private reservedNames =
             Caller.Of(certificate).IsKnown
 
         Expect.equal (List.map isAccepted [ "CN=bob, O=ops"; "CN=oidc:bob"; "CN=bob, O=oidc:ops" ]) [ true; false; false ] "accepted"
+        Expect.equal (List.map isAccepted [ "CN=oidc.example.com"; "CN=oidc.ci:bob" ]) [ true; false ] "with a named issuer's prefix"
     }
 
 let tests =

@@ -28,7 +28,7 @@ internal sealed record Port(CallGuard Guard, Func<ServerError, Status> StatusOf)
     public bool HasEtcdRules { get; init; }
 
     /// <summary>Validates OpenID Connect ID tokens. Null if OpenID Connect sign-in is disabled.</summary>
-    public IdTokens? IdTokens { get; init; }
+    public Issuers? IdTokens { get; init; }
 
     /// <summary>
     /// Refreshes the OpenID Connect issuer's signing keys if the call's token was signed with an unknown key. This is rare, so the task

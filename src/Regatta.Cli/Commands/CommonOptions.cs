@@ -168,6 +168,9 @@ internal sealed class CommonOptions(CommandContext context)
             Timeout = timeout,
             Certificates = files == new CertificateFiles() ? null : files,
             Token = bearer,
+            TokenSource = parsed.GetValue(Token) is { Length: > 0 } || !RotatingToken.IsIdToken(bearer)
+                ? null
+                : new RotatingToken(parsed.GetValue(TokenFile)!, bearer, context.Clock).Read,
             WriteMessage = parsed.GetValue(Message) ?? "",
             Session = parsed.GetValue(Session) is { } file ? SessionFile.Open(file, context.Error) : null,
             ForwardReads = parsed.GetValue(Forward),
@@ -188,8 +191,10 @@ internal sealed class CommonOptions(CommandContext context)
             .Any(option => parsed.GetResult(option) is { } given && (!given.Implicit || parsed.GetValue(option) is { Length: > 0 }));
         if (hasOwnIdentity || !file.Exists || parsed.GetResult(Endpoints) is null || parsed.CommandResult.Command.Name == LoginCommand.Name)
             return null;
-        string[] nodes = SavedSignIn.NodesOf(Connection(parsed));
-        return file.Read().Find(saved => !nodes.Except(saved.Nodes).Any());
+        ClientOptions connection = Connection(parsed);
+        return file.Read().Find(saved => saved.Covers(connection)) is { } found
+            ? found with { Nodes = SavedSignIn.NodesOf(connection) }
+            : null;
     }
 
     public OutputFormat Format(ParseResult parsed, OutputFormat otherwise) => parsed.GetValue(Output) switch

@@ -15,7 +15,8 @@ internal sealed class Invocation(ParseResult parsed, CommonOptions common, Comma
     public CommandContext Context => context;
 
     /// <exception cref="CommandException">The value of a connection option is wrong.</exception>
-    public ClientOptions Connection => _pinned ?? common.Connection(parsed) with { TokenSource = TokenSource };
+    public ClientOptions Connection =>
+        _pinned ?? (TokenSource is null ? common.Connection(parsed) : common.Connection(parsed) with { TokenSource = TokenSource });
 
     /// <summary>Supplies the current OpenID Connect ID token. Null unless the command uses a sign-in from <c>regatta login</c>.</summary>
     public Func<string>? TokenSource { get; init; }

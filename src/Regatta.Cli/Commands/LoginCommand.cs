@@ -1,10 +1,11 @@
 using System.CommandLine;
-using Microsoft.IdentityModel.Protocols.OpenIdConnect;
+using Duende.IdentityModel.Client;
 using Regatta.Cli.Running;
 using Regatta.Cli.SignIn;
 using Regatta.Client;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Access.Oidc;
+using ClientOptions = Regatta.Client.ClientOptions;
 
 namespace Regatta.Cli.Commands;
 
@@ -34,6 +35,13 @@ internal static class LoginCommand
                 + "`regatta context set NAME --endpoints HOST:PORT --cacert FILE`");
         }
 
+        if (SavedSignIn.PlainByDefault(connection) is { } plain)
+        {
+            throw CommandException.Usage(
+                $"cannot sign in at {plain} without TLS, because others on the network could read your token",
+                $"write https://{plain} or pass --cacert; to accept the risk, write http://{plain} here and in later commands");
+        }
+
         SignInInfo site = await run.Client.Access.GetSignInAsync(cancellationToken);
         if (site.Issuer.Length == 0)
         {
@@ -41,45 +49,38 @@ internal static class LoginCommand
                 ExitCode.Failed, "sign-in is not set up at this node", "set access.oidc-issuer and access.oidc-client-id on every node");
         }
 
-        string idToken = await GetTokenAsync(site, SavedSignIn.NodesOf(connection), run.Context, cancellationToken);
+        string idToken = await GetTokenAsync(site, connection, run.Context, cancellationToken);
         using RegattaClient client = new(connection with { TokenSource = () => idToken });
         SignInInfo caller = await client.Access.GetSignInAsync(cancellationToken);
         if (caller.Problem.Length > 0)
-            throw new CommandException(ExitCode.Failed, caller.Problem);
+            throw new CommandException(ExitCode.Failed, IssuerException.Printable(caller.Problem));
         await run.PrintFieldsAsync(("name", caller.Name), ("groups", caller.Groups.ToArray()));
     }
 
     /// <summary>
-    /// Signs in and returns an ID token. The first login to these nodes reuses a saved sign-in from the same identity provider, if
-    /// possible. Logging in to them again always starts a new sign-in, so that the user can switch accounts.
+    /// Signs in and returns an ID token. Never reuses a saved sign-in, because any server can name its issuer and client ID.
     /// </summary>
     private static async Task<string> GetTokenAsync(
-        SignInInfo site, string[] nodes, CommandContext context, CancellationToken cancellationToken)
+        SignInInfo site, ClientOptions connection, CommandContext context, CancellationToken cancellationToken)
     {
-        SignInFile file = new(context);
-        if (file.Read().Find(IsOfSite) is { } known && nodes.Except(known.Nodes).Any())
-        {
-            await using ActiveSignIn active = await ActiveSignIn.StartAsync(known, context, cancellationToken);
-            if (!active.HasExpired)
-                return await SaveAsync(saved => saved ?? known);
-        }
-
+        string servers = string.Join(", ", connection.Endpoints.Select(static one => one.UsesTls == false ? $"{one} (no TLS)" : $"{one}"));
+        await context.Error.WriteLineAsync(
+            IssuerException.Printable($"{servers} will get your token for the client '{site.ClientId}' of {site.Issuer}."));
+        await context.Error.WriteLineAsync("With it, that site can act as you wherever this client is accepted. Stop unless you trust it.");
         using IssuerClient issuer = IssuerClient.Create();
-        SavedSignIn fresh = await new DeviceFlow(issuer, context).RunAsync(site.Issuer, site.ClientId, cancellationToken);
-        return await SaveAsync(saved => fresh with { Nodes = saved?.Nodes ?? [] });
+        SavedSignIn fresh = await new DeviceFlow(issuer, context).RunAsync(site, cancellationToken);
 
-        bool IsOfSite(SavedSignIn one) => one.IsFrom(site.Issuer, site.ClientId);
-
-        async Task<string> SaveAsync(Func<SavedSignIn?, SavedSignIn> replace)
-        {
-            using IDisposable locked = await file.LockAsync(cancellationToken);
-            List<SavedSignIn> all = file.Read();
-            SavedSignIn next = replace(all.Find(IsOfSite));
-            // Put this sign-in at the top of the file. Commands use the first matching entry, and an old entry from the site's previous
-            // issuer might also match.
-            file.Write([next with { Nodes = [.. next.Nodes.Union(nodes)] }, .. all.Where(one => !IsOfSite(one))]);
-            return next.IdToken;
-        }
+        SignInFile file = new(context);
+        using IDisposable locked = await file.LockAsync(cancellationToken);
+        ILookup<bool, SavedSignIn> isSame = file.Read().ToLookup(fresh.IsSameAccount);
+        string[] nodes = SavedSignIn.NodesOf(connection);
+        // Each node belongs to one account. An account without nodes stays in the file, so that signing out revokes its token.
+        file.Write(
+        [
+            fresh with { Nodes = [.. isSame[true].SelectMany(static one => one.Nodes).Union(nodes)] },
+            .. isSame[false].Select(one => one with { Nodes = [.. one.Nodes.Except(nodes)] }),
+        ]);
+        return fresh.IdToken;
     }
 
     private static async Task SignOutAsync(Invocation run, CancellationToken cancellationToken)
@@ -93,10 +94,13 @@ internal static class LoginCommand
         {
             try
             {
-                OpenIdConnectMessage reply = await issuer.PostAsync(
-                    signIn.RevocationEndpoint ?? throw new IssuerException($"{signIn.Issuer} does not offer token revocation"),
-                    new() { ["client_id"] = signIn.ClientId, ["token"] = signIn.RefreshToken! }, cancellationToken);
-                if (reply.Error is not null)
+                TokenRevocationRequest request = new()
+                {
+                    Address = signIn.RevocationEndpoint ?? throw new IssuerException($"{signIn.Issuer} does not offer token revocation"),
+                    Token = signIn.RefreshToken!,
+                };
+                TokenRevocationResponse reply = await signIn.SendAsync(issuer.RevokeTokenAsync, request, cancellationToken);
+                if (reply.OAuthError() is not null)
                     throw signIn.Refusal(reply);
             }
             catch (IssuerException e)

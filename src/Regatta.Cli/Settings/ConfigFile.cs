@@ -75,8 +75,13 @@ internal sealed class ConfigFile
         ConfigList list when option.Type is "list" or "members" => Joined(list.Items.Select(item => (item as ConfigScalar)?.Text)),
         ConfigMap map when option.Type == "members" =>
             Joined(map.Entries.Select(entry => entry.Value is ConfigScalar { Text: { } address } ? $"{entry.Key}={address}" : null)),
+        ConfigMap map when option.Type == "issuers" => Joined(map.Entries.SelectMany(entry => SettingsOf(entry.Key, entry.Value))),
         _ => null,
     };
+
+    private static IEnumerable<string?> SettingsOf(string issuer, ConfigNode node) => node is ConfigMap { Entries.Count: > 0 } map
+        ? map.Entries.Select(entry => entry.Value is ConfigScalar { Text: { } value } ? $"{issuer}.{entry.Key}={value}" : null)
+        : [null];
 
     private static string? Joined(IEnumerable<string?> items)
     {
@@ -87,6 +92,7 @@ internal sealed class ConfigFile
     private static string Wanted(OptionDefinition option) => option.Type switch
     {
         "list" => "a value, or a list of values without commas",
+        "issuers" => "a map from names to maps of settings, whose values have no commas",
         "members" => "a map from node IDs to HOST:PORT",
         _ => "one value (\"\" for an empty one)",
     };

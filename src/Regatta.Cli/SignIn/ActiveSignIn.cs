@@ -1,4 +1,4 @@
-using Microsoft.IdentityModel.Protocols.OpenIdConnect;
+using Duende.IdentityModel.Client;
 using Regatta.Cli.Running;
 using Regatta.Server.Access.Oidc;
 
@@ -87,7 +87,8 @@ internal sealed class ActiveSignIn : IAsyncDisposable
         SignInFile file = new(_context);
         using IDisposable locked = await file.LockAsync(cancellationToken);
         List<SavedSignIn> all = file.Read();
-        int index = all.FindIndex(one => one.IsFrom(_saved.Issuer, _saved.ClientId));
+        // A later login must not give this command's nodes the token of another account, or one that was meant for other nodes.
+        int index = all.FindIndex(one => one.IsSameAccount(_saved) && !_saved.Nodes.Except(one.Nodes).Any());
         if (index < 0)
             return;
         // Check the file again, because another command may have renewed the token in the meantime.
@@ -99,15 +100,14 @@ internal sealed class ActiveSignIn : IAsyncDisposable
             file.Write(all);
             using IssuerClient issuer = IssuerClient.Create();
             // Never cancel this request. The issuer may rotate the refresh token, and the new one would be lost with the reply.
-            OpenIdConnectMessage reply = await issuer.PostAsync(
-                due.TokenEndpoint,
-                new() { ["grant_type"] = "refresh_token", ["client_id"] = due.ClientId, ["refresh_token"] = refreshToken },
+            TokenResponse reply = await due.SendAsync(
+                issuer.RequestRefreshTokenAsync, new RefreshTokenRequest { Address = due.TokenEndpoint, RefreshToken = refreshToken },
                 CancellationToken.None);
             all[index] = due.With(reply, Now);
             file.Write(all);
         }
 
         if (all[index].IdToken != _saved.IdToken)
-            _saved = all[index];
+            _saved = all[index] with { Nodes = _saved.Nodes };
     }
 }

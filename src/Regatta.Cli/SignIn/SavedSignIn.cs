@@ -1,12 +1,13 @@
+using Duende.IdentityModel.Client;
 using Microsoft.IdentityModel.JsonWebTokens;
-using Microsoft.IdentityModel.Protocols.OpenIdConnect;
 using Regatta.Client;
 using Regatta.Server.Access.Oidc;
+using ClientOptions = Regatta.Client.ClientOptions;
 
 namespace Regatta.Cli.SignIn;
 
-/// <summary>The tokens that <c>regatta login</c> obtained from one OIDC issuer. Immutable.</summary>
-/// <param name="Nodes">The URLs of the nodes that the user has signed in to. The ID token is sent only to these nodes.</param>
+/// <summary>The tokens that <c>regatta login</c> obtained for one account at an OIDC issuer. Immutable.</summary>
+/// <param name="Nodes">The nodes that the account has signed in to; see <see cref="NodesOf"/>. Only they get the ID token.</param>
 /// <param name="RevocationEndpoint">The issuer's URL for revoking tokens, or null if it has none.</param>
 internal sealed record SavedSignIn(string Issuer, string ClientId, string TokenEndpoint, string? RevocationEndpoint, string[] Nodes)
 {
@@ -20,28 +21,46 @@ internal sealed record SavedSignIn(string Issuer, string ClientId, string TokenE
 
     public DateTimeOffset RenewAt { get; init; }
 
-    public static string[] NodesOf(ClientOptions options) =>
-        [.. options.Endpoints.Select(endpoint => endpoint.Url(options.Certificates is not null).AbsoluteUri)];
+    /// <summary>The client secret that the nodes publish, or null if the issuer needs none.</summary>
+    public string? PublicSecret { get; init; }
 
-    public bool IsFrom(string issuer, string clientId) => Issuer == issuer && ClientId == clientId;
+    /// <summary>
+    /// Identifies each node by its URL and the file of CAs that verifies it. The URL alone is not enough: a forwarded port or a private
+    /// address can lead to several deployments.
+    /// </summary>
+    public static string[] NodesOf(ClientOptions options)
+    {
+        string authorities = options.Certificates is { Authorities: { Length: > 0 } file } ? " " + Path.GetFullPath(file) : "";
+        return [.. options.Endpoints.Select(endpoint => endpoint.Url(options.Certificates is not null).AbsoluteUri + authorities)];
+    }
+
+    /// <summary>Returns an endpoint that has no TLS although the user did not write http://, or null.</summary>
+    public static Endpoint? PlainByDefault(ClientOptions options) =>
+        options.Certificates is null ? options.Endpoints.FirstOrDefault(static endpoint => endpoint.UsesTls is null) : null;
+
+    /// <summary>Whether the ID token may be sent to all of these endpoints.</summary>
+    public bool Covers(ClientOptions options) => PlainByDefault(options) is null && !NodesOf(options).Except(Nodes).Any();
+
+    public bool IsSameAccount(SavedSignIn other) => Issuer == other.Issuer && ClientId == other.ClientId
+        && (IdToken == other.IdToken || (Subject() is { Length: > 0 } subject && subject == other.Subject()));
 
     /// <summary>
     /// Returns a copy of this sign-in with the tokens from the issuer's reply. The next renewal is scheduled halfway through the ID token's
     /// lifetime.
     /// </summary>
     /// <exception cref="IssuerException">The issuer refused the request, or returned no ID token.</exception>
-    public SavedSignIn With(OpenIdConnectMessage reply, DateTimeOffset now)
+    public SavedSignIn With(TokenResponse reply, DateTimeOffset now)
     {
-        if (reply.Error is not null)
+        if (reply.OAuthError() is not null)
             throw Refusal(reply);
         try
         {
-            JsonWebToken token = new(reply.IdToken);
+            JsonWebToken token = new(reply.IdentityToken);
             TimeSpan lifetime = token.ValidTo - (token.IssuedAt == default ? now.UtcDateTime : token.IssuedAt);
             return this with
             {
-                IdToken = reply.IdToken,
-                RefreshToken = reply.RefreshToken ?? RefreshToken,
+                IdToken = token.EncodedToken,
+                RefreshToken = reply.Text("refresh_token") ?? RefreshToken,
                 Expiry = now + lifetime,
                 RenewAt = now + (lifetime / 2),
             };
@@ -54,6 +73,20 @@ internal sealed record SavedSignIn(string Issuer, string ClientId, string TokenE
         }
     }
 
-    public IssuerException Refusal(OpenIdConnectMessage reply) =>
-        new($"the identity provider {Issuer} refused the request: {reply.Error}{(reply.ErrorDescription is { } more ? $" ({more})" : "")}");
+    public IssuerException Refusal(ProtocolResponse reply) => new(
+        $"the identity provider {Issuer} refused the request: {reply.OAuthError()}"
+        + (reply.Text("error_description") is { } more ? $" ({more})" : "")
+        + (reply.OAuthError() == "invalid_scope" ? "; an administrator can choose the scopes with access.oidc-scopes" : ""));
+
+    private string? Subject()
+    {
+        try
+        {
+            return new JsonWebToken(IdToken).Subject;
+        }
+        catch (ArgumentException)
+        {
+            return null;
+        }
+    }
 }

@@ -34,7 +34,7 @@ internal sealed partial class GrpcPorts(
     MetadataService metadata, LocalReads reads, TableFeeds feeds, NodeAddresses addresses, CallGuard guard, PortFactory factory,
     EtcdHttpApi etcdHttp, LeaderPresence leaders, SiteAdmission admission, NodeCertificates certificates, NodeOptions options,
     RelayedCalls relayed, LeaderSiteCalls leaderSite, InvitationsService invitations, TimeProvider time, ReleaseService releases,
-    TablesService tables, Authorizer access, ILoggerFactory loggers, IdTokens? idTokens = null) : IHostedService
+    TablesService tables, Authorizer access, ILoggerFactory loggers, Issuers? idTokens = null) : IHostedService
 {
     // How long running calls get to finish at shutdown. Chosen so that the shutdown, including closing the ports, takes under ten seconds.
     private static readonly TimeSpan DrainTime = TimeSpan.FromSeconds(6);

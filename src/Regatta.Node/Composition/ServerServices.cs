@@ -58,7 +58,7 @@ internal static class ServerServices
         .AddMembers(options)
         .AddSites()
         .AddAccess(options)
-        .AddSignIn(options.Oidc)
+        .AddSignIn([.. options.AllIssuers])
         .AddJoining(options)
         .AddRelays()
         .AddWitnesses()
@@ -127,12 +127,14 @@ internal static class ServerServices
             return control.RunAsync;
         });
 
-    private static IServiceCollection AddSignIn(this IServiceCollection services, OidcOptions options) => options.Issuer.Length == 0
+    private static IServiceCollection AddSignIn(this IServiceCollection services, OidcOptions[] issuers) => issuers.Length == 0
         ? services
-        : services
-            .AddSingleton(options).AddSingleton(static _ => IssuerClient.Create()).Add<IdTokens>()
-            .AddSingleton(static parts => parts.Create<IssuerKeys>(parts.Get<NodeDirectory>().IssuerPath))
-            .AddLoop<IssuerKeys>(static keys => keys.RunAsync)
+        : Enumerable.Range(0, issuers.Length)
+            .Aggregate(services, static (added, index) => added.AddLoop<Issuers>(all => all.Keys[index].RunAsync))
+            .AddSingleton(static _ => IssuerClient.Create())
+            .AddSingleton(parts => new Issuers(
+                issuers, one => parts.Create<IssuerKeys>(one, parts.Get<NodeDirectory>().IssuerPathOf(one.Name)),
+                parts.Get<TimeProvider>()))
             .AddLoop<AccessControl>(static control => control.ExpireTokensAsync);
 
     private static IServiceCollection AddJoining(this IServiceCollection services, NodeOptions options) => services

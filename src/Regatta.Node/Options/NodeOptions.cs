@@ -112,4 +112,9 @@ public sealed record NodeOptions : ServerOptions
     public OidcOptions Oidc { get; init; } = new();
 
     internal HostFilter ReleaseHostFilter() => new("releases.allowed-hosts", ReleasesAllowedHosts);
+
+    /// <summary>The issuers whose tokens programs send, each with a name.</summary>
+    public ImmutableArray<OidcOptions> NamedIssuers { get; init; } = [];
+
+    internal ImmutableArray<OidcOptions> AllIssuers => Oidc.Issuer.Length == 0 ? NamedIssuers : [Oidc, .. NamedIssuers];
 }

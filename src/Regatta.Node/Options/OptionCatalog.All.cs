@@ -83,15 +83,7 @@ public static partial class OptionCatalog
         Option("rest.client-cert-auth", OptionKinds.Flag, o => o.Tls.RestClientAuth, (o, v) =>
             o with { Tls = o.Tls with { RestClientAuth = v } },
             "Require clients of rest.address to present a certificate signed by tls.ca."),
-        Option("access.oidc-issuer", OptionKinds.Text, o => o.Oidc.Issuer, (o, v) => o with { Oidc = o.Oidc with { Issuer = v } },
-            "Issuer URL of an OpenID Connect provider that people sign in with. Access rules name its users oidc:NAME and its groups "
-                + "group:oidc:NAME."),
-        Option("access.oidc-client-id", OptionKinds.Text, o => o.Oidc.ClientId, (o, v) => o with { Oidc = o.Oidc with { ClientId = v } },
-            "Regatta's client ID at that provider. Tokens must name it as their audience."),
-        Option("access.oidc-name-claim", OptionKinds.Text, o => o.Oidc.NameClaim, (o, v) => o with { Oidc = o.Oidc with { NameClaim = v } },
-            "Claim that holds a user's name. Choose one that users cannot change. 'email' counts only if 'email_verified' is true."),
-        Option("access.oidc-groups-claim", OptionKinds.Text, o => o.Oidc.GroupsClaim,
-            (o, v) => o with { Oidc = o.Oidc with { GroupsClaim = v } }, "Claim that lists a user's groups."),
+        .. SignIn(),
         Option("audit.file", OptionKinds.Text, o => o.AuditFile, (o, v) => o with { AuditFile = v },
             "Path to the audit log, which records administrative and denied requests as JSON lines, without keys or values. The file is "
                 + "rotated to FILE.1 at 64 MiB. If empty, audit logging is disabled."),

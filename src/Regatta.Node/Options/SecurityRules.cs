@@ -31,8 +31,8 @@ internal static class SecurityRules
             yield return problem;
         if (options.Oidc is { Issuer: "", ClientId: not "" } or { Issuer: not "", ClientId: "" })
             yield return "access.oidc-issuer and access.oidc-client-id must be set together";
-        if (options.Oidc.Issuer.Length > 0 && !IssuerClient.IsSecure(options.Oidc.Issuer))
-            yield return $"access.oidc-issuer must be an https:// URL, not '{options.Oidc.Issuer}'; http:// is only allowed for localhost";
+        foreach (string problem in OfIssuers(options))
+            yield return problem;
     }
 
     /// <summary>
@@ -41,6 +41,23 @@ internal static class SecurityRules
     /// <param name="nodes">The nodes' addresses (HOST:PORT), keyed by node id.</param>
     public static IEnumerable<string> ProblemsWith(NodeOptions options, IEnumerable<KeyValuePair<long, string>> nodes) =>
         Problems(options with { RaftInitialMembers = options.RaftInitialMembers.SetItems(nodes) });
+
+    private static IEnumerable<string> OfIssuers(NodeOptions options)
+    {
+        if (options.Oidc is { ConsoleClientId: "", ConsolePublicSecret: not "" })
+            yield return "access.oidc-console-client-id must be set together with access.oidc-console-public-secret";
+        Dictionary<(string, string, string), OidcOptions> seen = [];
+        foreach (OidcOptions one in options.AllIssuers)
+        {
+            (string, string, string) tokens = (one.Issuer, one.ClientId, one.KeysFile);
+            if (one is { Name: not "" } and ({ Issuer: "" } or { ClientId: "" }))
+                yield return $"access.oidc-issuers must set both {one.Name}.issuer and {one.Name}.client-id";
+            else if (one.KeysFile.Length == 0 && !IssuerClient.IsSecure(one.Issuer))
+                yield return $"{one.NameOf("issuer")} must be an https:// URL, not '{one.Issuer}'; http:// is only allowed for localhost";
+            else if (!seen.TryAdd(tokens, one))
+                yield return $"{one.NameOf("client-id")} must differ from {seen[tokens].NameOf("client-id")}: both have the same issuer";
+        }
+    }
 
     private static IEnumerable<string> Unpaired(string certificate, string key, CertificateFiles files)
     {

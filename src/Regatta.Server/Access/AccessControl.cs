@@ -13,7 +13,7 @@ namespace Regatta.Server.Access;
 /// </summary>
 /// <param name="idTokens">Verifies OpenID Connect ID tokens. Null if OpenID Connect is not configured.</param>
 internal sealed partial class AccessControl(
-    TableCatalogue catalogue, ServedTables served, TimeProvider time, ILogger<AccessControl> logger, IdTokens? idTokens = null)
+    TableCatalogue catalogue, ServedTables served, TimeProvider time, ILogger<AccessControl> logger, Issuers? idTokens = null)
 {
     /// <summary>How often to check for expired tokens. A stream stays open at most this long after its token expires.</summary>
     private static readonly TimeSpan SweepInterval = TimeSpan.FromSeconds(2);

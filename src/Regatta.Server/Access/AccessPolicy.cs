@@ -85,9 +85,13 @@ internal sealed partial record AccessPolicy(long Revision, ImmutableArray<Access
     /// <returns>The given user if admitted. Otherwise, a <c>Caller</c> that holds the reason for the refusal.</returns>
     public Caller AdmitSignedIn(Caller user)
     {
-        // While there are no rules, admit every user. Everybody has access then anyway. The user must keep their identity, because an
+        // Anyone can get a token for our audience from an issuer such as GitHub Actions, so only a rule for its name or group counts.
+        bool needsOwnRule = SignInNames.IsOfNamedIssuer(user.Name);
+        bool Admits(AccessRule rule) =>
+            (rule.Rights & ~AccessRights.OfSites) != 0 && rule.Concerns(user) && !(needsOwnRule && rule.Who == AccessRule.Everybody);
+        // While there are no rules, admit other users. Everybody has access then anyway. The user must keep their identity, because an
         // anonymous caller cannot add or restore the first rules.
-        if (!user.IsKnown || IsOpen || Rules.Any(rule => (rule.Rights & ~AccessRights.OfSites) != 0 && rule.Concerns(user)))
+        if (!user.IsKnown || (IsOpen && !needsOwnRule) || Rules.Any(Admits))
             return user;
         const int MostShown = 10;
         string groups = string.Join(", ", user.Groups.Take(MostShown).Select(static group => AccessRule.GroupPrefix + group));

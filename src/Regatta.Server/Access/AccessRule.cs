@@ -57,8 +57,7 @@ internal sealed record AccessRule(string Who, string Tables, ByteString Prefix, 
     {
         if (Who.Length == 0 || Who == GroupPrefix || Who.Any(char.IsControl))
             return "a rule must name an identity, group:NAME, or * for everybody";
-        bool isForSignIn = Who.StartsWith(Caller.IssuerPrefix, StringComparison.Ordinal)
-            || Who.StartsWith(GroupPrefix + Caller.IssuerPrefix, StringComparison.Ordinal);
+        bool isForSignIn = SignInNames.IsReserved(Who.StartsWith(GroupPrefix, StringComparison.Ordinal) ? Who[GroupPrefix.Length..] : Who);
         if (isForSignIn && Who.EndsWith('*'))
             return "names of users and groups cannot have wildcards: name one user or group";
         if (isForSignIn && (Rights & AccessRights.OfSites) != 0)

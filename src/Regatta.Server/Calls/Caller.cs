@@ -11,12 +11,6 @@ namespace Regatta.Server.Calls;
 /// <param name="Groups">The organizations in the client's certificate, or the groups in its ID token.</param>
 internal sealed record Caller(string Name, ImmutableArray<string> Groups)
 {
-    /// <summary>
-    /// The prefix of all user and group names from an OpenID Connect issuer. Names from certificates and Regatta's own tokens cannot start
-    /// with it, so the two kinds of identity cannot impersonate each other.
-    /// </summary>
-    public const string IssuerPrefix = "oidc:";
-
     /// <summary>An anonymous caller, which sent neither a certificate nor a token.</summary>
     public static Caller Unknown { get; } = new("", []);
 
@@ -59,14 +53,14 @@ internal sealed record Caller(string Name, ImmutableArray<string> Groups)
     {
         Caller named = Of(CertificateNames.CommonName(certificate), CertificateNames.Organizations(certificate));
         string key = CertificateNames.HashOf(certificate.PublicKey);
-        return named.Groups.Append(named.Name).Any(static name => name.StartsWith(IssuerPrefix, StringComparison.Ordinal))
-            ? Refused($"names that begin with '{IssuerPrefix}' are reserved for sign-in; use another certificate")
+        return named.Groups.Append(named.Name).Any(SignInNames.IsReserved)
+            ? Refused($"{SignInNames.Reservation}; use another certificate")
             : named with { IsServer = CertificateNames.IsForServers(certificate), KeyHash = key };
     }
 
     /// <summary>Creates a caller from the user name and groups in a verified OpenID Connect ID token.</summary>
-    public static Caller OfIssuer(string name, IEnumerable<string> groups) =>
-        Of(IssuerPrefix + name, [.. groups.Select(static group => IssuerPrefix + group)]);
+    public static Caller OfIssuer(string prefix, string name, IEnumerable<string> groups) =>
+        Of(prefix + name, [.. groups.Select(group => prefix + group)]);
 
     /// <summary>Creates a site's identity from its name alone. The name is also used as its only group.</summary>
     public static Caller OfSiteName(string name) => new(name, [name]);

@@ -41,12 +41,13 @@ public sealed partial class NodeDirectory
     /// <exception cref="IOException">A file cannot be written.</exception>
     public string? RepairSmallFiles(DateTimeOffset now)
     {
-        IEnumerable<string> joined = JoinedFiles(Root).Where(static path => Path.GetExtension(path) != ".tmp")
+        IEnumerable<string> listed = JoinedFiles(Root).Concat(Directory.GetFiles(Root, "issuer-*.json*"))
+            .Where(static path => Path.GetExtension(path) != ".tmp")
             .Select(static path => IsMirror(path) ? path[..^MirroredFile.Suffix.Length] : path).Distinct();
         string[] files =
         [
             IdentityPath(Root), ArrivalsPath, AnnouncementPath, IssuerPath, RefusalsPath, VoterPath, LacksWritesPath, PromotedPath,
-            RepairsPath, RevokedKeysPath, .. joined,
+            RepairsPath, RevokedKeysPath, .. listed,
         ];
         string names =
             string.Join(", ", files.Select(MirroredFile.Repair).OfType<string>().Select(path => Path.GetRelativePath(Root, path)));

@@ -17,7 +17,7 @@ namespace Regatta.Storage.DataDirectory;
 /// arrivals.json          from which revision each table of another site is complete
 /// epoch.json             the latest epoch that another site has announced
 /// revoked-keys           the hashes of the keys whose certificates the node refuses
-/// issuer.json            the public keys of the OpenID Connect issuer
+/// issuer.json            the public keys of the OpenID Connect issuer; issuer-NAME.json for each named one
 /// refusals               nodes of other sites that object to this site's lead
 /// voter.json             what the node has promised as a witness
 /// join/                  key and certificate of a node that has joined with a token
@@ -90,6 +90,9 @@ public sealed partial class NodeDirectory : IDisposable
 
     /// <summary>The file with the public keys of the OpenID Connect issuer. It might not exist.</summary>
     public string IssuerPath => Path.Combine(Root, "issuer.json");
+
+    /// <summary>Like <see cref="IssuerPath"/>, for an issuer that might have a name.</summary>
+    public string IssuerPathOf(string name) => name.Length == 0 ? IssuerPath : Path.Combine(Root, $"issuer-{name}.json");
 
     /// <summary>The file with the hashes of revoked keys, one per line. It might not exist.</summary>
     public string RevokedKeysPath => Path.Combine(Root, "revoked-keys");

@@ -38,10 +38,11 @@ export async function beginSignIn({ issuer, clientId, browser }) {
   if (!isSecureContext) throw new Error('Open the console with https:// to sign in.')
   const [state, nonce, verifier] = [random(), random(), random()]
   const { prompt } = load('session')
-  save('attempt', { issuer, client: { id: clientId, endpoint: browser.tokenEndpoint }, state, nonce, verifier, hash: location.hash })
+  const client = { id: browser.clientId || clientId, secret: browser.publicSecret, endpoint: browser.tokenEndpoint }
+  save('attempt', { issuer, client, state, nonce, verifier, hash: location.hash })
   const url = new URL(browser.authorizationEndpoint)
   const query = {
-    response_type: 'code', client_id: clientId, redirect_uri: redirectUri, scope: browser.scopes.join(' '), state, nonce,
+    response_type: 'code', client_id: client.id, redirect_uri: redirectUri, scope: browser.scopes.join(' '), state, nonce,
     code_challenge: base64url(await crypto.subtle.digest('SHA-256', new TextEncoder().encode(verifier))), code_challenge_method: 'S256',
     ...(prompt && { prompt }),
   }
@@ -72,7 +73,7 @@ async function renew(session) {
 }
 
 async function redeem(client, grant) {
-  const body = new URLSearchParams({ client_id: client.id, ...grant })
+  const body = new URLSearchParams({ client_id: client.id, ...(client.secret && { client_secret: client.secret }), ...grant })
   const reply = await fetch(client.endpoint, { method: 'POST', body, signal: AbortSignal.timeout(patience) }).then(one => one.json()).catch(() => {
     throw new Error(`The identity provider did not answer, or does not allow requests from ${location.origin}.`)
   })

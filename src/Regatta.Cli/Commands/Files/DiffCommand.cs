@@ -112,11 +112,11 @@ internal sealed class DiffCommand
         try
         {
             ClientOptions other = run.Connection with { Endpoints = ClientOptions.Of(endpoints).Endpoints, Session = null };
-            string[] nodes = [.. SavedSignIn.NodesOf(run.Connection), .. SavedSignIn.NodesOf(other)];
-            return other.TokenSource is null || new SignInFile(run.Context).Read().Exists(saved => !nodes.Except(saved.Nodes).Any())
+            return run.TokenSource is null
+                || new SignInFile(run.Context).Read().Exists(saved => saved.Covers(run.Connection) && saved.Covers(other))
                 ? other
                 : throw CommandException.Usage(
-                    $"you have not signed in at {endpoints} with the same identity provider; "
+                    $"you have not signed in at {endpoints} with the same account; "
                         + "comparing two sites needs one sign-in that is valid at both",
                     $"run `regatta login --endpoints {endpoints}`, or use a token or client certificate that both sites accept");
         }

@@ -5,6 +5,7 @@ using Microsoft.IdentityModel.Tokens;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
 using Regatta.Server.Options;
+using static Regatta.Server.Access.Oidc.TokenClaims;
 
 namespace Regatta.Server.Access.Oidc;
 
@@ -20,13 +21,18 @@ internal sealed class IdTokens(OidcOptions options, IssuerKeys keys, TimeProvide
     // No symmetric algorithms: anyone who can verify such a token can also forge one.
     private static readonly string[] Algorithms = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512"];
 
-    private static readonly Caller UnknownKey = Caller.Refused(
+    public static readonly Caller UnknownKey = Caller.Refused(
         "the token is not signed with a key that this node has from its issuer; sign in again, or ask an administrator whether "
             + "`regatta status` reports a problem with the issuer");
 
-    private static readonly Caller OtherClient = Caller.Refused("the token was issued for a client other than access.oidc-client-id");
-    private static readonly Caller Malformed = Caller.Refused("the token is not a valid JWT; check that it was copied completely");
+    public static readonly Caller OtherIssuer =
+        Caller.Refused("the token comes from an issuer other than access.oidc-issuer and access.oidc-issuers");
 
+    public static readonly Caller Malformed = Caller.Refused("the token is not a valid JWT; check that it was copied completely");
+
+    private readonly Caller _otherClient = Caller.Refused($"the token was issued for a client other than {options.NameOf("client-id")}");
+    private readonly string[] _clients = options.ConsoleClientId is "" ? [options.ClientId] : [options.ClientId, options.ConsoleClientId];
+    private readonly string[] _urls = SpellingsOf(options.Issuer);
     private readonly JsonWebTokenHandler _handler = new();
     private readonly ConcurrentDictionary<string, Verified> _cache = new(StringComparer.Ordinal);
     private int _overflows;
@@ -35,7 +41,32 @@ internal sealed class IdTokens(OidcOptions options, IssuerKeys keys, TimeProvide
     public static bool IsJwt(string token) => token.AsSpan().Count('.') == 2;
 
     /// <summary>Returns the settings that a client needs to get an ID token from the issuer.</summary>
-    public SignInInfo Describe() => new() { Issuer = options.Issuer, ClientId = options.ClientId, Browser = keys.Current?.Stored.Browser };
+    public SignInInfo Describe()
+    {
+        SignInInfo info = new() { Issuer = options.Issuer, ClientId = options.ClientId, PublicSecret = options.PublicSecret };
+        if (!options.Scopes.IsEmpty)
+            info.Scopes.AddRange(options.Scopes.Prepend("openid").Distinct());
+        if (keys.Current?.Stored.Browser is { } stored)
+        {
+            info.Browser = new BrowserSignIn
+            {
+                AuthorizationEndpoint = stored.AuthorizationEndpoint,
+                TokenEndpoint = stored.TokenEndpoint,
+                // A browser tab needs no token that outlives the session at the issuer.
+                Scopes = { options.Scopes.IsEmpty ? stored.Scopes : info.Scopes.Except(["offline_access"]) },
+                ClientId = _clients[^1],
+                PublicSecret = options.ConsoleClientId is "" ? options.PublicSecret : options.ConsolePublicSecret,
+            };
+        }
+
+        return info;
+    }
+
+    /// <summary>Whether this value of the <c>iss</c> claim names this issuer.</summary>
+    public bool HasUrl(string url) => _urls.Contains(url);
+
+    /// <summary>Returns the earlier result of <see cref="Read"/> for this token, if it still holds.</summary>
+    public Caller? Cached(string token) => _cache.TryGetValue(token, out Verified? known) && Holds(known) ? known.Caller : null;
 
     /// <summary>
     /// Refreshes the issuer's keys if the token was signed with an unknown key, because the issuer might have just rotated them. Never
@@ -50,8 +81,8 @@ internal sealed class IdTokens(OidcOptions options, IssuerKeys keys, TimeProvide
     [SuppressMessage("Usage", "VSTHRD002", Justification = "All keys are in memory: the task has completed.")]
     public Caller Read(string token)
     {
-        if (_cache.TryGetValue(token, out Verified? known) && Holds(known))
-            return known.Caller;
+        if (Cached(token) is { } known)
+            return known;
         if (keys.Current is not { } published)
             return UnknownKey;
         TokenValidationResult result = _handler.ValidateTokenAsync(token, Requirements(published)).GetAwaiter().GetResult();
@@ -73,17 +104,14 @@ internal sealed class IdTokens(OidcOptions options, IssuerKeys keys, TimeProvide
     public bool Sweep() =>
         _cache.Count(entry => !Holds(entry.Value) && _cache.TryRemove(entry)) + Interlocked.Exchange(ref _overflows, 0) > 0;
 
-    private static Caller Refusal(Exception cause) => cause switch
+    private Caller Refusal(Exception cause) => cause switch
     {
         SecurityTokenInvalidLifetimeException => Caller.Refused("the token has expired, or is not valid yet; sign in again"),
-        SecurityTokenInvalidAudienceException => OtherClient,
-        SecurityTokenInvalidIssuerException => Caller.Refused("the token comes from an issuer other than access.oidc-issuer"),
+        SecurityTokenInvalidAudienceException => _otherClient,
+        SecurityTokenInvalidIssuerException => OtherIssuer,
         ArgumentException => Malformed,
         _ => UnknownKey,
     };
-
-    private static IEnumerable<string> Values(JsonWebToken token, string claim) =>
-        token.Claims.Where(one => one.Type == claim && one.Value.Length > 0).Select(static one => one.Value);
 
     /// <summary>
     /// Distinguishes ID tokens from access and logout tokens, which the issuer signs with the same keys. Also rejects tokens with a
@@ -97,7 +125,7 @@ internal sealed class IdTokens(OidcOptions options, IssuerKeys keys, TimeProvide
         try
         {
             return !IsIdToken(token) ? Caller.Refused("the token is not an ID token; send the issuer's id_token")
-                : Values(token, "azp").Any(client => client != options.ClientId) ? OtherClient
+                : Values(token, "azp").Except(_clients).Any() ? _otherClient
                 : NamedIn(token);
         }
         catch (InvalidOperationException)
@@ -110,11 +138,10 @@ internal sealed class IdTokens(OidcOptions options, IssuerKeys keys, TimeProvide
     private Caller NamedIn(JsonWebToken token)
     {
         if (Values(token, options.NameClaim).ToArray() is not [string name])
-            return Caller.Refused($"the token must have one claim '{options.NameClaim}' with the user's name (access.oidc-name-claim)");
-        // Require a verified email address, because many issuers let users enter any address.
-        if (options.NameClaim == "email" && !Values(token, "email_verified").Contains("true", StringComparer.OrdinalIgnoreCase))
-            return Caller.Refused("the issuer has not verified your email address: the token's claim 'email_verified' must be true");
-        return Caller.OfIssuer(name, Values(token, options.GroupsClaim));
+            return Caller.Refused($"the token must have one claim '{options.NameClaim}' with the name ({options.NameOf("name-claim")})");
+        if (options.NameClaim == "email" && ObjectionToEmail(token, name) is { } objection)
+            return Caller.Refused(objection);
+        return Caller.OfIssuer(SignInNames.PrefixOf(options.Name), name, Values(token, options.GroupsClaim));
     }
 
     private bool Holds(Verified token) => ReferenceEquals(token.Keys, keys.Current) && token.Expiry > time.GetUtcNow().UtcDateTime;
@@ -126,9 +153,9 @@ internal sealed class IdTokens(OidcOptions options, IssuerKeys keys, TimeProvide
         {
             IssuerSigningKeys = published.Keys,
             ValidAlgorithms = Algorithms,
-            ValidAudience = options.ClientId,
+            ValidAudiences = _clients,
             IgnoreTrailingSlashWhenValidatingAudience = false,
-            ValidIssuer = options.Issuer,
+            ValidIssuers = _urls,
             LifetimeValidator = (start, end, _, _) => end > now && !(start > now + ClockSkew),
         };
     }

@@ -1,3 +1,4 @@
+using System.Net;
 using System.Text;
 using System.Text.Json;
 using Microsoft.IdentityModel.Protocols.OpenIdConnect;
@@ -10,7 +11,7 @@ namespace Regatta.Server.Access.Oidc;
 /// Sends requests to an OpenID Connect issuer, for both the server and the CLI. Uses the system's CAs and proxy. Every request throws
 /// <see cref="IssuerException"/> if there is no usable response within ten seconds. Thread-safe.
 /// </summary>
-public sealed class IssuerClient(HttpMessageHandler handler) : IDisposable
+public sealed class IssuerClient(HttpMessageHandler handler) : HttpMessageInvoker(handler, disposeHandler: false)
 {
     private readonly HttpClient _http = new(handler) { Timeout = TimeSpan.FromSeconds(10), MaxResponseContentBufferSize = 1 << 20 };
 
@@ -44,20 +45,17 @@ public sealed class IssuerClient(HttpMessageHandler handler) : IDisposable
         return metadata.Issuer == issuer
             ? metadata
             : throw new IssuerException(
-                $"access.oidc-issuer does not match the issuer '{metadata.Issuer}' that the identity provider reports at {url}; "
+                $"the configured URL does not match the issuer '{metadata.Issuer}' that the identity provider reports at {url}; "
                 + "the two must be identical");
     }
 
-    /// <summary>Posts a form to an OAuth endpoint.</summary>
-    /// <returns>The issuer's reply, with <see cref="OpenIdConnectMessage.Error"/> set if the request was refused.</returns>
-    public async Task<OpenIdConnectMessage> PostAsync(string url, Dictionary<string, string> form, CancellationToken cancellationToken)
-    {
-        (int status, string body) = await SendAsync(url, new FormUrlEncodedContent(form), cancellationToken);
-        OpenIdConnectMessage reply = body.AsSpan().TrimStart() is ['{', ..] ? Parse(url, () => new OpenIdConnectMessage(body)) : new();
-        return status is >= 200 and < 300 || (status < 500 && reply.Error is not null) ? reply : throw Unexpected(url, status);
-    }
+    /// <summary>Describes an answer that is neither a success nor an OAuth error.</summary>
+    public static IssuerException Unexpected(string url, HttpStatusCode status) =>
+        new($"the identity provider at {url} answered with HTTP status {(int)status}");
 
-    public void Dispose() => _http.Dispose();
+    /// <exception cref="IssuerException">The URL is not safe for keys and tokens.</exception>
+    public static string RequireSecure(string? url) =>
+        IsSecure(url) ? url! : throw new IssuerException($"the identity provider's address '{url}' must be an https:// URL");
 
     internal static T Parse<T>(string source, Func<T> parse)
     {
@@ -73,22 +71,20 @@ public sealed class IssuerClient(HttpMessageHandler handler) : IDisposable
 
     internal async Task<string> GetAsync(string url, CancellationToken cancellationToken)
     {
-        (int status, string body) = await SendAsync(url, form: null, cancellationToken);
-        return status == 200 ? body : throw Unexpected(url, status);
+        using HttpRequestMessage request = new(HttpMethod.Get, RequireSecure(url));
+        using HttpResponseMessage response = await SendAsync(request, cancellationToken);
+        return response.StatusCode == HttpStatusCode.OK
+            ? Encoding.UTF8.GetString(await response.Content.ReadAsByteArrayAsync(cancellationToken))
+            : throw Unexpected(url, response.StatusCode);
     }
 
-    private static IssuerException Unexpected(string url, int status) =>
-        new($"the identity provider at {url} answered with HTTP status {status}");
-
-    private async Task<(int Status, string Body)> SendAsync(string url, HttpContent? form, CancellationToken cancellationToken)
+    /// <summary>Sends a request, and buffers the response.</summary>
+    public override async Task<HttpResponseMessage> SendAsync(HttpRequestMessage request, CancellationToken cancellationToken)
     {
-        if (!IsSecure(url))
-            throw new IssuerException($"the identity provider's address '{url}' must be an https:// URL");
+        string url = RequireSecure(request.RequestUri?.OriginalString);
         try
         {
-            using HttpRequestMessage request = new(form is null ? HttpMethod.Get : HttpMethod.Post, url) { Content = form };
-            using HttpResponseMessage response = await _http.SendAsync(request, cancellationToken);
-            return ((int)response.StatusCode, Encoding.UTF8.GetString(await response.Content.ReadAsByteArrayAsync(cancellationToken)));
+            return await _http.SendAsync(request, cancellationToken);
         }
         catch (HttpRequestException e) when (e.HttpRequestError == HttpRequestError.SecureConnectionError)
         {
@@ -109,5 +105,12 @@ public sealed class IssuerClient(HttpMessageHandler handler) : IDisposable
         {
             throw new IssuerException($"the identity provider at {url} did not answer within {_http.Timeout.TotalSeconds} seconds", e);
         }
+    }
+
+    protected override void Dispose(bool disposing)
+    {
+        if (disposing)
+            _http.Dispose();
+        base.Dispose(disposing);
     }
 }

@@ -53,6 +53,9 @@ internal sealed partial class IssuerKeys(
     /// <summary>Why the latest attempt to update the keys failed, or null if it succeeded.</summary>
     public string? Problem => _problem;
 
+    /// <summary>The option that names this issuer, for messages.</summary>
+    public string Option => options.NameOf("issuer");
+
     /// <summary>Loads the saved keys synchronously, then refreshes them from the issuer periodically until cancelled.</summary>
     public Task RunAsync(CancellationToken stopping)
     {
@@ -121,6 +124,8 @@ internal sealed partial class IssuerKeys(
 
     private async Task<PublishedKeys> FetchAsync(CancellationToken stopping)
     {
+        if (options.KeysFile is { Length: > 0 } file)
+            return Parse(new() { Issuer = options.Issuer, Keys = await File.ReadAllTextAsync(file, stopping) }, file);
         OpenIdConnectConfiguration metadata = await issuer.DiscoverAsync(options.Issuer, stopping);
         StoredIssuer stored = new() { Issuer = options.Issuer, Keys = await issuer.GetAsync(metadata.JwksUri, stopping) };
         // Browser sign-in is optional: an issuer that serves only programs, such as a CI service, has no sign-in page.

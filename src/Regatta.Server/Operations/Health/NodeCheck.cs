@@ -22,14 +22,14 @@ namespace Regatta.Server.Operations.Health;
 
 /// <summary>Checks the health of this node without contacting other nodes. Thread-safe.</summary>
 /// <param name="backups">Null if this node has no scheduled backups.</param>
-/// <param name="issuer">Null if OpenID Connect sign-in is disabled.</param>
+/// <param name="issuers">Null if OpenID Connect sign-in is disabled.</param>
 internal sealed class NodeCheck(
     Func<IEnumerable<(string File, DateTimeOffset NotAfter)>> certificates, Readiness readiness, ServedTables served, Freshness freshness,
     IGroupHost groups, EpochGossip gossip, NodeAddresses addresses, TablePositions positions, ServerOptions options, TimeProvider time,
     TableRepairs repairs, ClockSkew clocks,
     ReaderFeedback feedback, StartCheck start, LeaseRenewal renewal, WitnessChanges witnesses, NodeRemnants remnants,
     NodeDirectory directory, NodeProgress progress, SiteLeadership leadership, NodeStatus status, TrustedAuthorities authorities,
-    BackupSchedule? backups = null, IssuerKeys? issuer = null)
+    BackupSchedule? backups = null, Issuers? issuers = null)
 {
     private const string LostDisks =
         "a site with other data (another history id) is trying to follow this one. If this site has lost its disks, "
@@ -135,10 +135,12 @@ internal sealed class NodeCheck(
             found.Add(Findings.Of(Kind.Backup, "old backups cannot be pruned", pruning));
         if (clocks.Describe(ClockSkew.Upstream) is { } skew)
             found.Add(Findings.Of(Kind.ClockSkew, $"its clock is {skew} that of the upstream site"));
-        if (issuer?.Problem is { } problem)
+        foreach (IssuerKeys issuer in issuers?.Keys ?? [])
         {
-            string effect = issuer.Current is null ? "nobody can sign in" : "tokens are checked with the keys fetched earlier";
-            found.Add(Findings.Of(Kind.Other, $"the keys of access.oidc-issuer cannot be updated, so {effect}", problem));
+            if (issuer.Problem is not { } problem)
+                continue;
+            string effect = issuer.Current is null ? "nobody can sign in with it" : "tokens are checked with the keys fetched earlier";
+            found.Add(Findings.Of(Kind.Other, $"the keys of {issuer.Option} cannot be updated, so {effect}", problem));
         }
 
         return found;

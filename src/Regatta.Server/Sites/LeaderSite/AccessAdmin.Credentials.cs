@@ -33,9 +33,9 @@ internal sealed partial class AccessAdmin
         access.AuthorizeAccessChange(call, who);
         if (who.Length == 0 || who.Any(char.IsControl) || who.StartsWith(AccessRule.GroupPrefix, StringComparison.Ordinal))
             throw NoName.ToException();
-        if (who.StartsWith(Caller.IssuerPrefix, StringComparison.Ordinal))
+        if (SignInNames.IsReserved(who))
             throw ServerError.Invalid(
-                $"cannot create a token for this name: names that begin with '{Caller.IssuerPrefix}' "
+                "cannot create a token for this name: names that begin with 'oidc:' or 'oidc.ISSUER:' "
                     + "are reserved for sign-in through an identity provider; choose another name").ToException();
         if (ttlMs > MaxTtl.TotalMilliseconds)
             throw ServerError.Invalid($"ttl must be at most {MaxTtl.Days} days").ToException();
