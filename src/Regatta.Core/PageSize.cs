@@ -12,5 +12,5 @@ public static class PageSize
     /// <summary>
     /// The most bytes that a record needs in addition to its key and value. This covers field tags, lengths, two revisions and a version.
     /// </summary>
-    internal const int RecordBytes = 48;
+    public const int RecordBytes = 48;
 }

@@ -42,6 +42,11 @@ let private strangers =
                     let! status = fullStatusOf (call.ResponseStream.MoveNext CancellationToken.None)
                     Expect.stringContains status.Detail "need a certificate" method.FullName
 
+            let large = Replication.RedeemRequest(Secret = String('x', 20_000))
+            let invitations = Replication.Invitations.InvitationsClient stranger.Current.Invoker
+            let! refusal = fullStatusOf (invitations.RedeemAsync(large, patiently ()).ResponseAsync)
+            Expect.stringContains refusal.Detail "need a certificate" "a large request to redeem a token"
+
             let! edge = tls.Join(home, "edge")
 
             for node in [ home; edge ] do

@@ -24,6 +24,7 @@ let main argv =
               Tier.medium ConnectionTests.tests
               HostileInputTests.tests
               MessageMemoryTests.tests
+              LoadMemoryTests.tests
               HealthTests.tests
               EncodingTests.tests
               ShortPathTests.tests

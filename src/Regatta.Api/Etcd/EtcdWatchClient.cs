@@ -68,6 +68,9 @@ internal sealed class EtcdWatchClient(
     private long _lastInner;
     private long _nextId;
 
+    // The total of the watches' Reserved.
+    private long _reserved;
+
     private SemaphoreSlim Writing { get; } = new(1);
 
     public async ValueTask<WatchCommand?> ReceiveAsync(CancellationToken cancellationToken)
@@ -116,9 +119,20 @@ internal sealed class EtcdWatchClient(
 
         // Send the responses as one batch, because no other message is allowed between the fragments of a revision.
         await SendAsync([.. Translate(message, watch)], cancellationToken);
+        Reserve(watch, message is WatchMessage.Ended ? 0 : watch.BufferedBytes);
     }
 
-    public void Dispose() => Writing.Dispose();
+    public void Dispose()
+    {
+        watches.Buffers.Resize(ref _reserved, 0);
+        Writing.Dispose();
+    }
+
+    private void Reserve(OpenedWatch watch, long bytes)
+    {
+        watches.Buffers.Resize(ref _reserved, _reserved - watch.Reserved + bytes);
+        watch.Reserved = bytes;
+    }
 
     /// <summary>Validates a request to create a watch, and registers the watch with this stream.</summary>
     /// <param name="refusal">The responses to send if the watch is rejected; otherwise empty.</param>
@@ -268,6 +282,9 @@ internal sealed class EtcdWatchClient(
     /// <param name="compacted">The table's compaction revision at the time the watch was created.</param>
     private sealed class OpenedWatch(long id, WatchCreateRequest request, long compacted)
     {
+        // The objects of a buffered event.
+        private const int EventBytes = 192;
+
         private readonly bool _wantsPuts = !request.Filters.Contains(WatchCreateRequest.Types.FilterType.Noput);
         private readonly bool _wantsDeletes = !request.Filters.Contains(WatchCreateRequest.Types.FilterType.Nodelete);
         private readonly List<Event> _events = [];
@@ -282,8 +299,13 @@ internal sealed class EtcdWatchClient(
 
         public bool IsCreated { get; set; }
 
+        public long BufferedBytes => _bytes + ((long)EventBytes * _events.Count);
+
+        /// <summary>This watch's part of <see cref="WatchHub.Buffers"/>.</summary>
+        public long Reserved { get; set; }
+
         /// <summary>Whether events can be sent unchanged: the watch has no filters, no fragments and no buffered events.</summary>
-        public bool TakesAll => _events.Count == 0 && _wantsPuts && _wantsDeletes && !request.Fragment;
+        public bool TakesAll => Reserved == 0 && _events.Count == 0 && _wantsPuts && _wantsDeletes && !request.Fragment;
 
         /// <summary>Buffers the events that pass the watch's filters.</summary>
         /// <returns>False if the buffer now exceeds the size limit.</returns>

@@ -55,18 +55,22 @@ internal sealed class ConnectProtocol : IJsonProtocol
         }
     }
 
-    public Task AnswerAsync(HttpContext http, IMessage reply, Metadata trailers)
+    public async Task AnswerAsync(HttpContext http, IMessage reply, Metadata trailers)
     {
         foreach (Metadata.Entry trailer in trailers)
             http.Response.Headers.Append("trailer-" + trailer.Key, Text(trailer));
-        return HttpBodies.WriteAsync(http, StatusCodes.Status200OK, HttpBodies.Json, JsonFormatter.Default.Format(reply));
+        await using JsonReply json = new(reply, JsonFormatter.Default, isCompact: false);
+        await json.AnswerAsync(http);
     }
 
     public Task RefuseAsync(HttpContext http, RpcException error) =>
         HttpBodies.WriteAsync(http, HttpBodies.StatusOf(error.StatusCode), HttpBodies.Json, Fields(error).ToJsonString());
 
-    public Task SendAsync(HttpContext http, IMessage reply, CancellationToken cancellationToken) =>
-        WriteFrameAsync(http, flags: 0, JsonFormatter.Default.Format(reply), cancellationToken);
+    public async Task SendAsync(HttpContext http, IMessage reply, CancellationToken cancellationToken)
+    {
+        await using JsonReply json = new(reply, JsonFormatter.Default, isCompact: false);
+        await json.SendAsync(http, StreamType, HeaderOf(flags: 0, json.Bytes), [], cancellationToken);
+    }
 
     public Task EndAsync(HttpContext http, RpcException? error, Metadata trailers)
     {
@@ -77,7 +81,8 @@ internal sealed class ConnectProtocol : IJsonProtocol
             end["metadata"] = new JsonObject(trailers.Where(static trailer => trailer.Key != ErrorDetails.MetadataName)
                 .GroupBy(static trailer => trailer.Key)
                 .Select(static same => KeyValuePair.Create(same.Key, (JsonNode?)new JsonArray([.. same.Select(Text)]))));
-        return WriteFrameAsync(http, LastFrame, end.ToJsonString(), http.RequestAborted);
+        byte[] json = Encoding.UTF8.GetBytes(end.ToJsonString());
+        return HttpBodies.WritePartAsync(http, StreamType, [.. HeaderOf(LastFrame, json.Length), .. json], http.RequestAborted);
     }
 
     private static JsonObject Fields(RpcException failure)
@@ -100,12 +105,10 @@ internal sealed class ConnectProtocol : IJsonProtocol
 
     private static string Text(Metadata.Entry trailer) => trailer.IsBinary ? Convert.ToBase64String(trailer.ValueBytes) : trailer.Value;
 
-    private static Task WriteFrameAsync(HttpContext http, byte flags, string json, CancellationToken cancellationToken)
+    private static byte[] HeaderOf(byte flags, long length)
     {
-        byte[] frame = new byte[FrameHeader + Encoding.UTF8.GetByteCount(json)];
-        frame[0] = flags;
-        BinaryPrimitives.WriteUInt32BigEndian(frame.AsSpan(1), (uint)(frame.Length - FrameHeader));
-        Encoding.UTF8.GetBytes(json, frame.AsSpan(FrameHeader));
-        return HttpBodies.WritePartAsync(http, StreamType, frame, cancellationToken);
+        byte[] header = [flags, 0, 0, 0, 0];
+        BinaryPrimitives.WriteUInt32BigEndian(header.AsSpan(1), (uint)length);
+        return header;
     }
 }

@@ -83,16 +83,22 @@ internal sealed class EtcdGatewayProtocol : IJsonProtocol
         while (!rest.IsEmpty);
     }
 
-    public Task AnswerAsync(HttpContext http, IMessage reply, Metadata trailers) =>
-        HttpBodies.WriteAsync(http, StatusCodes.Status200OK, HttpBodies.Json, Format(reply));
+    public async Task AnswerAsync(HttpContext http, IMessage reply, Metadata trailers)
+    {
+        await using JsonReply json = new(reply, Formatter, isCompact: true);
+        await json.AnswerAsync(http);
+    }
 
     public Task RefuseAsync(HttpContext http, RpcException error) => HttpBodies.WriteAsync(
         http, HttpBodies.StatusOf(error.StatusCode), HttpBodies.Json,
         CompactJson.Of(
             new JsonObject { ["error"] = error.Status.Detail, ["code"] = (int)error.StatusCode, ["message"] = error.Status.Detail }));
 
-    public Task SendAsync(HttpContext http, IMessage reply, CancellationToken cancellationToken) =>
-        WriteLineAsync(http, $"{{\"result\":{Format(reply)}}}", cancellationToken);
+    public async Task SendAsync(HttpContext http, IMessage reply, CancellationToken cancellationToken)
+    {
+        await using JsonReply json = new(reply, Formatter, isCompact: true);
+        await json.SendAsync(http, HttpBodies.Json, [.. "{\"result\":"u8], [.. "}\n"u8], cancellationToken);
+    }
 
     public Task EndAsync(HttpContext http, RpcException? error, Metadata trailers)
     {
@@ -127,13 +133,6 @@ internal sealed class EtcdGatewayProtocol : IJsonProtocol
         {
             throw ServerError.Invalid($"the request body is not valid JSON: {JsonErrors.Describe(e)}").ToRpcException();
         }
-    }
-
-    private static string Format(IMessage reply)
-    {
-        using JsonDocument spaced =
-            JsonDocument.Parse(Formatter.Format(reply), new JsonDocumentOptions { MaxDepth = HttpBodies.MostLevels });
-        return CompactJson.Of(spaced.WriteTo);
     }
 
     private static Task WriteLineAsync(HttpContext http, string json, CancellationToken cancellationToken) =>

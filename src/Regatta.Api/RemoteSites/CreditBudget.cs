@@ -19,6 +19,8 @@ internal sealed class CreditBudget(long bytes)
     private int _tables;
     private int _lagging;
 
+    public long Bytes => bytes;
+
     private SemaphoreSlim Turns { get; } = new((int)Math.Clamp(bytes / MostWindow, 1, int.MaxValue));
 
     /// <summary>

@@ -20,7 +20,7 @@ internal sealed partial class FollowCall
     private static readonly TimeSpan Tick = TimeSpan.FromMilliseconds(500);
 
     private int _ticksSinceProbe;
-    private volatile bool _isAnswered;
+    private long _messages;
 
     private async Task RunAsync(TimeSpan delay)
     {
@@ -45,8 +45,10 @@ internal sealed partial class FollowCall
             sending = SendAsync(call.RequestStream);
             while (await call.ResponseStream.MoveNext(CancellationToken.None))
             {
-                _isAnswered = true;
+                Interlocked.Increment(ref _messages);
                 Deliver(call.ResponseStream.Current);
+                if (!await _backlog.WaitForRoomAsync(ending))
+                    throw Broken("this node has received more changes than it can apply or keep in memory");
             }
 
             Fail(Broken("the node has ended the stream"));
@@ -74,7 +76,7 @@ internal sealed partial class FollowCall
     {
         ReadActivity activity = _upstream.ActivityOf(Address);
         long reads = activity.Reads;
-        for (int silentTicks = 0; silentTicks < (_isAnswered ? StalledTicks : ConnectTicks);)
+        for (int silentTicks = 0; silentTicks < (Volatile.Read(ref _messages) > 0 ? StalledTicks : ConnectTicks);)
         {
             await Task.Delay(Tick, _time, ending);
             if (!_upstream.Addresses.Contains(Address) || (_subscriptions.IsEmpty && _upstream.Current.Address != Address))
@@ -86,8 +88,9 @@ internal sealed partial class FollowCall
             if (Interlocked.Increment(ref _ticksSinceProbe) >= ProbeTicks)
                 Probe(answer: null);
             // Treat any received byte as a sign that the upstream node is alive. Waiting for the reply to a probe would be unreliable: on a
-            // slow link, a large revision or a snapshot can delay that reply for a long time.
-            long now = activity.Reads;
+            // slow link, a large revision or a snapshot can delay that reply for a long time. Messages count too, because no bytes
+            // arrive while a full backlog lets this node take buffered messages only slowly.
+            long now = activity.Reads + Volatile.Read(ref _messages);
             (reads, silentTicks) = (now, now == reads ? silentTicks + 1 : 0);
         }
 

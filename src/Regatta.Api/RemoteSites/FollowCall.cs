@@ -16,9 +16,10 @@ internal sealed partial class FollowCall : IDisposable
 {
     private readonly ChannelSet _upstream;
     private readonly ChannelRoute _route;
+    private readonly UpdateBacklog _backlog;
     private readonly TimeProvider _time;
     private readonly Channel<FollowRequest> _requests = Channel.CreateUnbounded<FollowRequest>(new() { SingleReader = true });
-    private readonly ConcurrentDictionary<ulong, ChannelWriter<TableUpdate>> _subscriptions = new();
+    private readonly ConcurrentDictionary<ulong, UpdateBacklog.Inbox> _subscriptions = new();
     private readonly ConcurrentDictionary<ulong, TaskCompletionSource<ProbeResponse?>> _probes = new();
     private readonly TaskCompletionSource<RpcException> _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly ReceivedWatermarks _watermarks = new();
@@ -29,9 +30,9 @@ internal sealed partial class FollowCall : IDisposable
 
     /// <summary>Opens the stream in the background.</summary>
     /// <param name="delay">How long to wait before connecting. Requests made in the meantime are queued.</param>
-    public FollowCall(ChannelSet upstream, ChannelRoute route, TimeSpan delay, TimeProvider time)
+    public FollowCall(ChannelSet upstream, ChannelRoute route, TimeSpan delay, UpdateBacklog backlog, TimeProvider time)
     {
-        (_upstream, _route, _time) = (upstream, route, time);
+        (_upstream, _route, _backlog, _time) = (upstream, route, backlog, time);
         Send(new FollowRequest { MaxMessageBytes = (uint)(upstream.MaxReceiveBytes ?? 0), Acknowledged = 0 });
         Running = Task.Run(() => RunAsync(delay));
     }
@@ -50,8 +51,8 @@ internal sealed partial class FollowCall : IDisposable
         ReplicateRequest from, CreditBudget budget, PartialBatches partials, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
         ulong id = Interlocked.Increment(ref _lastSubscription);
-        Channel<TableUpdate> updates = Channel.CreateUnbounded<TableUpdate>(new() { SingleReader = true });
-        _subscriptions[id] = updates.Writer;
+        using UpdateBacklog.Inbox updates = new(_backlog);
+        _subscriptions[id] = updates;
         using CreditBudget.Account credit = budget.Open();
         PartialBatch partial = partials.Take(from.Table.ToStringUtf8());
         int size = 0;
@@ -59,8 +60,8 @@ internal sealed partial class FollowCall : IDisposable
         {
             Subscribe subscribe = new() { Id = id, From = from, Credit = credit.Refill(0, lags: false), Received = partial.Prefix() };
             if (!Send(new FollowRequest { Subscribe = { subscribe } }))
-                updates.Writer.TryComplete();
-            while (await updates.Reader.WaitToReadAsync(cancellationToken) && updates.Reader.TryRead(out TableUpdate? update))
+                updates.Complete();
+            while (await updates.TakeAsync(cancellationToken) is { } update)
             {
                 if (update.Failure is { } failure)
                     throw Failed(failure);
@@ -83,6 +84,7 @@ internal sealed partial class FollowCall : IDisposable
                 if (credit.Refill(size, lags: update.State.BehindBytes > 0) is > 0 and var bytes)
                     Send(new FollowRequest { Credits = { new Credit { Id = id, Bytes = bytes } } });
                 size = 0;
+                updates.ReleaseTaken();
                 if (takesTurn)
                     yield return PullMessages.WithoutCommands(update);
             }
@@ -143,7 +145,7 @@ internal sealed partial class FollowCall : IDisposable
         if (message.Sequence > 0)
             Send(new FollowRequest { Acknowledged = message.Sequence });
         foreach (TableUpdate update in message.Updates)
-            _subscriptions.GetValueOrDefault(update.Id)?.TryWrite(update);
+            _subscriptions.GetValueOrDefault(update.Id)?.Add(update);
         if (message.Watermarks is not { } delta)
             return;
         _watermarks.Apply(delta);
@@ -172,8 +174,8 @@ internal sealed partial class FollowCall : IDisposable
         // Close the request queue first. The loops below can miss a subscription or probe that is added concurrently, but sending its
         // request will then fail.
         _requests.Writer.TryComplete();
-        foreach (ChannelWriter<TableUpdate> updates in _subscriptions.Values)
-            updates.TryComplete();
+        foreach (UpdateBacklog.Inbox updates in _subscriptions.Values)
+            updates.Complete();
         foreach (TaskCompletionSource<ProbeResponse?> answer in _probes.Values)
             answer.TrySetResult(null);
     }

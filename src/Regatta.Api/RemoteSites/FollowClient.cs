@@ -26,6 +26,9 @@ internal sealed class FollowClient(ChannelSet upstream, TimeProvider time, long 
     private readonly PartialBatches _partials = new(time);
     private bool _isDisposed;
 
+    /// <summary>Room for all credit many times over, and for two of the largest revisions.</summary>
+    private long BacklogBytes => Math.Max(16 * Math.Min(_budget.Bytes, int.MaxValue), 2L * (upstream.MaxReceiveBytes ?? 0));
+
     /// <inheritdoc cref="ILeaderSite.PullAsync"/>
     public IAsyncEnumerable<PulledItem> PullAsync(string table, FeedPosition position, CancellationToken cancellationToken) =>
         Current().PullAsync(PullMessages.Request(table, position), _budget, _partials, cancellationToken);
@@ -78,7 +81,7 @@ internal sealed class FollowClient(ChannelSet upstream, TimeProvider time, long 
                 return open;
             TimeSpan jitter = _calls.Count == 0 ? TimeSpan.Zero : MostJitter * Random.Shared.NextDouble();
             _calls.RemoveAll(static call => call.Running.IsCompleted);
-            _calls.Add(new FollowCall(upstream, route, jitter, time));
+            _calls.Add(new FollowCall(upstream, route, jitter, new UpdateBacklog(BacklogBytes, time), time));
             return _calls[^1];
         }
     }

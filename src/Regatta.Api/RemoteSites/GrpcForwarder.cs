@@ -6,8 +6,10 @@ using Regatta.Api.Messages;
 using Regatta.Core;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
+using Regatta.RaftLog.Log;
 using Regatta.Server;
 using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
 using Regatta.Server.Sites.Routing;
 using TablesClient = Regatta.Protocol.V1.Tables.TablesClient;
@@ -18,7 +20,7 @@ namespace Regatta.Api.RemoteSites;
 /// Forwards writes and reads from a follower site to the leader site over gRPC, and converts the replies. Operations that Go Regatta
 /// (jamf/regatta) also supports use regatta.v1.KV; the others use regatta.v1ext.Etcd. Thread-safe.
 /// </summary>
-internal sealed class GrpcForwarder(LeaderSiteCalls calls, ServerOptions settings, TimeProvider time) : IForwarder
+internal sealed class GrpcForwarder(LeaderSiteCalls calls, ServedTables tables, ServerOptions settings, TimeProvider time) : IForwarder
 {
     private const int LeastRanges = 4;
 
@@ -27,6 +29,9 @@ internal sealed class GrpcForwarder(LeaderSiteCalls calls, ServerOptions setting
     /// assumes that every reply has the maximum size and is also copied in memory.
     /// </summary>
     private SemaphoreSlim Ranges { get; } = new((int)Math.Max(LeastRanges, settings.HeapBytes / 4 / settings.ReplicationMaxReceiveBytes));
+
+    /// <summary>Limits the large values that are being read by key. Each is in memory up to four times on its way.</summary>
+    private ByteBudget Values { get; } = new(settings.HeapBytes / 16);
 
     public async Task<WriteResult> WriteAsync(ForwardedCall call, TableCommand command, CallDeadline deadline)
     {
@@ -58,7 +63,7 @@ internal sealed class GrpcForwarder(LeaderSiteCalls calls, ServerOptions setting
     public async Task<ReadResult> ReadAsync(ForwardedCall call, Query query, long minRevision, CallDeadline deadline)
     {
         if (query is Query.Paged { Range.Keys.IsSingle: true } or Query.Sorted { Selection: { Keys.IsSingle: true } or { Limit: 1 } })
-            return await ReadNowAsync(call, query, minRevision, deadline);
+            return await ReadOneAsync(call, query, minRevision, deadline);
         try
         {
             await Ranges.WaitAsync(deadline.Token);
@@ -75,6 +80,30 @@ internal sealed class GrpcForwarder(LeaderSiteCalls calls, ServerOptions setting
         finally
         {
             Ranges.Release();
+        }
+    }
+
+    private async Task<ReadResult> ReadOneAsync(ForwardedCall call, Query query, long minRevision, CallDeadline deadline)
+    {
+        int bytes = ReplySizes.OfValue(tables.Find(call.Table), query);
+        if (bytes <= IReplyMemory.Small)
+            return await ReadNowAsync(call, query, minRevision, deadline);
+        try
+        {
+            await Values.TakeAsync(bytes, deadline.Token);
+        }
+        catch (OperationCanceledException)
+        {
+            throw deadline.Expired("too many large values are being read from the leader site; read locally, or add memory to this node");
+        }
+
+        try
+        {
+            return await ReadNowAsync(call, query, minRevision, deadline);
+        }
+        finally
+        {
+            Values.Release(bytes);
         }
     }
 

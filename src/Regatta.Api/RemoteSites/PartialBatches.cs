@@ -62,10 +62,12 @@ internal sealed class PartialBatch
                     $"the leader site sent an invalid part of a batch: {part.Data.Length} of {part.TotalBytes} bytes at {part.Offset}");
             }
 
-            Array.Resize(ref _bytes, (int)part.TotalBytes);
+            // Grow with the bytes that have arrived, not to the size that the sender claims.
+            long end = part.Offset + part.Data.Length;
+            Array.Resize(ref _bytes, (int)Math.Min(part.TotalBytes, end <= _bytes.Length ? _bytes.Length : 4 * end));
             part.Data.CopyTo(_bytes, (int)part.Offset);
             (_length, update.Part) = ((int)part.Offset + part.Data.Length, null);
-            if (_length < _bytes.Length)
+            if (_length < part.TotalBytes)
                 return false;
             update.Commands = WireBytes.Bytes(_bytes);
         }

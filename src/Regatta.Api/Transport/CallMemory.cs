@@ -226,7 +226,8 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
             return;
         }
 
-        await connection.All.TakeAsync(this, bytes, context.RequestAborted);
+        // Follower sites share their batches of changes, so hundreds of them can wait with the same one.
+        await connection.All.TakeAsync(this, bytes, kept: Call?.IsFromSite == true ? 0 : bytes, context.RequestAborted);
         Count(bytes);
         try
         {
@@ -286,7 +287,7 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
         {
             RefuseStranger();
             if (!connection.TryTake(connection.Requests, bytes))
-                await connection.TakeRequestAsync(this, bytes, result.Buffer.Length, context.RequestAborted);
+                await connection.TakeRequestAsync(this, bytes, context.RequestAborted);
         }
         catch
         {

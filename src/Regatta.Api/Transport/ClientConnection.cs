@@ -37,6 +37,9 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
 
     public ClientConnections All => all;
 
+    /// <summary>Null if the transport has no pool of buffers.</summary>
+    public ConnectionBuffers? Buffers { get; init; }
+
     public ReadRate StagedReads { get; } = new();
 
     public CancellationToken Closed => context.ConnectionClosed;
@@ -134,7 +137,7 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
         await budget.TakeAsync(bytes, cancellationToken);
         try
         {
-            await all.TakeAsync(call, bytes, cancellationToken);
+            await all.TakeAsync(call, bytes, kept: 0, cancellationToken);
         }
         catch
         {
@@ -148,11 +151,10 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
     /// Waiting for the connection's budget could deadlock: this request's unread bytes would fill the flow-control window, so the requests
     /// that hold the budget could never finish arriving.
     /// </summary>
-    /// <param name="received">The number of bytes of the request that have already been received.</param>
     /// <exception cref="RpcException">
     /// RESOURCE_EXHAUSTED if the connection's budget is exhausted, or the port cannot provide the memory in time.
     /// </exception>
-    public async ValueTask TakeRequestAsync(CallMemory call, long bytes, long received, CancellationToken cancellationToken)
+    public async ValueTask TakeRequestAsync(CallMemory call, long bytes, CancellationToken cancellationToken)
     {
         if (!Requests.TryTake(bytes))
         {
@@ -163,19 +165,14 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
                     + "send fewer large requests at a time").ToRpcException();
         }
 
-        all.Take(received);
         try
         {
-            await all.TakeAsync(call, bytes, cancellationToken);
+            await all.TakeAsync(call, bytes, kept: Math.Min(bytes, ConnectionLimits.StreamWindowBytes), cancellationToken);
         }
         catch
         {
             Requests.Release(bytes);
             throw;
-        }
-        finally
-        {
-            all.Release(received);
         }
     }
 

@@ -1,5 +1,6 @@
 using Grpc.Core;
 using Microsoft.AspNetCore.Connections;
+using Microsoft.AspNetCore.Connections.Features;
 using Microsoft.Extensions.Logging;
 using Regatta.Api.Messages;
 using Regatta.Server;
@@ -38,6 +39,9 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
     private int _hand;
     private long _held;
     private long _growth;
+    private long _waiting;
+    private long _buffered;
+    private int _isShedding;
     private long _searched;
     private long _logged;
     private int _closed;
@@ -83,7 +87,9 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
     /// <summary>Serves a connection until it ends.</summary>
     public async Task ServeAsync(ConnectionContext context, ConnectionDelegate next)
     {
-        ClientConnection connection = new(this, context);
+        using ConnectionBuffers? buffers = context.Features.Get<IMemoryPoolFeature>() is { } shared ? new(shared.MemoryPool, this) : null;
+        context.Features.Set<IMemoryPoolFeature>(buffers);
+        ClientConnection connection = new(this, context) { Buffers = buffers };
         context.Features.Set(connection);
         if (!TryAdd(connection))
         {
@@ -116,8 +122,9 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
     }
 
     /// <summary>Reserves memory for a large message. If there is not enough, waits for other calls to release theirs.</summary>
-    /// <exception cref="RpcException">RESOURCE_EXHAUSTED if not enough memory became free in time.</exception>
-    public async ValueTask TakeAsync(CallMemory call, long bytes, CancellationToken cancellationToken)
+    /// <param name="kept">The bytes of the message that are in memory during the wait.</param>
+    /// <exception cref="RpcException">RESOURCE_EXHAUSTED if not enough memory became free in time, or too much is waiting.</exception>
+    public async ValueTask TakeAsync(CallMemory call, long bytes, long kept, CancellationToken cancellationToken)
     {
         if (TryTake(bytes))
             return;
@@ -125,6 +132,8 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
         call.WaitsForOthers = true;
         try
         {
+            if (Interlocked.Add(ref _waiting, kept) > Math.Max(kept, limits.WaitingBytes) && kept > 0)
+                throw Full();
             while (!TryTake(bytes))
             {
                 if (time.GetElapsedTime(began) > LongestWait || (IsFull && !call.IsOneOfFew))
@@ -135,6 +144,7 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
         finally
         {
             call.WaitsForOthers = false;
+            Interlocked.Add(ref _waiting, -kept);
         }
     }
 
@@ -163,6 +173,44 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
     public void Take(long bytes) => Interlocked.Add(ref _held, bytes);
 
     public void Release(long bytes) => Interlocked.Add(ref _held, -bytes);
+
+    /// <summary>Records a change of <see cref="ConnectionBuffers"/>. Closes connections if far more is buffered than reserved.</summary>
+    public void CountBuffers(long bytes)
+    {
+        Interlocked.Add(ref _buffered, bytes);
+        if (bytes > 0 && HasTooManyBuffers && Interlocked.Exchange(ref _isShedding, 1) == 0)
+            ShedBuffers();
+    }
+
+    public bool HasManyBuffers => Volatile.Read(ref _buffered) > limits.Bytes / 8;
+
+    private bool HasTooManyBuffers => Volatile.Read(ref _buffered) > Held + (2 * limits.WaitingBytes);
+
+    private void ShedBuffers()
+    {
+        ClientConnection? worst;
+        lock (_gate)
+        {
+            worst = _open.MaxBy(one => one.Buffers?.Bytes - one.HeldFor(TimeSpan.Zero, time));
+            if (worst is { IsClosing: false })
+                Evict(worst, worst.Buffers!.Bytes);
+        }
+
+        worst?.Buffers!.Dispose();
+        Volatile.Write(ref _isShedding, 0);
+        // Abort on another thread, because the caller holds locks of the web server.
+        ThreadPool.QueueUserWorkItem(static one => one?.Abort("it had the most unread bytes while memory was low"), worst, true);
+    }
+
+    private void Evict(ClientConnection connection, long held)
+    {
+        BeginClosing(connection);
+        _closed++;
+        if (_logged != 0 && time.GetElapsedTime(_logged) <= LogInterval)
+            return;
+        LogClosed(_closed, connection.Remote, held, limits.Bytes);
+        (_logged, _closed) = (Now, 0);
+    }
 
     private bool TryAdd(ClientConnection connection)
     {
@@ -258,14 +306,7 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
             // second. Also spare it if the connections that are already closing will bring memory use down to half the limit.
             if (worst is null || most < largest / 2 || left <= limits.Bytes / 2)
                 return;
-            BeginClosing(worst);
-            _closed++;
-            if (_logged == 0 || time.GetElapsedTime(_logged) > LogInterval)
-            {
-                LogClosed(_closed, worst.Remote, most, limits.Bytes);
-                _logged = Now;
-                _closed = 0;
-            }
+            Evict(worst, most);
         }
 
         worst.Abort("it used the most memory for more than a second while other connections needed it");
@@ -273,7 +314,7 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
 
     [LoggerMessage(
         LogLevel.Warning,
-        "Connections closed to free memory: {Closed}. The last one, from {Remote}, held {Held} bytes for more than a second. "
+        "Connections closed to free memory: {Closed}. The last one, from {Remote}, held {Held} bytes. "
         + "limits.max-call-bytes is {Limit}.")]
     private partial void LogClosed(int closed, string remote, long held, long limit);
 }

@@ -7,6 +7,9 @@ namespace Regatta.Api.Transport;
 /// <param name="RequestBytes">Maximum size of a request, in bytes.</param>
 internal sealed record ConnectionLimits(int Connections, long Bytes, int Streams, long RequestBytes)
 {
+    /// <summary>The bytes of a request that can arrive before its call reads them.</summary>
+    public const int StreamWindowBytes = 1 << 20;
+
     /// <summary>The memory budgeted for each idle connection. The measured usage is 25 KB.</summary>
     private const long ConnectionBytes = 32 << 10;
 
@@ -24,6 +27,9 @@ internal sealed record ConnectionLimits(int Connections, long Bytes, int Streams
 
     /// <summary>The memory for the pending calls of strangers. They are not counted while the whole port uses less than this.</summary>
     public long StrangerBytes => Math.Max(Bytes / 16, 16 * CallMemory.Least);
+
+    /// <summary>The most that calls may keep in memory while they wait for a reservation.</summary>
+    public long WaitingBytes => Math.Max(Bytes, 8L << 20);
 
     /// <summary>Computes a port's limits from the memory and file descriptors available to it.</summary>
     /// <param name="connections">

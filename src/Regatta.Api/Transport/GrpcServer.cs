@@ -23,9 +23,8 @@ internal static class GrpcServer
     // Extra room above the request size limit, for framing and headers.
     private const long BodyOverhead = 64 << 10;
 
-    // Flow control windows: enough for several large requests at a time without waiting for window updates.
+    // Flow control window: enough for several large requests at a time without waiting for window updates.
     private const int ConnectionWindowBytes = 4 << 20;
-    private const int StreamWindowBytes = 1 << 20;
 
     // The maximum number of bytes that have been read from the socket but not yet consumed by the HTTP parser.
     private const int SocketBufferBytes = 128 << 10;
@@ -59,7 +58,7 @@ internal static class GrpcServer
             limits.Http2.KeepAlivePingDelay = PingAfterSilence;
             limits.Http2.KeepAlivePingTimeout = PingTimeout;
             limits.Http2.InitialConnectionWindowSize = ConnectionWindowBytes;
-            limits.Http2.InitialStreamWindowSize = StreamWindowBytes;
+            limits.Http2.InitialStreamWindowSize = ConnectionLimits.StreamWindowBytes;
         });
         if (port.HasEtcdRules)
             builder.WebHost.ConfigureKestrel(static kestrel => kestrel.RequestHeaderEncodingSelector = AnyAuthority.Select);

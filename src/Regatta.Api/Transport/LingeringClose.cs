@@ -35,9 +35,16 @@ internal sealed class LingeringClose(IDuplexPipe socket) : PipeReader, IDuplexPi
 
         // Wait for the client only if this node requested the close. If we also waited after protocol errors, a client could tie up sockets
         // by causing such errors.
-        if (context.Features.Get<IConnectionLifetimeNotificationFeature>() is { ConnectionClosedRequested.IsCancellationRequested: true })
-            await Task.Delay(ClientConnection.CloseTime, time, context.ConnectionClosed)
-                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (context.Features.Get<IConnectionLifetimeNotificationFeature>()?.ConnectionClosedRequested.IsCancellationRequested != true)
+            return;
+        using CancellationTokenSource ended = new();
+        Task draining = DrainAsync();
+        await Task.Delay(ClientConnection.CloseTime, time, context.ConnectionClosed).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await ended.CancelAsync();
+        await draining.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+
+        // The client's close is noticed only after all bytes before it have been read.
+        async Task DrainAsync() => await socket.Input.CopyToAsync(Stream.Null, ended.Token);
     }
 
     public override ValueTask<ReadResult> ReadAsync(CancellationToken cancellationToken = default) =>

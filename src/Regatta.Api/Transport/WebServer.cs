@@ -18,6 +18,9 @@ namespace Regatta.Api.Transport;
 /// <param name="option">The name of the option that sets the address, such as <c>api.address</c>, for error messages.</param>
 internal sealed class WebServer(string option, ListenAddress address, WebApplication application) : IPortServer
 {
+    // What is read ahead from each socket. No budget covers it, and the default is a megabyte.
+    private const int ReadAheadBytes = 64 << 10;
+
     public ListenAddress Address { get; private set; } = address;
 
     /// <summary>Creates an application builder with Kestrel configured to listen on the given address.</summary>
@@ -33,6 +36,7 @@ internal sealed class WebServer(string option, ListenAddress address, WebApplica
         builder.Services.AddRoutingCore();
         builder.WebHost.UseKestrelCore();
         builder.WebHost.UseKestrelHttpsConfiguration();
+        builder.Services.Configure<SocketTransportOptions>(static sockets => sockets.MaxReadBufferSize = ReadAheadBytes);
         builder.Services.RemoveAll<IConnectionListenerFactory>();
         builder.Services.AddSingleton<IConnectionListenerFactory>(
             services =>

@@ -18,6 +18,7 @@ public sealed class TxnLoad : IDisposable
 
     private readonly ITableView _view;
     private readonly ImmutableArray<Part> _parts;
+    private readonly PageBudget _selected = new(int.MaxValue);
     private int _next;
     private RangeScan? _scan;
     private long _left = Most;
@@ -36,6 +37,9 @@ public sealed class TxnLoad : IDisposable
 
     /// <summary>Whether the transaction is too expensive. Valid after <see cref="Advance"/> has returned true.</summary>
     public bool IsTooLarge => _left <= 0;
+
+    /// <summary>The size of the records that the range reads of etcd's API have found so far.</summary>
+    public long SelectedBytes => int.MaxValue - _selected.Left;
 
     /// <summary>
     /// The most data that a transaction's range reads may scan while it is applied. Expensive transactions are rejected before they are
@@ -104,12 +108,8 @@ public sealed class TxnLoad : IDisposable
     /// <summary>
     /// Returns the transaction's range reads that use etcd's API. Their page size is unlimited, because etcd responses are not paged.
     /// </summary>
-    private static IEnumerable<Part> Selections(TxnCommand txn)
-    {
-        PageBudget budget = new(int.MaxValue);
-        return txn.Operations.OfType<TxnOp.Select>().Select(
-            select => new Part(new RangeQuery(select.Selection.Keys, 0, select.Selection.KeysOnly, select.Selection.CountOnly), budget));
-    }
+    private IEnumerable<Part> Selections(TxnCommand txn) => txn.Operations.OfType<TxnOp.Select>().Select(
+        select => new Part(new RangeQuery(select.Selection.Keys, 0, select.Selection.KeysOnly, select.Selection.CountOnly), _selected));
 
     private bool Pass(Part part, ref ScanWork work)
     {

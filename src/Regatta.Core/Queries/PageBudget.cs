@@ -9,6 +9,8 @@ internal sealed class PageBudget(int bytes)
     private long _left = bytes;
     private bool _hasRecord;
 
+    public long Left => _left;
+
     public void OpenAnswer() => _left -= PageSize.AnswerBytes;
 
     /// <summary>

@@ -173,7 +173,7 @@ internal static class ServerServices
         .Add<Listings>().Add<BlockingReads>().Add<ConditionalWrites>().Add<RingAlias>().Add<RingReads>()
         .Add<LeaseOperations>().Add<Lessor>().Add<WaitQueue>().Add<TableHistory>().Add<PastComparison>()
         .Add<KeyReverts>().Add<LogPages>()
-        .AddSingleton(static _ => ReadScheduler.ForThisMachine())
+        .AddSingleton(static parts => ReadScheduler.ForThisMachine(parts.GetRequiredService<ServerOptions>().HeapBytes / 12))
         .AddLoop<RingAlias>(static alias => alias.RunAsync)
         .AddLoop<TableSizes>(static sizes => sizes.RunAsync)
         .AddLoop<Lessor>(static lessor => lessor.RunAsync);

@@ -213,7 +213,7 @@ internal sealed class LocalReads(
             using TimeLimit stalled = new(Timeout.InfiniteTimeSpan, time, call.Cancellation, view.Ending);
             while (!reader.Finished)
             {
-                await scheduler.RunAsync(reader.Advance, isLarge: false, call.Cancellation);
+                await scheduler.CollectAsync(reader.Advance, isLarge: false, call.Cancellation);
                 RangePage page = reader.Take();
                 stalled.Restart(options.ApiStallTimeout);
                 await send(new ReadResult(table.Header(view.Revision), page), stalled.Token);

@@ -20,7 +20,11 @@ internal sealed class ReadScheduler(int atOnce)
 
     private SemaphoreSlim Started { get; } = new(MostStarted);
 
-    public static ReadScheduler ForThisMachine() => new(Math.Max(1, Environment.ProcessorCount - 1));
+    public PartialResults Results { get; init; } = new(long.MaxValue);
+
+    /// <param name="resultBytes">The limit of <see cref="PartialResults"/>.</param>
+    public static ReadScheduler ForThisMachine(long resultBytes = long.MaxValue) =>
+        new(Math.Max(1, Environment.ProcessorCount - 1)) { Results = new(resultBytes) };
 
     /// <summary>
     /// Runs a read in time slices. If the first slice is not enough and too many long reads are in progress, discards the partial result
@@ -31,23 +35,25 @@ internal sealed class ReadScheduler(int atOnce)
     /// <exception cref="OperationCanceledException">Cancelled between two time slices.</exception>
     public async ValueTask<T> ReadAsync<T>(Func<IAnswerReader<T>> open, bool isLarge, CancellationToken cancellationToken)
     {
+        using PartialResults.Read result = new(Results);
         IAnswerReader<T>? reader = open();
         bool isStarted = false;
         try
         {
-            if (!isLarge && reader.Advance(FirstTurn))
+            if (!isLarge && result.Advance(reader.Advance, FirstTurn))
                 return reader.Take();
-            isStarted = Started.Wait(0, CancellationToken.None);
+            isStarted = !result.MustWait && Started.Wait(0, CancellationToken.None);
             if (!isStarted)
             {
                 reader.Dispose();
                 reader = null;
+                result.Discard();
                 await Started.WaitAsync(cancellationToken);
                 isStarted = true;
                 reader = open();
             }
 
-            await RunAsync(reader.Advance, isLarge: true, cancellationToken);
+            await RunAsync(reader.Advance, isLarge: true, result, cancellationToken);
             return reader.Take();
         }
         finally
@@ -66,18 +72,34 @@ internal sealed class ReadScheduler(int atOnce)
     /// True if the request is expensive, so that even its first slice must wait its turn. If false, the first slice runs immediately.
     /// </param>
     /// <exception cref="OperationCanceledException">Cancelled between two time slices.</exception>
-    public async ValueTask RunAsync(Func<long, bool> advance, bool isLarge, CancellationToken cancellationToken)
+    public ValueTask RunAsync(Func<long, bool> advance, bool isLarge, CancellationToken cancellationToken) =>
+        RunAsync(advance, isLarge, result: null, cancellationToken);
+
+    /// <summary>Runs a read that collects records and cannot be restarted. It pauses while other reads hold too much memory.</summary>
+    public async ValueTask CollectAsync(Func<long, bool> advance, bool isLarge, CancellationToken cancellationToken)
     {
-        bool isDone = !isLarge && advance(FirstTurn);
+        using PartialResults.Read result = new(Results);
+        await RunAsync(advance, isLarge || result.MustWait, result, cancellationToken);
+    }
+
+    private async ValueTask RunAsync(
+        Func<long, bool> advance, bool isLarge, PartialResults.Read? result, CancellationToken cancellationToken)
+    {
+        bool isDone = !isLarge && (result?.Advance(advance, FirstTurn) ?? advance(FirstTurn));
         Task? turn = null;
         while (!isDone)
         {
+            if (turn is null && result is { MustWait: true })
+                await result.WaitAsync(cancellationToken);
             await (turn ?? Turns.WaitAsync(cancellationToken));
             try
             {
                 // Yield explicitly, so that other work gets the thread even if the wait above completed immediately.
                 await Task.Yield();
-                isDone = advance(Turn);
+                turn = null;
+                if (result is { MustWait: true })
+                    continue;
+                isDone = result?.Advance(advance, Turn) ?? advance(Turn);
                 // Join the queue before giving up the turn. Otherwise the others overtake this read whenever its thread is preempted.
                 turn = isDone ? null : Turns.WaitAsync(cancellationToken);
             }

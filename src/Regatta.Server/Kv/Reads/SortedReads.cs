@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using System.Runtime.CompilerServices;
 using Regatta.Core;
 using Regatta.Core.Queries;
 using Regatta.Server.Calls;
@@ -16,9 +17,9 @@ internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options
     public const string TooSlow = "the range could not be read completely in time; read a smaller range or set a later deadline";
 
     /// <summary>The maximum size of a reply. Sorted reads are not paged, so a read with a larger result fails.</summary>
-    private long MostAnswerBytes => Math.Min(1 << 30, options.HeapBytes / 8);
+    public long MostAnswerBytes => Math.Min(1 << 30, options.HeapBytes / 8);
 
-    private ServerError AnswerTooLarge =>
+    public ServerError AnswerTooLarge =>
         new(ErrorKind.ResourceExhausted,
             $"the response would be larger than {MostAnswerBytes >> 20} MiB: set a limit, and read the range in pages");
 
@@ -65,22 +66,30 @@ internal sealed class SortedReads(ReadScheduler scheduler, ServerOptions options
     /// </summary>
     public async ValueTask<TxnResult> CompleteAsync(ServedTable table, TxnCommand txn, TxnResult result, CallDeadline deadline) =>
         PastRevisions(txn).Any()
-            ? result with { Responses = await CompleteAsync(txn, result.Succeeded, result.Responses, table, deadline) }
+            ? result with { Responses = await CompleteAsync(txn, result.Succeeded, result.Responses, table, new(), deadline) }
             : result;
 
     private async Task<ImmutableArray<TxnOpResult>> CompleteAsync(
-        TxnCommand txn, bool succeeded, ImmutableArray<TxnOpResult> responses, ServedTable table, CallDeadline deadline)
+        TxnCommand txn, bool succeeded, ImmutableArray<TxnOpResult> responses, ServedTable table, StrongBox<long> bytes,
+        CallDeadline deadline)
     {
         ImmutableArray<TxnOp> operations = succeeded ? txn.Success : txn.Failure;
         var complete = responses.ToArray();
         for (int i = 0; i < complete.Length; i++)
         {
             if (operations[i] is TxnOp.Txn inner && complete[i] is TxnOpResult.Txn answer)
-                complete[i] =
-                    answer with { Responses = await CompleteAsync(inner.Command, answer.Succeeded, answer.Responses, table, deadline) };
+            {
+                var nested = await CompleteAsync(inner.Command, answer.Succeeded, answer.Responses, table, bytes, deadline);
+                complete[i] = answer with { Responses = nested };
+            }
             else if (operations[i] is TxnOp.Select { Selection.Revision: > 0 } read
                 && await ReadAsync(table, read.Selection, deadline) is { Page: { } page })
+            {
+                bytes.Value += page.Records.Sum(static record => (long)record.Key.Length + record.Value.Length + PageSize.RecordBytes);
+                if (bytes.Value > MostAnswerBytes)
+                    throw AnswerTooLarge.ToException();
                 complete[i] = new TxnOpResult.Range(page.Records, page.More, page.Count);
+            }
         }
 
         return [.. complete];

@@ -8,7 +8,7 @@ namespace Regatta.Server.Kv.Reads;
 /// <summary>
 /// Refuses a transaction that would read too much data, before it enters the Raft log: applying it would block its table on every node.
 /// </summary>
-internal sealed class TxnCost(ReadScheduler scheduler, ServerOptions options)
+internal sealed class TxnCost(ReadScheduler scheduler, SortedReads sorted, ServerOptions options)
 {
     private const int ManyParts = 500;
 
@@ -25,13 +25,14 @@ internal sealed class TxnCost(ReadScheduler scheduler, ServerOptions options)
 
     public async ValueTask ThrowIfTooLargeAsync(ITableReader table, TxnCommand txn, CallDeadline deadline)
     {
-        if (!TxnLoad.IsToBeMeasured(txn, _limits))
+        long most = sorted.MostAnswerBytes;
+        if (!TxnLoad.IsToBeMeasured(txn, _limits) && (!txn.IsEtcd || txn.Operations.Count(IsSelect) * (long)_limits.ValueBytes <= most))
             return;
         using ITableView view = table.OpenView();
         using TxnLoad load = new(view, txn, txn.IsEtcd ? PageSize.Default : (int)options.PageBytes);
         try
         {
-            await scheduler.RunAsync(load.Advance, HasManyParts(txn), deadline.Token);
+            await scheduler.CollectAsync(units => load.Advance(units) || load.SelectedBytes > most, HasManyParts(txn), deadline.Token);
         }
         catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
         {
@@ -40,5 +41,9 @@ internal sealed class TxnCost(ReadScheduler scheduler, ServerOptions options)
 
         if (load.IsTooLarge)
             throw TooLarge.ToException();
+        if (load.SelectedBytes > most)
+            throw sorted.AnswerTooLarge.ToException();
+
+        static bool IsSelect(TxnOp operation) => operation is TxnOp.Select;
     }
 }

@@ -34,6 +34,8 @@ internal sealed class WatchHub(
     /// <summary>The maximum total size, in bytes, of one revision's events when they must be sent in a single message.</summary>
     public long MostRevisionBytes => Math.Min(256 << 20, options.HeapBytes / 12);
 
+    public RevisionBuffers Buffers { get; } = new(options.HeapBytes / 6);
+
     /// <summary>
     /// Serves a watch stream until it is cancelled, receiving fails, or the client has finished sending and all its watches have ended.
     /// </summary>

@@ -1,0 +1,79 @@
+using System.Buffers;
+using System.IO.Pipelines;
+using System.Text;
+using Google.Protobuf;
+using Microsoft.AspNetCore.Http;
+using Regatta.Protocol;
+
+namespace Regatta.Api.Http;
+
+/// <summary>
+/// A reply as JSON, in chunks of UTF-8. As a string, a large reply would take ten times the memory that is reserved for it.
+/// </summary>
+internal sealed class JsonReply : SequentialStream
+{
+    private readonly Queue<ReadOnlyMemory<byte>> _chunks = [];
+    private readonly bool _isCompact;
+    private bool _isInString;
+    private bool _isEscaped;
+
+    /// <param name="isCompact">True to leave out the spaces between tokens.</param>
+    public JsonReply(IMessage reply, JsonFormatter formatter, bool isCompact)
+    {
+        _isCompact = isCompact;
+        using StreamWriter text = new(this, new UTF8Encoding(false), bufferSize: 512, leaveOpen: true);
+        formatter.Format(reply, text);
+    }
+
+    public long Bytes { get; private set; }
+
+    public override bool CanWrite => true;
+
+    public override void Write(byte[] buffer, int offset, int count)
+    {
+        byte[] chunk = new byte[count];
+        int length = 0;
+        foreach (byte next in buffer.AsSpan(offset, count))
+        {
+            _isInString ^= next == '"' && !_isEscaped;
+            _isEscaped = next == '\\' && !_isEscaped;
+            if (next != ' ' || _isInString || !_isCompact)
+                chunk[length++] = next;
+        }
+
+        _chunks.Enqueue(chunk.AsMemory(0, length));
+        Bytes += length;
+    }
+
+    public override void Flush()
+    {
+    }
+
+    /// <summary>Sends the reply as a whole response, unless the client is gone.</summary>
+    public Task AnswerAsync(HttpContext http)
+    {
+        if (http.RequestAborted.IsCancellationRequested)
+            return Task.CompletedTask;
+        (http.Response.ContentType, http.Response.ContentLength) = (HttpBodies.Json, Bytes);
+        return WriteAsync(http, [], [], http.RequestAborted);
+    }
+
+    /// <summary>Sends the reply as one part of a streamed response.</summary>
+    public Task SendAsync(HttpContext http, string contentType, byte[] before, byte[] after, CancellationToken cancellationToken)
+    {
+        if (!http.Response.HasStarted)
+            HttpBodies.SetStreamHeaders(http, contentType);
+        return WriteAsync(http, before, after, cancellationToken);
+    }
+
+    private async Task WriteAsync(HttpContext http, byte[] before, byte[] after, CancellationToken cancellationToken)
+    {
+        await http.Response.StartAsync(cancellationToken);
+        PipeWriter output = http.Response.BodyWriter;
+        output.Write(before);
+        while (_chunks.TryDequeue(out ReadOnlyMemory<byte> chunk))
+            output.Write(chunk.Span);
+        output.Write(after);
+        await output.FlushAsync(cancellationToken);
+    }
+}

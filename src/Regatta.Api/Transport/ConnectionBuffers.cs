@@ -1,0 +1,59 @@
+using System.Buffers;
+using Microsoft.AspNetCore.Connections.Features;
+
+namespace Regatta.Api.Transport;
+
+/// <summary>
+/// Counts the web server's buffers of one connection. They include request bytes that no call has read, and so none is charged for. Flow
+/// control limits those to megabytes for each connection, but not for the port. Thread-safe.
+/// </summary>
+internal sealed class ConnectionBuffers(MemoryPool<byte> pool, ClientConnections port) : MemoryPool<byte>, IMemoryPoolFeature
+{
+    // Buffers up to this total are not reported, so that ordinary calls do not contend for the port's counter.
+    private const long FreeBytes = 64 << 10;
+
+    // Adding any real amount to this leaves it negative.
+    private const long Disposed = long.MinValue / 2;
+
+    private const int BlockBytes = 4 << 10;
+
+    private long _bytes;
+
+    public long Bytes => Volatile.Read(ref _bytes);
+
+    public override int MaxBufferSize => pool.MaxBufferSize;
+
+    MemoryPool<byte> IMemoryPoolFeature.MemoryPool => this;
+
+    public override IMemoryOwner<byte> Rent(int minBufferSize = -1)
+    {
+        // The pool keeps its peak size for minutes, and nothing else can use that memory. So a burst gets ordinary arrays.
+        IMemoryOwner<byte>? pooled = port.HasManyBuffers ? null : pool.Rent(minBufferSize);
+        Memory<byte> memory = pooled?.Memory ?? new byte[Math.Max(minBufferSize, BlockBytes)];
+        Count(memory.Length);
+        return new Block(memory, pooled, this);
+    }
+
+    /// <summary>Stops counting. Buffers can still be rented and returned.</summary>
+    protected override void Dispose(bool disposing) => port.CountBuffers(-Reported(Interlocked.Exchange(ref _bytes, Disposed)));
+
+    private static long Reported(long bytes) => Math.Max(0, bytes - FreeBytes);
+
+    private void Count(long bytes)
+    {
+        long total = Interlocked.Add(ref _bytes, bytes);
+        if (Reported(total) - Reported(total - bytes) is not 0 and var change)
+            port.CountBuffers(change);
+    }
+
+    private sealed class Block(Memory<byte> memory, IMemoryOwner<byte>? pooled, ConnectionBuffers owner) : IMemoryOwner<byte>
+    {
+        public Memory<byte> Memory => memory;
+
+        public void Dispose()
+        {
+            owner.Count(-memory.Length);
+            pooled?.Dispose();
+        }
+    }
+}

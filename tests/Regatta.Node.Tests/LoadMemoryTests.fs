@@ -1,0 +1,164 @@
+/// Load that exceeds a node's memory waits, or is refused.
+module Regatta.Node.Tests.LoadMemoryTests
+
+open System
+open System.IO
+open System.Threading
+open System.Threading.Tasks
+open Expecto
+open Google.Protobuf
+open Grpc.Core
+open Microsoft.AspNetCore.Connections
+open Microsoft.AspNetCore.Connections.Features
+open Microsoft.Extensions.Logging.Abstractions
+open Microsoft.Extensions.Time.Testing
+open Regatta.Api.RemoteSites
+open Regatta.Api.Transport
+open Regatta.Node
+open Regatta.Protocol.Etcd
+open Regatta.Server
+open Regatta.Server.Kv.Reads
+
+let private never = CancellationToken.None
+let private mebibyte = 1L <<< 20
+
+let private port () =
+    ClientConnections(ConnectionLimits(10, 8L * mebibyte, 10, mebibyte), FakeTimeProvider(), NullLogger<ClientConnections>.Instance)
+
+let private waiting =
+    testCase "a call is refused at once if the waiting calls keep too much in memory" (fun () ->
+        let port = port ()
+
+        let call =
+            CallMemory(ClientConnection(port, new DefaultConnectionContext()), Unchecked.defaultof<_>, Unchecked.defaultof<_>)
+
+        port.Take(8L * mebibyte)
+        let waits = [ for kept in [ 4L; 4L; 1L; 0L ] -> port.TakeAsync(call, mebibyte, kept * mebibyte, never).AsTask() ]
+        Expect.equal (waits |> List.map _.IsFaulted) [ false; false; true; false ] "which calls are refused")
+
+let private buffers =
+    Nodes.test "the connection with the most unread bytes is closed when a port buffers too much" (fun () ->
+        task {
+            let port = port ()
+
+            let connect mebibytes =
+                let context = new DefaultConnectionContext()
+
+                context.Features.Set<IMemoryPoolFeature>
+                    { new IMemoryPoolFeature with
+                        member _.MemoryPool = Buffers.MemoryPool<byte>.Shared }
+
+                port.ServeAsync(
+                    context,
+                    fun _ ->
+                        for _ in 1..mebibytes do
+                            (nonNull (context.Features.Get<IMemoryPoolFeature>())).MemoryPool.Rent(1 <<< 20) |> ignore
+
+                        Task.Delay(Timeout.InfiniteTimeSpan, TimeProvider.System, context.ConnectionClosed)
+                )
+
+            let served = List.map connect [ 2; 12; 4 ]
+            let! _ = Task.WhenAny served
+            Expect.equal (served |> List.map _.IsCompleted) [ false; true; false ] "which connections are closed"
+        })
+
+let private reads =
+    Nodes.test "long reads that collect much finish one after the other" (fun () ->
+        task {
+            let scheduler = ReadScheduler(1, Results = PartialResults 100_000L)
+            let held, most = ref 0, ref 0
+            use queued = new ManualResetEventSlim()
+
+            let read () =
+                let records = ResizeArray()
+
+                Func<int64, bool>(fun _ ->
+                    queued.Wait()
+                    records.Add(Array.zeroCreate<byte> 10_000)
+                    most.Value <- max most.Value (held.Value + 1)
+                    held.Value <- held.Value + (if records.Count = 7 then -6 else 1)
+                    records.Count = 7)
+
+            let running = [ for _ in 1..20 -> scheduler.CollectAsync(read (), true, never).AsTask() ]
+            queued.Set()
+            do! Task.WhenAll running
+            Expect.isLessThanOrEqual most.Value 18 "records in memory: the limit, and one read"
+        })
+
+let private backlog =
+    Nodes.test "a replication stream pauses while its backlog is full, and ends if that stalls at twice the limit" (fun () ->
+        task {
+            let clock = FakeTimeProvider()
+            let backlog = UpdateBacklog(10_000L, clock)
+            use inbox = new UpdateBacklog.Inbox(backlog)
+
+            let overfill () =
+                inbox.Add(Regatta.Protocol.Replication.TableUpdate(Commands = Bytes.ofLength 11_000))
+                let room = backlog.WaitForRoomAsync(never).AsTask()
+                Expect.isFalse room.IsCompleted "the stream reads on"
+                room
+
+            let paused = overfill ()
+            let! _ = inbox.TakeAsync never
+            inbox.ReleaseTaken()
+            let! _ = paused
+
+            for expected in [ true; false ] do
+                let stalled = overfill ()
+                clock.Advance(TimeSpan.FromSeconds 1.)
+                let! continues = stalled
+                Expect.equal continues expected "whether the stream continues"
+        })
+
+let private revisions =
+    testCase "a watch stream that finds the revision buffers full is told to resume, and frees its share" (fun () ->
+        let buffers, held = Kv.Watches.RevisionBuffers 100L, [| 0L; 0L |]
+
+        let resize (stream, bytes) =
+            try
+                buffers.Resize(&held[stream], bytes)
+                "fits"
+            with :? ServerException as e ->
+                string e.Error.General
+
+        let outcomes = List.map resize [ 0, 60L; 1, 40L; 1, 41L; 0, 100L; 0, 101L ]
+        Expect.equal outcomes [ "fits"; "fits"; "Unavailable"; "fits"; "ResourceExhausted" ] "the outcomes")
+
+let private transactions =
+    Nodes.test "the ranges of an etcd transaction share the limit of one answer, also at past revisions" (fun () ->
+        task {
+            use scratch = new Scratch()
+
+            let options =
+                Options.MemoryBudgets.Fit(Nodes.options scratch.Path [ "tables.names", "t"; "etcd.listen", "0=t" ], 64L * mebibyte)
+
+            use! node =
+                RegattaNode.StartAsync(options, Startup.NodeEnvironment(), NullLoggerFactory.Instance, TimeProvider.System, never)
+
+            use clients = new Clients(node)
+            let kv, key = KV.KVClient clients.Etcd, Bytes.text "k"
+            let! put = kv.PutAsync(PutRequest(Key = key, Value = Bytes.ofLength 1_000_000))
+
+            for revision in [ 0L; put.Header.Revision ] do
+                for count, expected in [ 8, StatusCode.OK; 9, StatusCode.ResourceExhausted ] do
+                    let txn = TxnRequest()
+                    txn.Success.AddRange(Seq.replicate count (RequestOp(RequestRange = RangeRequest(Key = key, Revision = revision))))
+                    let! status = Status.ofCall (kv.TxnAsync(txn).ResponseAsync)
+                    Expect.equal status.StatusCode expected $"{count} values at revision {revision}"
+
+                let! _ = kv.DeleteRangeAsync(DeleteRangeRequest(Key = key))
+                ()
+        })
+
+let private json =
+    Nodes.test "compact JSON keeps the spaces within strings" (fun () ->
+        task {
+            use body = new MemoryStream()
+            let http = Microsoft.AspNetCore.Http.DefaultHttpContext()
+            http.Response.Body <- body
+            use reply = new Regatta.Api.Http.JsonReply(Member(Name = "a \" b \\", IsLearner = true), JsonFormatter.Default, true)
+            do! reply.AnswerAsync http
+            Expect.equal (Text.Encoding.UTF8.GetString(body.ToArray())) """{"name":"a \" b \\","isLearner":true}""" "the body"
+        })
+
+let tests = testList "memory under load" [ waiting; buffers; reads; backlog; revisions; transactions; json ]
