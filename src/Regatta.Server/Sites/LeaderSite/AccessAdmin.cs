@@ -113,7 +113,7 @@ internal sealed partial class AccessAdmin(
             || catalogue.Read().Tables.FirstOrDefault(IsAwaited) is not { } awaited)
             return;
         AccessPolicy after = changes.Aggregate(before, AccessRecords.Apply);
-        if (catalogue.SiteNodes().FirstOrDefault(node => node.Site == epoch.By && Loses(node.ProvenIdentity)) is { } former)
+        if (catalogue.SiteNodes().FirstOrDefault(node => node.Site == epoch.By && Loses(SitePlacements.IdentityOf(node))) is { } former)
         {
             string remedy = served.Snapshot.Faults.ContainsKey(awaited.Name)
                 ? "This node cannot open the table to check for those writes: use another node, or delete the table if you do not need it"
