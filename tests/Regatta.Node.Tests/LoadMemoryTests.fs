@@ -26,15 +26,16 @@ let private port () =
     ClientConnections(ConnectionLimits(10, 8L * mebibyte, 10, mebibyte), FakeTimeProvider(), NullLogger<ClientConnections>.Instance)
 
 let private waiting =
-    testCase "a call is refused at once if the waiting calls keep too much in memory" (fun () ->
+    testCase "the oldest waiting call is refused if the waiting calls keep too much in memory" (fun () ->
         let port = port ()
 
         let call =
             CallMemory(ClientConnection(port, new DefaultConnectionContext()), Unchecked.defaultof<_>, Unchecked.defaultof<_>)
 
         port.Take(8L * mebibyte)
-        let waits = [ for kept in [ 4L; 4L; 1L; 0L ] -> port.TakeAsync(call, mebibyte, kept * mebibyte, never).AsTask() ]
-        Expect.equal (waits |> List.map _.IsFaulted) [ false; false; true; false ] "which calls are refused")
+        let waits = [ for kept in [ 0L; 4L; 4L; 1L ] -> port.TakeAsync(call, mebibyte, kept * mebibyte, never).AsTask() ]
+        Task.WaitAny [| for wait in waits -> wait |] |> ignore
+        Expect.equal (waits |> List.map _.IsFaulted) [ false; true; false; false ] "which calls are refused")
 
 let private buffers =
     Nodes.test "the connection with the most unread bytes is closed when a port buffers too much" (fun () ->

@@ -287,7 +287,12 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
         {
             RefuseStranger();
             if (!connection.TryTake(connection.Requests, bytes))
+            {
+                // A chunked body reserves memory as it grows. If several waited while they held a part, none could finish.
+                if (_request > 0 && !HttpProtocol.IsHttp2(context.Request.Protocol))
+                    throw connection.All.Full();
                 await connection.TakeRequestAsync(this, bytes, context.RequestAborted);
+            }
         }
         catch
         {

@@ -35,11 +35,11 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
 
     private readonly Lock _gate = new();
     private readonly List<ClientConnection> _open = [];
+    private readonly WaitingMessages _waiting = new(limits.WaitingBytes);
     private int _closing;
     private int _hand;
     private long _held;
     private long _growth;
-    private long _waiting;
     private long _buffered;
     private int _isShedding;
     private long _searched;
@@ -132,19 +132,21 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
         call.WaitsForOthers = true;
         try
         {
-            if (Interlocked.Add(ref _waiting, kept) > Math.Max(kept, limits.WaitingBytes) && kept > 0)
-                throw Full();
-            while (!TryTake(bytes))
+            await _waiting.TrackAsync(kept, async displaced =>
             {
-                if (time.GetElapsedTime(began) > LongestWait || (IsFull && !call.IsOneOfFew))
-                    throw Full();
-                await Task.Delay(SearchInterval, time, cancellationToken);
-            }
+                while (!TryTake(bytes))
+                {
+                    if (displaced.IsCompleted || time.GetElapsedTime(began) > LongestWait || (IsFull && !call.IsOneOfFew))
+                        throw Full();
+                    await displaced.WaitAsync(SearchInterval, time, cancellationToken)
+                        .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                    cancellationToken.ThrowIfCancellationRequested();
+                }
+            });
         }
         finally
         {
             call.WaitsForOthers = false;
-            Interlocked.Add(ref _waiting, -kept);
         }
     }
 
