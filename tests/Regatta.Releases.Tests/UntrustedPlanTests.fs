@@ -33,7 +33,7 @@ let private costly =
         })
 
 let private many =
-    testTask "the child process answers more values than fit in its pipes, each in its place" {
+    testTask "the child process answers more values than fit in its pipes, in order" {
         let values = List.replicate 90_000 "1" @ [ """{"ä\n\r": 1}""" ] @ List.replicate 9_000 "oops"
         let! found = mismatches """{"additionalProperties": false}""" values
         Expect.stringStarts (Array.item 0 found) "'kill/90000' does not match the schema for 'kill/': at /ä" "the first violation"

@@ -29,7 +29,7 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
     private const int MostRequests = 10_000;
 
     /// <summary>The parser quotes its input in errors. They are cut to this length.</summary>
-    private const int LongestError = 500;
+    private const int MaxErrorLength = 500;
 
     /// <summary>The only method that is always open to anonymous callers, who need it to get a token.</summary>
     private const string SignInMethod = "/regatta.v1ext.Access/GetSignIn";
@@ -169,7 +169,7 @@ internal sealed class JsonApi(Port port, IJsonProtocol protocol, Authorizer acce
         catch (Exception e) when (e is InvalidProtocolBufferException or InvalidJsonException or JsonException or FormatException)
         {
             string hint = e.GetBaseException() is FormatException ? "; fields of type bytes, such as keys and values, must be base64" : "";
-            string why = string.Concat(JsonErrors.Describe(e).Take(LongestError));
+            string why = string.Concat(JsonErrors.Describe(e).Take(MaxErrorLength));
             throw ServerError.Invalid($"the request body is not a valid {type.FullName}: {why}{hint}").ToRpcException();
         }
     }

@@ -13,7 +13,7 @@ internal sealed class UpdateBacklog(long limit, TimeProvider time)
     private const int UpdateBytes = 256;
 
     // Well below the time after which a silent stream counts as stalled.
-    private static readonly TimeSpan LongestPause = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan MaxPause = TimeSpan.FromSeconds(1);
 
     private readonly Lock _gate = new();
     private long _bytes;
@@ -38,7 +38,7 @@ internal sealed class UpdateBacklog(long limit, TimeProvider time)
             room = (_room = new(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
         }
 
-        await room.WaitAsync(LongestPause, time, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await room.WaitAsync(MaxPause, time, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         lock (_gate)
         {
             if (!HasRoom)

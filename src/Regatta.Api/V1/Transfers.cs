@@ -8,9 +8,9 @@ namespace Regatta.Api.V1;
 /// <summary>Helpers for the streaming calls that transfer whole tables: backups, restores and imports.</summary>
 internal static class Transfers
 {
-    private static readonly TimeSpan LongestPause = TimeSpan.FromMinutes(10);
+    private static readonly TimeSpan MaxPause = TimeSpan.FromMinutes(10);
     private static readonly ServerError Silent = new(ErrorKind.Aborted,
-        $"the table transfer was aborted, because the client sent nothing for {LongestPause.TotalMinutes} minutes; restart the transfer");
+        $"the table transfer was aborted, because the client sent nothing for {MaxPause.TotalMinutes} minutes; restart the transfer");
 
     /// <summary>
     /// Runs a backup, restore or import call. Cancels it if the node shuts down, and converts I/O and data errors to server errors.
@@ -38,7 +38,7 @@ internal static class Transfers
     /// <returns>False if the client has ended its stream.</returns>
     public static async Task<bool> MovesOnAsync<T>(this IAsyncStreamReader<T> requests, TimeProvider time, CancellationToken token)
     {
-        using TimeLimit limit = new(LongestPause, time, token);
+        using TimeLimit limit = new(MaxPause, time, token);
         try
         {
             return await requests.MoveNext(limit.Token);

@@ -11,7 +11,7 @@ internal sealed class RemoteMessages(long limit)
     private const long FreeBytes = 256 << 10;
 
     // Real messages stay far below this factor. A list of deleted one-byte keys has about 20.
-    private const long MostGrowth = 48;
+    private const long MaxGrowth = 48;
 
     private long _taken;
 
@@ -40,7 +40,7 @@ internal sealed class RemoteMessages(long limit)
             if (more <= 0)
                 return;
             _held += more;
-            if (Interlocked.Add(ref all._taken, more) > all.Limit || _held > MostGrowth * length)
+            if (Interlocked.Add(ref all._taken, more) > all.Limit || _held > MaxGrowth * length)
                 throw new InvalidDataException($"a message of {length} bytes takes more memory than this node allows once it is parsed");
         }
 

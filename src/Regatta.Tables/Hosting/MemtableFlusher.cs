@@ -22,7 +22,7 @@ internal sealed class MemtableFlusher(StorageEnvironment environment, GroupSet g
     /// The longest time that <c>ThrottleAsync</c> delays the applying of log entries. An unlimited wait could deadlock: the flush may be
     /// waiting for a group to stop, while that group is waiting for its entries to be applied.
     /// </summary>
-    private static readonly TimeSpan LongestPause = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan MaxPause = TimeSpan.FromSeconds(1);
 
     private readonly Lock _gate = new();
     private Task<bool> _pass = Task.FromResult(false);
@@ -50,7 +50,7 @@ internal sealed class MemtableFlusher(StorageEnvironment environment, GroupSet g
     {
         long excess = environment.WriteBufferUsage - (environment.Options.WriteBufferBytes * 5 / 4);
         if (excess > 0 && excess > LeastBytes * groups.Slots.Count())
-            await ((Task)RunAsync()).WaitAsync(LongestPause, time).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await ((Task)RunAsync()).WaitAsync(MaxPause, time).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
     private async Task<bool> FlushAsync()

@@ -51,7 +51,7 @@ internal sealed class SoakRun(RegattaSite leader, RegattaSite follower, string b
 
     private async Task<bool> RunAsync(int minutes)
     {
-        (string Name, double MostGrowth, Func<double> Measure)[] figures =
+        (string Name, double MaxGrowth, Func<double> Measure)[] figures =
         [
             ("resident memory, MiB", 1.05, () => (leader.Usage.MemoryBytes + follower.Usage.MemoryBytes) / MiB),
             ("open files", 1.1, () => CountOfNodes("fd")),
@@ -80,7 +80,7 @@ internal sealed class SoakRun(RegattaSite leader, RegattaSite follower, string b
         {
             double[] half = [.. samples.TakeLast(2 * quarter).Select(sample => sample[i])];
             (double, double) medians = (Report.Median(half[quarter..]), Report.Median(half[..quarter]));
-            report.Add(figures[i].Name, medians, Gate.RatioAtMost(figures[i].MostGrowth));
+            report.Add(figures[i].Name, medians, Gate.RatioAtMost(figures[i].MaxGrowth));
         }
 
         report.Add("failures in the whole time", failures, Gate.AtMost(0));

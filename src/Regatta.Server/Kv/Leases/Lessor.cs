@@ -31,7 +31,7 @@ internal sealed partial class Lessor(
     /// If the process was paused for longer than this, all leases are extended, because renewals that were sent in time might still be
     /// unread.
     /// </summary>
-    private static readonly TimeSpan LongestPause = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan MaxPause = TimeSpan.FromSeconds(1);
 
     /// <summary>Extra time before a lease expires, because the client counts the TTL from when it receives the reply.</summary>
     private static readonly TimeSpan Slack = TimeSpan.FromSeconds(1);
@@ -49,7 +49,7 @@ internal sealed partial class Lessor(
             await Task.Delay(time.Align(Interval), time, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             if (_tables.IsEmpty && HasFewTablesWithoutLeases())
                 continue;
-            if (time.GetElapsedTime(before) is var slept && slept > LongestPause)
+            if (time.GetElapsedTime(before) is var slept && slept > MaxPause)
             {
                 foreach (TableTimes times in _tables.Values)
                     times.Extend(slept);

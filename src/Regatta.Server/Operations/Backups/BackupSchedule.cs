@@ -23,7 +23,7 @@ namespace Regatta.Server.Operations.Backups;
 internal sealed partial class BackupSchedule(
     ServerOptions server, NodeTables tables, TableCatalogue catalogue, SiteRpc site, TimeProvider time, ILogger<BackupSchedule> logger)
 {
-    private static readonly TimeSpan LongestPause = TimeSpan.FromDays(1);
+    private static readonly TimeSpan MaxPause = TimeSpan.FromDays(1);
     private static readonly TimeSpan FirstRetryPause = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan RetryPause = TimeSpan.FromMinutes(1);
     private static readonly TimeSpan CloseTime = TimeSpan.FromSeconds(1);
@@ -82,7 +82,7 @@ internal sealed partial class BackupSchedule(
             {
                 Failure = null;
                 if (MissingTables is [])
-                    return left < LongestPause ? left : LongestPause;
+                    return left < MaxPause ? left : MaxPause;
                 await WaitForRepairAsync(left, token);
                 return TimeSpan.Zero;
             }

@@ -20,7 +20,7 @@ internal static class PlanRules
     private const int MaxVariables = 100;
 
     // Unknown fields grow a hundredfold in memory, and every site keeps the plan. This leaves room for the settings of a newer version.
-    private const int MostUnknownBytes = 4 << 10;
+    private const int MaxUnknownBytes = 4 << 10;
 
     private const int MostChecks = 20;
     private const int MostBakeDays = 365;
@@ -33,7 +33,7 @@ internal static class PlanRules
             return ServerError.Invalid("the plan is missing from the request; provide one with at least two rings");
         if (plan.CalculateSize() > MostBytes)
             return ServerError.Invalid($"the plan and its schemas are larger than {MostBytes >> 10} KiB; shorten the schemas");
-        if (UnknownBytes(plan) > MostUnknownBytes)
+        if (UnknownBytes(plan) > MaxUnknownBytes)
             return ServerError.Invalid("the plan has too many fields that this version does not know; remove them, or upgrade the site");
         if (plan.Rings.Count < 2)
             return At(plan.Rings.FirstOrDefault()?.Line, "a plan needs at least two rings; add one for the sites that go first");

@@ -13,7 +13,7 @@ internal static class SitePatterns
     private const int MostPatterns = 1000;
 
     // Longer than any site's name. Errors quote a pattern, and encoding a huge error takes many times its size.
-    private const int MostPatternLength = 1024;
+    private const int MaxPatternLength = 1024;
 
     public static bool Include(IList<string> patterns, string site) =>
         patterns.Count == 0 || patterns.Any(pattern => Placement.Matches(pattern, site));
@@ -22,8 +22,8 @@ internal static class SitePatterns
     {
         if (patterns.Count > MostPatterns)
             throw ServerError.Invalid($"the list of sites has more than {MostPatterns} entries; use prefixes such as 'eu-*'").ToException();
-        if (patterns.Any(static one => one.Length > MostPatternLength))
-            throw ServerError.Invalid($"a site's name has more than {MostPatternLength} characters; use a prefix and *").ToException();
+        if (patterns.Any(static one => one.Length > MaxPatternLength))
+            throw ServerError.Invalid($"a site's name has more than {MaxPatternLength} characters; use a prefix and *").ToException();
         if (FirstUnmatched(patterns, sites) is { } pattern)
             throw ServerError.Precondition(
                 $"no known site matches '{pattern}'; use a name from `regatta site list`, or a prefix followed by *").ToException();
