@@ -15,16 +15,26 @@ public sealed partial class CertificateStore
 
     /// <exception cref="CertificateException">A certificate or key file is missing or invalid.</exception>
     public CertificateStore(CertificateFiles files, TimeProvider time, ILogger logger)
+        : this(files, time, logger, ignoresFirstDates: false)
+    {
+    }
+
+    /// <param name="ignoresFirstDates">
+    /// Whether the first certificate is used even if it is not valid by the clock. A replacement must always be valid.
+    /// </param>
+    internal CertificateStore(CertificateFiles files, TimeProvider time, ILogger logger, bool ignoresFirstDates)
     {
         ArgumentNullException.ThrowIfNull(files);
         ArgumentNullException.ThrowIfNull(time);
         _logger = logger;
         _files = new ReloadedFiles<Certificates>(
             [files.Certificate, files.Key, files.Authorities, files.JoinAuthorities],
-            () => Certificates.Load(files, time.GetUtcNow(), _connections),
+            () => Certificates.Load(files, ignoresFirstDates && _files is null ? null : time.GetUtcNow(), _connections),
             renewed => LogRenewed(files.Certificate, renewed.NotAfter),
             refused => LogRefused(refused.Message),
             time);
+        if (ignoresFirstDates && Current.Certificate is { } own && RemoteCertificate.ValidityProblem(own, time.GetUtcNow()) is { } problem)
+            LogNotValid(files.Certificate, problem);
     }
 
     /// <summary>A store that has no certificate of its own and trusts the operating system's CAs.</summary>
@@ -52,6 +62,9 @@ public sealed partial class CertificateStore
     [LoggerMessage(LogLevel.Warning,
         "Connections closed: their certificates have expired, were revoked, or come from a CA that is no longer trusted")]
     private partial void LogClosed();
+
+    [LoggerMessage(LogLevel.Error, "Certificate {File} is not valid by this node's clock; renew it, or set the clock. It {Reason}")]
+    private partial void LogNotValid(string file, string reason);
 
     [LoggerMessage(LogLevel.Information, "Certificate {File} was read again; it expires at {NotAfter}")]
     private partial void LogRenewed(string file, DateTimeOffset? notAfter);

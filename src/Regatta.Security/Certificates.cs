@@ -63,12 +63,19 @@ public sealed class Certificates
         .. FirstExpiry(_files.JoinAuthorities, _joinAuthorities),
     ];
 
+    /// <summary>
+    /// The same credentials for connections within a site, which a wrong clock must not prevent. See <see cref="PeerExpiry"/>.
+    /// </summary>
+    internal Certificates WithinSite => field ??= new(_own, _authorities, _joinAuthorities, _connections, _files) { IsWithinSite = true };
+
+    private bool IsWithinSite { get; init; }
+
     /// <summary>Loads this process's certificate, its private key and the trusted CAs from PEM files.</summary>
-    /// <param name="now">The time at which the process's certificate must be valid.</param>
+    /// <param name="now">The time at which the process's certificate must be valid, or null to ignore its dates.</param>
     /// <exception cref="CertificateException">
     /// A file is missing or damaged, the certificate has expired, or the key belongs to another certificate.
     /// </exception>
-    internal static Certificates Load(CertificateFiles files, DateTimeOffset now, TrustedConnections connections) => new(
+    internal static Certificates Load(CertificateFiles files, DateTimeOffset? now, TrustedConnections connections) => new(
         files.Certificate.Length > 0 ? Own(files.Certificate, files.Key, now) : null,
         files.Authorities.Length > 0 ? Read(files.Authorities) : null,
         files.JoinAuthorities.Length > 0 ? Read(files.JoinAuthorities) : [],
@@ -237,6 +244,8 @@ public sealed class Certificates
         X509Certificate2 remote = (X509Certificate2)certificate!;
         if (_connections.IsRevoked(CertificateNames.HashOf(remote.PublicKey)))
             return $"the certificate of {CertificateNames.Subject(remote)} has a revoked key";
+        if (IsWithinSite && PeerExpiry(chain!) is { } expired)
+            return $"the certificate of {CertificateNames.Subject(remote)} {expired}";
         return (CertificateNames.JoinedSite(remote), IsJoinAuthority(chain!.ChainElements[^1].Certificate)) switch
         {
             (null, true) => $"the certificate of {CertificateNames.Subject(remote)} is from the join CA, "
@@ -248,7 +257,21 @@ public sealed class Certificates
         };
     }
 
-    private static SslStreamCertificateContext Own(string file, string keyFile, DateTimeOffset now)
+    /// <summary>Returns a phrase such as "expired on ..." if the chain of another node of this site has expired, or else null.</summary>
+    /// <remarks>
+    /// A clock by which this node's own certificate is not valid may be wrong. The date on which that certificate begins then replaces it.
+    /// A peer's certificate that is not valid yet is accepted, because it shows only that this clock is late.
+    /// </remarks>
+    private string? PeerExpiry(X509Chain chain)
+    {
+        DateTimeOffset now = chain.ChainPolicy.VerificationTime;
+        if (Certificate is { } own && RemoteCertificate.ValidityProblem(own, now) is not null)
+            now = own.NotBefore;
+        X509Certificate2 first = chain.ChainElements.Select(static one => one.Certificate).MinBy(static one => one.NotAfter)!;
+        return first.NotAfter.ToUniversalTime() < now.UtcDateTime ? RemoteCertificate.ValidityProblem(first, now) : null;
+    }
+
+    private static SslStreamCertificateContext Own(string file, string keyFile, DateTimeOffset? now)
     {
         X509Certificate2Collection chain = Read(file);
         if (keyFile.Length == 0)
@@ -273,7 +296,7 @@ public sealed class Certificates
             throw new CertificateException($"the private key file '{keyFile}' cannot be read: {e.Message}", e);
         }
 
-        if (RemoteCertificate.ValidityProblem(certificate, now) is { } problem)
+        if (now is not null && RemoteCertificate.ValidityProblem(certificate, now.Value) is { } problem)
             throw new CertificateException($"the certificate '{file}' {problem}");
         chain.RemoveAt(0);
         return SslStreamCertificateContext.Create(certificate, chain, offline: true);
@@ -304,6 +327,8 @@ public sealed class Certificates
     {
         // Do not check the CA's revocation lists, which a site that is cut off cannot fetch. Regatta replicates its own revoked keys.
         X509ChainPolicy policy = new() { RevocationMode = X509RevocationMode.NoCheck, DisableCertificateDownloads = true };
+        if (IsWithinSite)
+            policy.VerificationFlags = X509VerificationFlags.IgnoreNotTimeValid;
         if (_authorities is null)
             return policy;
         policy.TrustMode = X509ChainTrustMode.CustomRootTrust;

@@ -78,7 +78,7 @@ internal sealed class PeerSessions(
         {
             if (options.Certificates is { } store)
             {
-                tls = await PeerTls.StartAsync(socket, store.Current, options.SiteName, host, any.Token).ConfigureAwait(false);
+                tls = await PeerTls.StartAsync(socket, store.Current.WithinSite, options.SiteName, host, any.Token).ConfigureAwait(false);
                 secured(tls);
             }
 

@@ -60,6 +60,10 @@ let private refused: (string * (IssuedCertificates -> int64 -> CertificateStore 
       first (fun issued -> certificate issued "another" [ "node-1" ] 0.0),
       "is not signed by a trusted CA"
       "dials with a certificate that has expired", first (fun issued -> certificate issued "ours" [ "node-1" ] 2.0), "expired on"
+      "listens with a certificate that has expired", second (fun issued -> certificate issued "ours" [ "node-2" ] 1.01), "expired on"
+      "dials a node with a wrong clock, with a certificate that expired before that node's began",
+      (fun issued id -> certificate issued "ours" [ $"node-%d{id}" ] (if id = 1L then 2.9 else 1.1)),
+      "expired on"
       "dials with another node's certificate",
       first (fun issued -> certificate issued "ours" [ "node-3" ] 0.0),
       "Its certificate is for node-3, and not for node-1, the host of node 1 in this site"

@@ -101,11 +101,14 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
         if (directory.RepairSmallFiles(time.GetUtcNow()) is { } repaired)
             LogRepaired(directory.Root, repaired);
         RevokedKeys revoked = new(directory.RevokedKeysPath, time, loggers.CreateLogger<RevokedKeys>());
-        if (await _join.StartAsync(directory, revoked, cancellationToken) is { } joined)
+        bool hasPeers = directory.Identity is { State: not NodeState.New, Nodes: var nodes }
+            && (nodes.IsEmpty ? options.HasOtherNodes : nodes.Count > 1);
+        _close.Push(_ => _join.StopRetryingAsync());
+        if (await _join.StartAsync(directory, revoked, hasPeers, cancellationToken) is { } joined)
             options = JoinSettings.Complete(options, joined);
         ThrowUnlessItFits(directory.Identity);
 
-        NodeCertificates certificates = new(options, revoked, time, loggers.CreateLogger<CertificateStore>());
+        NodeCertificates certificates = new(options, revoked, hasPeers, time, loggers.CreateLogger<CertificateStore>());
         _settings.CertificateReloadRequested += certificates.Reload;
         _close.Push(_ =>
         {

@@ -20,8 +20,9 @@ internal sealed class NodeCertificates
     private readonly TimeProvider _time;
     private readonly ILogger _logger;
 
+    /// <param name="hasPeers">Whether other nodes need this one for their quorum. A wrong clock then does not prevent its start.</param>
     /// <exception cref="CertificateException">A certificate, key or CA file is unreadable or invalid.</exception>
-    public NodeCertificates(NodeOptions options, RevokedKeys revoked, TimeProvider time, ILogger logger)
+    public NodeCertificates(NodeOptions options, RevokedKeys revoked, bool hasPeers, TimeProvider time, ILogger logger)
     {
         (Revoked, _time, _logger) = (revoked, time, logger);
         TlsOptions tls = options.Tls;
@@ -39,7 +40,7 @@ internal sealed class NodeCertificates
 
         CertificateStore Store(CertificateFiles files) => _stores.TryGetValue(files, out CertificateStore? known)
             ? known
-            : _stores[files] = new CertificateStore(files, time, logger) { IsRevoked = revoked.Contains };
+            : _stores[files] = new CertificateStore(files, time, logger, ignoresFirstDates: hasPeers) { IsRevoked = revoked.Contains };
     }
 
     public RevokedKeys Revoked { get; }

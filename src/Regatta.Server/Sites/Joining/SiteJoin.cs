@@ -36,6 +36,9 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
     private NodeDirectory? _directory;
     private RevokedKeys? _revoked;
 
+    // Ends the renewal that StartAsync has left running, and waits for it.
+    private Func<Task>? _stopRetrying;
+
     // The timestamp of the last successful redemption since this node started.
     private long? _redeemedAt;
 
@@ -43,9 +46,13 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
     /// Redeems the configured join token if it is new, waiting indefinitely for the leader site. A node that has already joined starts
     /// without contacting another site, as long as its certificate is valid.
     /// </summary>
+    /// <param name="hasPeers">
+    /// Whether other nodes need this one for their quorum. It then waits for only one attempt to renew, because its clock may be wrong.
+    /// </param>
     /// <returns>The node's join files, or null if it was set up without a token.</returns>
     /// <exception cref="JoinException">The token is refused. The node's earlier token and certificate, if any, are unchanged.</exception>
-    public async Task<JoinedFiles?> StartAsync(NodeDirectory directory, RevokedKeys revoked, CancellationToken cancellationToken)
+    public async Task<JoinedFiles?> StartAsync(
+        NodeDirectory directory, RevokedKeys revoked, bool hasPeers, CancellationToken cancellationToken)
     {
         (_directory, _revoked) = (directory, revoked);
         JoinedFiles? stored = JoinedFiles.Find(directory.Root);
@@ -57,9 +64,18 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
         if (isNew)
             files.Prepare();
         if (isNew || (files.UsesTls && !files.Validity().Covers(time.GetUtcNow())))
-            await RedeemPatientlyAsync(files, isNew ? [] : options.ReplicationLeaderAddress.Union(files.Issuers), cancellationToken);
+        {
+            Uri[] issuers = isNew ? [] : [.. options.ReplicationLeaderAddress.Union(files.Issuers)];
+            await (hasPeers && !isNew
+                ? RedeemOrRetryLaterAsync(files, issuers, cancellationToken)
+                : RedeemPatientlyAsync(files, issuers, cancellationToken));
+        }
+
         return _joined = files;
     }
+
+    /// <summary>Ends the renewal that <see cref="StartAsync"/> may have left running. Idempotent.</summary>
+    public Task StopRetryingAsync() => Interlocked.Exchange(ref _stopRetrying, null)?.Invoke() ?? Task.CompletedTask;
 
     /// <summary>Renews the certificate and CA files, now and periodically. Call this after <see cref="StartAsync"/>.</summary>
     /// <param name="issuers">
@@ -91,6 +107,7 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
 
         async Task<TimeSpan> PassAsync(CancellationToken cancellationToken)
         {
+            await StopRetryingAsync();
             if (_redeemedAt is { } last && time.GetElapsedTime(last) < AtMost(RenewalInterval) && !hasOtherAuthorities())
             {
                 backoff.Reset();
@@ -139,6 +156,40 @@ internal sealed partial class SiteJoin(Redeem redeem, ServerOptions options, Tim
             throw new JoinException(
                 $"cannot join as site '{token.Site}': the data directory {directory.Root} belongs to another site or deployment; "
                     + "use an empty directory");
+    }
+
+    // The retries cannot be left to RenewAsync. That runs after the start, which may need peers that refuse the expired certificate.
+    private async Task RedeemOrRetryLaterAsync(JoinedFiles files, Uri[] issuers, CancellationToken cancellationToken)
+    {
+        try
+        {
+            await RedeemAsync(files, issuers, cancellationToken);
+        }
+        catch (JoinException e) when (e.IsTransient)
+        {
+            CancellationTokenSource stopping = new();
+            Task retrying = WorkLoop.RunAsync(RetryAsync, [], time, logger, stopping.Token);
+            _stopRetrying = async () =>
+            {
+                await stopping.CancelAsync();
+                await retrying.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
+                stopping.Dispose();
+            };
+        }
+
+        async Task<TimeSpan> RetryAsync(CancellationToken token)
+        {
+            try
+            {
+                await RedeemPatientlyAsync(files, issuers, token);
+                return RenewalInterval;
+            }
+            catch (JoinException e)
+            {
+                LogWaiting(e.Message);
+                return MaxBackoff;
+            }
+        }
     }
 
     private async Task RedeemPatientlyAsync(JoinedFiles files, IEnumerable<Uri> preferred, CancellationToken cancellationToken)
