@@ -87,6 +87,10 @@ internal sealed record SiteNodeRecord(
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
     public string? ClaimedBy { get; init; }
 
+    /// <summary>False in a record of version 1.0.0-rc.1, which took a relay's word and set no <see cref="ClaimedBy"/>.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
+    public bool IsChecked { get; init; }
+
     /// <summary>The identity that decides whether the node has the right <c>promote</c>.</summary>
     [JsonIgnore]
     public Caller ProvenIdentity => ClaimedBy is null ? new Caller(Who ?? "", [.. Groups ?? []]) : Caller.Unknown;

@@ -360,7 +360,9 @@ internal sealed class TableCatalogue(ITableGroup group, Guid history, TimeProvid
     {
         byte[] key = CatalogueKeys.SiteNode(node.Site, node.NodeId);
         byte[] record = CatalogueRecords.Encode(node);
-        if (Group.Reader.Get(key, withValue: true) is not { Found: true } known || !known.Value.Span.SequenceEqual(record))
+        // Keep an equal record of 1.0.0-rc.1. Otherwise old and new nodes would overwrite each other's at every gossip call.
+        if (Group.Reader.Get(key, withValue: true) is not { Found: true, Value.Span: var known }
+            || !(known.SequenceEqual(record) || known.SequenceEqual(CatalogueRecords.Encode(node with { IsChecked = false }))))
             await Group.ProposeAsync(new PutCommand(key, record, WantPrevious: false), cancellationToken);
     }
 

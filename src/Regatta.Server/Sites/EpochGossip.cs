@@ -289,7 +289,7 @@ internal sealed partial class EpochGossip(
         SiteNodeRecord record = new(
             CatalogueRecords.CurrentFormat, CommandMessages.Id(node.Site), (long)node.NodeId, node.SiteName,
             address is null ? "" : Text(address), identity?.Name, identity?.Groups.ToArray())
-        { ClaimedBy = claimedBy };
+        { ClaimedBy = claimedBy, IsChecked = identity is not null };
         return rights.MayLead(record) ? catalogue.RegisterAsync(record, cancellationToken) : _quota.WriteAsync(record, WriteAsync);
 
         // The caller must not cancel the write: the record would leave the quota, and still be committed.

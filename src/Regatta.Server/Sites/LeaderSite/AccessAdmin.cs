@@ -20,6 +20,9 @@ internal sealed partial class AccessAdmin(
     TableCatalogue catalogue, AccessControl control, Authorizer access, SiteLeadership leadership, CallDeadlines deadlines,
     ServedTables served, SiteLease lease, LeaseRenewal renewal, TimeProvider time, Func<IEnumerable<string>> ownKeys)
 {
+    private const string RegisterAgain =
+        "the nodes of this rule that version 1.0.0-rc.1 has registered are unlisted until they reach the leader site again";
+
     private static readonly ServerError Elsewhere =
         new(ErrorKind.FailedPrecondition,
             "this node is not at the leader site, so it cannot change access rules, tokens or sites; use a node of the leader site");
@@ -40,11 +43,12 @@ internal sealed partial class AccessAdmin(
             {
                 ThrowIfLockedOut([.. policy.Rules.Where(other => !IsSame(other, rule)), rule], call);
                 AccessRule[] forFollowers = RulesForFollowers(policy, [AccessRecords.Put(rule)]);
-                notes = [.. NotesOn(forFollowers)];
+                TxnOp[] unlisted = UnlistUnchecked(policy, rule);
+                notes = [.. NotesOn(forFollowers), .. unlisted.Length > 0 ? [RegisterAgain] : Array.Empty<string>()];
                 // When adding the first rule, delete the existing tokens. While there were no rules, anybody could create a token for any
                 // name.
                 TxnOp[] deletions = policy.IsOpen ? Deletions(policy, static _ => true, call) : [];
-                return [AccessRecords.Put(rule), .. deletions, .. forFollowers.Select(AccessRecords.Put)];
+                return [AccessRecords.Put(rule), .. deletions, .. unlisted, .. forFollowers.Select(AccessRecords.Put)];
             },
             call);
         return new AccessChanged { Revision = (ulong)revision, Notes = { notes } };
@@ -130,6 +134,17 @@ internal sealed partial class AccessAdmin(
 
         bool Loses(Caller site) => after.LimitOf(site) is { } limit && !(before.LimitOf(site) is { } had && limit.Includes(had));
     }
+
+    /// <summary>
+    /// Returns operations that delete the node records of 1.0.0-rc.1 to which a rule would give the right <c>promote</c>. A relay may have
+    /// invented them. Real nodes register again.
+    /// </summary>
+    private TxnOp[] UnlistUnchecked(AccessPolicy policy, AccessRule rule) => policy.IsOpen || !rule.Rights.HasFlag(AccessRights.Promote)
+        ? []
+        : [.. catalogue.AllSiteNodes()
+            .Where(node => node is { IsChecked: false, Who: not null } && node.Site != leadership.Site
+                && rule.Concerns(node.ProvenIdentity) && !policy.Grants(node.ProvenIdentity, AccessRights.Promote))
+            .Select(static node => TableCatalogue.Delete(CatalogueKeys.SiteNode(node.Site, node.NodeId)))];
 
     private static bool IsSame(AccessRule one, AccessRule other) =>
         (one.Who, one.Tables, one.Prefix) == (other.Who, other.Tables, other.Prefix);
