@@ -9,6 +9,8 @@ internal static class UntrustedText
     public const int MaxNameLength = 300;
 
     private const int MaxMessageLength = 2000;
+    private const int MaxLines = 50;
+    private const string Quote = "  > ";
 
     /// <summary>
     /// Returns one line of at most <paramref name="maxLength"/> characters. Each run of control characters, invisible characters and white
@@ -29,6 +31,13 @@ internal static class UntrustedText
 
         return line.ToString();
     }
+
+    /// <summary>
+    /// Cleans each line of an error message, and marks those after the first as a quotation, so that none looks like our own advice. The
+    /// lines stay apart, because the later ones may quote values, which the audit log must omit.
+    /// </summary>
+    public static string Lines(string text) => string.Join('\n' + Quote, text.Split('\n', MaxLines)
+        .Select(static line => Line(line.StartsWith(Quote, StringComparison.Ordinal) ? line[Quote.Length..] : line).TrimStart()));
 
     /// <summary>Whether a name can be shown as it is. Refuse any other name: a cleaned one could equal the name of another site.</summary>
     public static bool IsName(string name) => Line(name, MaxNameLength) == name;

@@ -2,6 +2,7 @@ using System.Collections.Immutable;
 using System.Text.Json;
 using Grpc.Core;
 using Regatta.Protocol.Channels;
+using Regatta.Security;
 using Regatta.Server;
 
 namespace Regatta.Api.Messages;
@@ -29,6 +30,18 @@ internal static class V1Errors
         return new ServerError(KindOf((int)Kinds.GetValueOrDefault(info.Reason), (int)e.StatusCode), e.Status.Detail)
         {
             Metadata = info.Metadata.ToImmutableSortedDictionary(StringComparer.Ordinal),
+        };
+    }
+
+    /// <summary>Like <see cref="Read"/>, for a call to another site. Makes the error's texts safe to show.</summary>
+    public static ServerError ReadRemote(RpcException e)
+    {
+        ServerError error = Read(e);
+        return error with
+        {
+            Message = UntrustedText.Lines(error.Message),
+            Metadata = error.Metadata.ToImmutableSortedDictionary(
+                static one => one.Key, static one => UntrustedText.Line(one.Value), StringComparer.Ordinal),
         };
     }
 

@@ -7,6 +7,7 @@ using Regatta.Core;
 using Regatta.Protocol.V1;
 using Regatta.Protocol.V1Ext;
 using Regatta.RaftLog.Log;
+using Regatta.Security;
 using Regatta.Server;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
@@ -199,7 +200,7 @@ internal sealed class GrpcForwarder(LeaderSiteCalls calls, ServedTables tables, 
     }
 
     private static EtcdReply ThrowOnError(EtcdReply reply) => reply.Error is { } error
-        ? throw new ServerException(V1Errors.KindOf(error.Kind, error.Code), error.Reason)
+        ? throw new ServerException(V1Errors.KindOf(error.Kind, error.Code), UntrustedText.Lines(error.Reason))
         : reply;
 
     /// <summary>

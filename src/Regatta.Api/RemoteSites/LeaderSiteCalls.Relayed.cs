@@ -63,7 +63,7 @@ internal sealed partial class LeaderSiteCalls
     {
         bool isBroken = BrokenCall.NeverSent(e) || BrokenCall.Broke(e);
         if (!isBroken && (mayRepeat || e.StatusCode != StatusCode.Unavailable))
-            return V1Errors.Read(e).ToException(WriteOutcomes.Of(e));
+            return V1Errors.ReadRemote(e).ToException(WriteOutcomes.Of(e));
         string cause = $"the call failed at a relay site: {LeaderSiteEndpoints.Describe(e, route.Address)}";
         return mayRepeat
             ? new ServerException(ErrorKind.Unavailable, cause)

@@ -165,7 +165,8 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
         if (BrokenCall.Broke(e) || IsClosedHere(e))
             return new ServerException(ErrorKind.Unknown, $"{cause}; {Failures.FateUnknown}");
         return e.StatusCode == StatusCode.Unavailable
-            ? new ServerException(ErrorKind.Unknown, $"the leader site returned an error: {e.Status.Detail}; {Failures.FateUnknown}")
+            ? new ServerException(
+                ErrorKind.Unknown, $"the leader site returned an error: {V1Errors.ReadRemote(e).Message}; {Failures.FateUnknown}")
             : Refusal(e, route, call);
     }
 
@@ -183,7 +184,7 @@ internal sealed partial class LeaderSiteCalls(SiteChannels channels, SiteLeaders
     /// <summary>Converts an error from the leader site to the error that the client receives.</summary>
     private static ServerException Refusal(RpcException e, ChannelRoute route, ForwardedCall call)
     {
-        ServerError error = V1Errors.Read(e);
+        ServerError error = V1Errors.ReadRemote(e);
         if (error.Kind == ErrorKind.NotLeaderSite)
             return error.ToException();
         if (e.StatusCode == StatusCode.FailedPrecondition

@@ -64,14 +64,14 @@ internal static class LeaderSiteEndpoints
     /// <summary>Describes the failure of a node for the operator.</summary>
     public static string Describe(RpcException e, Uri address)
     {
-        return e switch
+        return UntrustedText.Line(e switch
         {
             _ when BrokenCall.NeverSent(e) => $"no node of the leader site answers at {address.Authority} ({BrokenCall.Cause(e)})",
             _ when BrokenCall.Cause(e) is { } cause => $"the connection to the leader site's node at {address.Authority} broke ({cause})",
             { StatusCode: StatusCode.Cancelled } => $"the call to the leader site's node at {address.Authority} was cancelled",
             { Status.Detail: { Length: > 0 } detail } => $"the leader site's node at {address.Authority} says: {detail}",
             _ => $"the leader site's node at {address.Authority} answers {e.StatusCode} without a reason",
-        };
+        });
     }
 
     private static LeaderSiteFailure KindOf(RpcException e) => e.StatusCode switch
