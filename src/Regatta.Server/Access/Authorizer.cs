@@ -135,13 +135,14 @@ internal sealed partial class Authorizer(AccessControl control, AuditLog? audit,
     /// </summary>
     /// <param name="subject">The node's site name and the hash of its public key, for the audit log.</param>
     /// <param name="refusal">The error to throw if the token is invalid, or null if it is valid.</param>
-    public void AuthorizeJoin(Call call, string subject, ServerError? refusal)
+    /// <param name="isFirstUse">Whether the token is unused. That succeeds once per invitation, so it cannot flood the audit log.</param>
+    public void AuthorizeJoin(Call call, string subject, ServerError? refusal, bool isFirstUse)
     {
         // Leave the caller's name empty, because a joining node authenticates only with its join token.
         AuditEntry entry = Entry(call, [], subject) with { Who = "" };
         call.Audit = audit is null || refusal is not null
             ? null
-            : error => audit.AddAsync(error is null ? entry : entry.With(error), waits: true, isTrusted: false);
+            : error => audit.AddAsync(error is null ? entry : entry.With(error), waits: true, isTrusted: isFirstUse && error is null);
         if (refusal is null)
             return;
         audit?.AddRefused(entry.With(refusal));
@@ -259,12 +260,14 @@ internal sealed partial class Authorizer(AccessControl control, AuditLog? audit,
     }
 
     /// <summary>False if there are rules, and the call is anonymous or involves a site without the right <c>promote</c>.</summary>
+    /// <remarks>A direct call of an administrator of all tables is trusted, even with a site's certificate.</remarks>
     private bool IsTrusted(Call call, bool isOfSite)
     {
         AccessPolicy policy = control.Policy;
         return policy.IsOpen || (call.IsFromSite
             ? call.Sites.All(MayLead) && (isOfSite || call.Identity.IsKnown)
-            : CallerOf(call) is { IsKnown: true } who && (!who.IsServer || !policy.Grants(who, AccessRights.Follow) || MayLead(who)));
+            : CallerOf(call) is { IsKnown: true } who && (!who.IsServer || !policy.Grants(who, AccessRights.Follow) || MayLead(who)
+                || policy.Rules.Any(rule => rule.IsFullAdmin && rule.Concerns(who))));
 
         bool MayLead(Caller site) => policy.Grants(site, AccessRights.Promote);
     }

@@ -45,7 +45,9 @@ internal sealed class TokenRedemption(
     {
         PointRead read = catalogue.Group.Reader.Get(recordKey, withValue: true);
         InvitationRecord? invitation = read.Found ? (InvitationRecord)AccessRecords.Decode(recordKey, read.Value.Span) : null;
-        access.AuthorizeJoin(call, $"{invitation?.Who ?? "an unknown site"} with the key {keyHash}", Objection(invitation, keyHash));
+        access.AuthorizeJoin(
+            call, $"{invitation?.Who ?? "an unknown site"} with the key {keyHash}", Objection(invitation, keyHash),
+            isFirstUse: invitation?.KeyHash != keyHash);
         return invitation!;
     }
 
