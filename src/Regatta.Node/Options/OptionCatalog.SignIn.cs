@@ -18,7 +18,7 @@ public static partial class OptionCatalog
             "Scopes to request besides openid. Defaults to those of profile, email, groups and offline_access that the provider lists."),
         Option("access.oidc-public-secret", OptionKinds.Text, o => o.Oidc.PublicSecret,
             (o, v) => o with { Oidc = o.Oidc with { PublicSecret = v } },
-            "Client secret, for a provider that requires one from public clients, as Google does. Nodes tell it to anyone who asks."),
+            "Client secret, only for Google, which requires one from public clients. Nodes tell it to anyone who asks."),
         Option("access.oidc-console-client-id", OptionKinds.Text, o => o.Oidc.ConsoleClientId,
             (o, v) => o with { Oidc = o.Oidc with { ConsoleClientId = v } },
             "Client ID of the web console, if the provider requires a separate client for browsers."),

@@ -46,6 +46,11 @@ internal static class SecurityRules
     {
         if (options.Oidc is { ConsoleClientId: "", ConsolePublicSecret: not "" })
             yield return "access.oidc-console-client-id must be set together with access.oidc-console-public-secret";
+        // At other providers, a client with a secret is confidential. An issuer on this machine is a trial.
+        if (options.Oidc is not ({ PublicSecret: "", ConsolePublicSecret: "" } or { Issuer: TokenClaims.GoogleIssuer })
+            && Uri.TryCreate(options.Oidc.Issuer, UriKind.Absolute, out Uri? issuer) && !issuer.IsLoopback)
+            yield return "access.oidc-public-secret and access.oidc-console-public-secret are only for Google, because nodes would publish "
+                + "the secret to anyone: register Regatta as a public client, which needs none";
         Dictionary<(string, string, string), OidcOptions> seen = [];
         foreach (OidcOptions one in options.AllIssuers)
         {

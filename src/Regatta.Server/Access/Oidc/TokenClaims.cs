@@ -6,10 +6,12 @@ namespace Regatta.Server.Access.Oidc;
 /// <summary>Reads the claims of a verified token, and knows how providers differ in them.</summary>
 internal static class TokenClaims
 {
-    private static readonly string[] Google = ["https://accounts.google.com", "accounts.google.com"];
+    public const string GoogleIssuer = "https://accounts.google.com";
+
+    private static readonly string[] Google = [GoogleIssuer, "accounts.google.com"];
 
     /// <summary>Returns the values of <c>iss</c> that mean this issuer. Only Google has two.</summary>
-    public static string[] SpellingsOf(string issuer) => issuer == Google[0] ? Google : [issuer];
+    public static string[] SpellingsOf(string issuer) => issuer == GoogleIssuer ? Google : [issuer];
 
     /// <summary>Returns the non-empty values of a claim.</summary>
     /// <param name="claim">A name, or the path of a nested claim, such as <c>/kubernetes.io/namespace</c>.</param>
