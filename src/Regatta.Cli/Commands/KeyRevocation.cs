@@ -19,6 +19,9 @@ internal static class KeyRevocation
         string hash = isHash ? given.Who : KeyHashIn(given.Who);
         AccessChanged changed = await run.Client.Access.RevokeKeyAsync(new() { KeyHash = hash }, token);
         await run.PrintFieldsAsync(("key", hash), ("revision", changed.Revision));
+        run.Warn(
+            "sites that are cut off, and nodes that run 1.0.0-rc.1, still accept this key",
+            "if it is a node's key, so do clients and nodes with an empty data directory; to protect them, replace the CA");
     }
 
     private static string KeyHashIn(string file)

@@ -17,7 +17,8 @@ internal static partial class StatusBundle
         ClientOptions connection = run.Connection;
         List<string> missing = [];
         BundledNode[] listed = await CollectAsync(connection.Endpoints);
-        BundledNode[] nodes = [.. listed, .. await CollectAsync(OtherNodes(listed, missing))];
+        bool hasToken = connection is not { Token: "", TokenSource: null };
+        BundledNode[] nodes = [.. listed, .. await CollectAsync(OtherNodes(listed, hasToken, missing))];
         missing.AddRange(nodes.SelectMany(static node => node.Errors.GroupBy(static error => error.Value, static error => error.Key)
             .Select(files => $"{string.Join(", ", files.Order(StringComparer.Ordinal))} of {node.Endpoint}: {files.Key}")));
         string[] summary =
@@ -37,7 +38,8 @@ internal static partial class StatusBundle
     }
 
     /// <summary>Returns the addresses of the members that have not been asked yet, and adds those without one to the missing.</summary>
-    private static List<Endpoint> OtherNodes(BundledNode[] asked, List<string> missing)
+    /// <param name="hasToken">If true, all of them are missing. A server can reuse a token, unlike a client certificate.</param>
+    private static List<Endpoint> OtherNodes(BundledNode[] asked, bool hasToken, List<string> missing)
     {
         List<Endpoint> others = [];
         var members = asked.SelectMany(static node => node.Site.Members.Select(member => (Source: node, Member: member)))
@@ -48,8 +50,12 @@ internal static partial class StatusBundle
         {
             if (!Endpoint.TryParse(member.ClientURLs.FirstOrDefault(""), out Endpoint? endpoint, out _))
                 missing.Add($"node {member.Id} of {source.Site.Cluster}: it does not answer its peers");
-            // Ignore the advertised scheme, so that a token that was meant for TLS is never sent without it.
-            else if (asked.All(node => FolderOf(node.Endpoint) != FolderOf(endpoint)))
+            else if (asked.Any(node => FolderOf(node.Endpoint) == FolderOf(endpoint)))
+                continue;
+            else if (hasToken)
+                missing.Add($"node {member.Id} of {source.Site.Cluster}: your token goes only to the nodes in --endpoints");
+            // Ignore the advertised scheme, so that a server cannot turn TLS off.
+            else
                 others.Add(endpoint with { UsesTls = source.Endpoint.UsesTls });
         }
 
