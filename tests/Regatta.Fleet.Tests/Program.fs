@@ -33,6 +33,8 @@ let private joining: Test list =
       Regatta.Fleet.Tests.JoinAttackTests.all
       Regatta.Fleet.Tests.ExpiringTokenTests.tests
       Regatta.Fleet.Tests.RevokedKeyTests.tests
+      Regatta.Fleet.Tests.WrongClockTests.tests
+      Regatta.Fleet.Tests.DisclosureTests.tests
       Regatta.Fleet.Tests.RestoredSiteTests.tests
       Regatta.Fleet.Tests.AuthorityTests.tests
       Regatta.Fleet.Tests.CloneTests.tests

@@ -48,7 +48,8 @@ let private clients =
 
             use opened = connect home.Ports.Clients stolen
             let! before = listAs opened.Current.Invoker
-            do! tls.Run(home, revoke stolen) |> succeeds
+            let! revocation = tls.Run(home, revoke stolen)
+            Expect.stringContains revocation.Errors "still accept this key" "the warning"
             let! after = listAs opened.Current.Invoker
             Expect.equal (before, after = StatusCode.OK) (StatusCode.OK, false) "calls on an open connection"
 
