@@ -32,6 +32,9 @@ internal sealed class DraftComparison(ServedTables served, ReadScheduler schedul
     // A comparison holds all changes in memory, and any reader can ask for one.
     private SemaphoreSlim Turn { get; } = new(1);
 
+    /// <summary>Creates a comparison with a turn and a child process of its own, whose calls do not delay this one's.</summary>
+    public DraftComparison Separate() => new(served, scheduler, evaluator);
+
     /// <param name="bytes">The total size of the changed keys and their old and new values.</param>
     /// <exception cref="ServerException">The changes are too many or too large for one release.</exception>
     public static void ThrowIfTooLarge(int keys, long bytes)

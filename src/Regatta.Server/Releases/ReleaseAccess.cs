@@ -18,6 +18,9 @@ internal sealed class ReleaseAccess(Authorizer access)
     public void AuthorizeStep(Call call, string table) =>
         access.Authorize(call, new RequiredAccess(AccessRights.Release, table, RequiredAccess.AllKeys));
 
+    public bool MayRelease(Call call, string table) =>
+        access.Allows(call, new RequiredAccess(AccessRights.Release, table, RequiredAccess.AllKeys));
+
     public void AuthorizeHotfix(Call call, HotfixRequest request) => access.Authorize(call, request.Keys
         .Select(fix => new RequiredAccess(AccessRights.Hotfix, request.Table, KeyRange.Single(fix.Key.Memory)))
         .DefaultIfEmpty(RequiredAccess.Any(AccessRights.Hotfix, request.Table)));

@@ -20,6 +20,9 @@ internal sealed class ReleaseQueries(
 {
     private const int PageBytes = 1 << 20;
 
+    // Callers who may not release take turns among themselves, so that their dry runs cannot delay a release.
+    private readonly DraftComparison _readersDrafts = drafts.Separate();
+
     public async Task<ReleaseStatus> StatusAsync(Call call, string name)
     {
         access.AuthorizeStatus(call, name);
@@ -61,15 +64,15 @@ internal sealed class ReleaseQueries(
         // Compute previews at the leader site. A user reviews the diff before starting a release or a rollback, so it must not be based on
         // stale data.
         if (!request.HasRelease)
-            return await router.RunAsync(call, request.Table, request, (_, routed) => DiffHereAsync(request, routed));
+            return await router.RunAsync(call, request.Table, request, (_, routed) => DiffHereAsync(call, request, routed));
         using CallDeadline deadline = deadlines.Start(call);
-        return await DiffHereAsync(request, deadline);
+        return await DiffHereAsync(call, request, deadline);
     }
 
     public DraftReview Review(StagedView table, Decision decision, DraftChanges draft) =>
         new(table, decision, draft, reports.LocalWithPositions().Sites, placements.SitesWith(decision.Table));
 
-    private async Task<ReleaseDiff> DiffHereAsync(ReleaseDiffRequest request, CallDeadline deadline)
+    private async Task<ReleaseDiff> DiffHereAsync(Call call, ReleaseDiffRequest request, CallDeadline deadline)
     {
         using StagedView view = StagedTables.Open(await OpenAsync(request.Table, deadline));
         Decision decision = view.ReadDecision() ?? throw StagedTables.NotStaged(request.Table).ToException();
@@ -90,7 +93,8 @@ internal sealed class ReleaseQueries(
 
         try
         {
-            DraftChanges draft = await drafts.CompareAsync(view, decision, deadline);
+            DraftComparison comparison = access.MayRelease(call, request.Table) ? drafts : _readersDrafts;
+            DraftChanges draft = await comparison.CompareAsync(view, decision, deadline);
             ReleaseDiff page = Page(draft.Changes, request);
             page.DraftRevision = draft.Revision;
             page.Violations.AddRange(draft.Violations);
