@@ -28,9 +28,15 @@ public sealed record OpenFileLimit(long Files)
     /// </summary>
     public int WantedTables { get; init; }
 
+    /// <summary>The number of tables that fit in the node's memory. Ignored if <see cref="WantedTables"/> is set.</summary>
+    public long MaxTablesInMemory { get; init; } = long.MaxValue;
+
     /// <summary>The maximum number of tables that the node can open, not counting the catalogue. At least 1.</summary>
     public int MaxTables => (int)Math.Clamp(
-        WantedTables == 0 ? Shared * 3 / 4 / UsualPerTable : Math.Min(WantedTables, Shared * 7 / 8 / LeastPerTable), 1, int.MaxValue);
+        WantedTables == 0
+            ? Math.Min(MaxTablesInMemory, Shared * 3 / 4 / UsualPerTable)
+            : Math.Min(WantedTables, Shared * 7 / 8 / LeastPerTable),
+        1, int.MaxValue);
 
     /// <summary>
     /// The maximum number of open connections across all ports. Tables and connections share one budget of file descriptors. Connections

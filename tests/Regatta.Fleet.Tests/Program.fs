@@ -8,6 +8,7 @@ let private stream: Test list =
       Regatta.Fleet.Tests.TransferWindowTests.tests
       Regatta.Fleet.Tests.TransferTests.tests
       Regatta.Fleet.Tests.TableRepairTests.tests
+      Regatta.Fleet.Tests.SmallNodeTests.tests
       Regatta.Fleet.Tests.StreamTests.tests
       Regatta.Fleet.Tests.StreamFaultTests.tests ]
 

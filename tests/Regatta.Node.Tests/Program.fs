@@ -25,6 +25,7 @@ let main argv =
               HostileInputTests.tests
               MessageMemoryTests.tests
               LoadMemoryTests.tests
+              ReplyMemoryTests.tests
               HealthTests.tests
               EncodingTests.tests
               ShortPathTests.tests

@@ -122,7 +122,8 @@ internal static class EtcdRequests
         RequestOp.RequestOneofCase.RequestRange => new TxnOp.Select(Select(operation.RequestRange)),
         RequestOp.RequestOneofCase.RequestPut => PutOperation(operation.RequestPut),
         RequestOp.RequestOneofCase.RequestDeleteRange => DeleteOperation(operation.RequestDeleteRange),
-        _ => new TxnOp.Txn(Txn(operation.RequestTxn)),
+        RequestOp.RequestOneofCase.RequestTxn => new TxnOp.Txn(Txn(operation.RequestTxn)),
+        _ => throw ServerError.Invalid("an operation of the transaction is empty").ToException(),
     };
 
     private static TxnOp.Put PutOperation(PutRequest put) =>

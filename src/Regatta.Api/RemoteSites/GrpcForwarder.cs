@@ -11,6 +11,7 @@ using Regatta.Security;
 using Regatta.Server;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Kv.Reads;
 using Regatta.Server.Options;
 using Regatta.Server.Sites.Routing;
 using TablesClient = Regatta.Protocol.V1.Tables.TablesClient;
@@ -21,7 +22,8 @@ namespace Regatta.Api.RemoteSites;
 /// Forwards writes and reads from a follower site to the leader site over gRPC, and converts the replies. Operations that Go Regatta
 /// (jamf/regatta) also supports use regatta.v1.KV; the others use regatta.v1ext.Etcd. Thread-safe.
 /// </summary>
-internal sealed class GrpcForwarder(LeaderSiteCalls calls, ServedTables tables, ServerOptions settings, TimeProvider time) : IForwarder
+internal sealed class GrpcForwarder(
+    LeaderSiteCalls calls, ServedTables tables, ReplyReservations replies, ServerOptions settings, TimeProvider time) : IForwarder
 {
     private const int LeastRanges = 4;
 
@@ -138,6 +140,7 @@ internal sealed class GrpcForwarder(LeaderSiteCalls calls, ServedTables tables, 
     public async Task<ReadOrigin> IterateAsync(
         ForwardedCall call, Query.Paged query, long minRevision, Func<ReadResult, CancellationToken, Task> send)
     {
+        await replies.ForForwardedAsync(call.Client, call.Table, query);
         long began = time.GetTimestamp();
         RangeRequest range = V1Requests.Request(call.Table, query, minRevision);
         Metadata trailers = await calls.StreamAsync(

@@ -1,7 +1,14 @@
+using Google.Protobuf;
 using Grpc.Core;
+using Regatta.Api.Messages;
 using Regatta.Api.Transport;
+using Regatta.Core;
+using Regatta.Protocol.V1;
 using Regatta.Server;
+using Regatta.Server.Calls;
+using Regatta.Server.Kv.Reads;
 using Regatta.Server.Sites.Relays;
+using EtcdCall = Regatta.Protocol.V1Ext.EtcdCall;
 
 namespace Regatta.Api.RemoteSites;
 
@@ -9,13 +16,40 @@ namespace Regatta.Api.RemoteSites;
 /// Adds relaying to the services of the replication port. If a call's headers ask for relaying (see <see cref="RelayOrder"/>), the call is
 /// forwarded to the leader site instead of being served locally.
 /// </summary>
-internal sealed class RelayingPort(IServicePort port, RelayedCalls relayed, LeaderSiteCalls leaderSite) : IServicePort
+internal sealed class RelayingPort(IServicePort port, RelayedCalls relayed, LeaderSiteCalls leaderSite, ReplyReservations reservations)
+    : IServicePort
 {
     public void Add(Action<ServiceBinderBase> bind) =>
-        port.Add(binder => bind(new UntypedBinder(new Binder(binder, relayed, leaderSite))));
+        port.Add(binder => bind(new UntypedBinder(new Binder(binder, relayed, leaderSite, reservations))));
+
+    /// <returns>A command that returns the same records as the request, or null if it returns none.</returns>
+    private static (ByteString Table, TableCommand Command)? CommandOf(object request)
+    {
+        try
+        {
+            return request switch
+            {
+                PutRequest { PrevKv: true } put => (put.Table, new PutCommand(put.Key.Memory, default, WantPrevious: true)),
+                DeleteRangeRequest { PrevKv: true } delete => (delete.Table, new DeleteRangeCommand(
+                    KeyRange.FromWire(delete.Key.Memory, delete.RangeEnd.Memory), WantPrevious: true, WantCount: false)),
+                TxnRequest txn => (txn.Table, V1Requests.Command(txn)),
+                EtcdCall { Range: { } range } etcd => (etcd.Table, Commands.Alone(new TxnOp.Select(EtcdRequests.Select(range)))),
+                EtcdCall { Put: { PrevKv: true } put } etcd => (etcd.Table, EtcdRequests.Put(put)),
+                EtcdCall { DeleteRange: { } delete } etcd => (etcd.Table, EtcdRequests.DeleteRange(delete)),
+                EtcdCall { Txn: { } txn } etcd => (etcd.Table, EtcdRequests.Txn(txn)),
+                _ => null,
+            };
+        }
+        catch (ServerException)
+        {
+            // The request may be of a newer version. The leader site decides whether it is valid.
+            return null;
+        }
+    }
 
     /// <summary>Registers each method with a handler that first checks whether the call must be relayed to the leader site.</summary>
-    private sealed class Binder(ServiceBinderBase inner, RelayedCalls relayed, LeaderSiteCalls leaderSite) : ServiceBinderBase
+    private sealed class Binder(ServiceBinderBase inner, RelayedCalls relayed, LeaderSiteCalls leaderSite, ReplyReservations reservations)
+        : ServiceBinderBase
     {
         public override void AddMethod<TRequest, TResponse>(
             Method<TRequest, TResponse> method, UnaryServerMethod<TRequest, TResponse>? handler)
@@ -26,7 +60,7 @@ internal sealed class RelayingPort(IServicePort port, RelayedCalls relayed, Lead
             async Task<TResponse> PassOnAsync(TRequest request, RelayOrder order, ServerCallContext context)
             {
                 TResponse? reply = null;
-                await leaderSite.PassOnAsync(method, request, order, context, one => Task.FromResult(reply = one));
+                await RelayAsync(method, request, order, context, one => Task.FromResult(reply = one));
                 return reply ?? throw new ServerException(
                     ErrorKind.Unknown,
                     "the leader site ended the call without a reply; a write may have been applied, so check with a read before you retry");
@@ -37,7 +71,7 @@ internal sealed class RelayingPort(IServicePort port, RelayedCalls relayed, Lead
             Method<TRequest, TResponse> method, ServerStreamingServerMethod<TRequest, TResponse>? handler) =>
             inner.AddMethod(method, (TRequest request, IServerStreamWriter<TResponse> replies, ServerCallContext context) =>
                 OrderOf(method, context) is { } order
-                    ? leaderSite.PassOnAsync(method, request, order, context, replies.WriteAsync)
+                    ? RelayAsync(method, request, order, context, replies.WriteAsync)
                     : handler!(request, replies, context));
 
         public override void AddMethod<TRequest, TResponse>(
@@ -47,6 +81,18 @@ internal sealed class RelayingPort(IServicePort port, RelayedCalls relayed, Lead
         public override void AddMethod<TRequest, TResponse>(
             Method<TRequest, TResponse> method, DuplexStreamingServerMethod<TRequest, TResponse>? handler) =>
             inner.AddMethod(method, handler);
+
+        private async Task RelayAsync<TRequest, TReply>(
+            Method<TRequest, TReply> method, TRequest request, RelayOrder order, ServerCallContext context, Func<TReply, Task> send)
+            where TRequest : class
+            where TReply : class
+        {
+            if (request is RangeRequest range)
+                await reservations.ForForwardedAsync(GrpcCall.Of(context), range.Table, V1Requests.Query(range));
+            else if (CommandOf(request) is var (table, command))
+                await reservations.ForForwardedAsync(GrpcCall.Of(context), table, command);
+            await leaderSite.PassOnAsync(method, request, order, context, send);
+        }
 
         /// <summary>Decides whether to forward the call to the leader site.</summary>
         /// <returns>The call's parsed relay headers if it must be forwarded, or null if this node should answer it.</returns>

@@ -8,6 +8,7 @@ using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
 using Regatta.Api.Messages;
 using Regatta.Protocol;
+using Regatta.Protocol.Channels;
 using Regatta.Server;
 using Regatta.Server.Calls;
 using ReadResult = System.IO.Pipelines.ReadResult;
@@ -141,6 +142,8 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     /// </summary>
     public bool HasReplyQueue => connection.Replies.IsWaitedFor;
 
+    public long MaxReplyBytes => connection.All.Limits.Bytes / 4 * 3;
+
     public ClientConnection Connection => connection;
 
     public LargeReads.OfConnection Reads => connection.Reads;
@@ -187,12 +190,28 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     }
 
     /// <summary>
-    /// Reserves memory for a write's reply, even if that exceeds the limit. The write has already been applied, so its reply must be sent.
+    /// Reserves memory for a write's reply, even if that exceeds the limit, because the write has already been applied. But if the port is
+    /// far over its limit, a reply that is larger than its reservation waits.
     /// </summary>
-    public void TakeFinalReply(long bytes)
+    /// <exception cref="ServerException">No memory became free, so the reply must be dropped.</exception>
+    public async ValueTask TakeFinalReplyAsync(long bytes)
     {
         long more = Math.Max(0, bytes - _reply);
-        connection.All.Take(more);
+        long awaited = more > Least && connection.All.IsFull ? Math.Min(more, MaxReplyBytes) : 0;
+        try
+        {
+            if (awaited > 0)
+                await connection.All.TakeAsync(this, awaited, kept: more, context.RequestAborted);
+        }
+        catch (RpcException)
+        {
+            throw new ServerException(
+                ErrorKind.Unknown,
+                $"the call succeeded, but the node has no memory for its reply of {bytes} bytes; do not repeat a write",
+                WriteOutcome.Applied);
+        }
+
+        connection.All.Take(more - awaited);
         Count(more);
         _hasLargeReply = true;
     }
@@ -218,25 +237,27 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     /// <exception cref="RpcException">
     /// RESOURCE_EXHAUSTED if the memory budget that all calls on this port share stays exhausted.
     /// </exception>
-    public async Task SendAsync(long bytes, Func<Task> send)
+    public async Task SendAsync(long bytes, ByteString shared, Func<Task> send)
     {
         if (bytes <= _reply)
         {
+            // The client has taken the previous message, so the call has not stalled.
+            Count(0);
             await send();
             return;
         }
 
-        // Follower sites share their batches of changes, so hundreds of them can wait with the same one.
-        await connection.All.TakeAsync(this, bytes, kept: Call?.IsFromSite == true ? 0 : bytes, context.RequestAborted);
-        Count(bytes);
+        long more = bytes - _reply;
+        await connection.All.TakeAsync(this, more, kept: bytes, shared, context.RequestAborted);
+        Count(more);
         try
         {
             await send();
         }
         finally
         {
-            Count(-bytes);
-            connection.All.Release(bytes);
+            Count(-more);
+            connection.All.Release(more);
         }
     }
 

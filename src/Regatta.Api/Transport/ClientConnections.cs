@@ -1,3 +1,4 @@
+using Google.Protobuf;
 using Grpc.Core;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Connections.Features;
@@ -124,7 +125,11 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
     /// <summary>Reserves memory for a large message. If there is not enough, waits for other calls to release theirs.</summary>
     /// <param name="kept">The bytes of the message that are in memory during the wait.</param>
     /// <exception cref="RpcException">RESOURCE_EXHAUSTED if not enough memory became free in time, or too much is waiting.</exception>
-    public async ValueTask TakeAsync(CallMemory call, long bytes, long kept, CancellationToken cancellationToken)
+    public ValueTask TakeAsync(CallMemory call, long bytes, long kept, CancellationToken cancellationToken) =>
+        TakeAsync(call, bytes, kept, ByteString.Empty, cancellationToken);
+
+    /// <summary>Reserves memory for a message, of which other waiting calls may keep the part <paramref name="shared"/> too.</summary>
+    public async ValueTask TakeAsync(CallMemory call, long bytes, long kept, ByteString shared, CancellationToken cancellationToken)
     {
         if (TryTake(bytes))
             return;
@@ -132,7 +137,7 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
         call.WaitsForOthers = true;
         try
         {
-            await _waiting.TrackAsync(kept, async displaced =>
+            await _waiting.TrackAsync(kept, shared, async displaced =>
             {
                 while (!TryTake(bytes))
                 {

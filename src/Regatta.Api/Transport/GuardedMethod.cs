@@ -50,6 +50,14 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
         request is RangeRequest or Protocol.Etcd.RangeRequest or IPlainRequest { IsRead: true }
         || (request is TxnRequest txn && V1Requests.IsReadOnly(txn));
 
+    /// <summary>Whether the request is one of etcd's other reads, which can run again if their reply does not fit.</summary>
+    private static bool IsEtcdRead(object request) => request switch
+    {
+        Protocol.Etcd.TxnRequest txn => txn.Success.Concat(txn.Failure).All(static operation => operation.RequestRange is not null),
+        Protocol.V1Ext.EtcdCall forwarded => forwarded.Range is not null || (forwarded.Txn is { } txn && IsEtcdRead(txn)),
+        _ => false,
+    };
+
     // Binds the handler to its arguments. The lambda is in a separate method so that its closure is allocated only when needed.
     private static Func<Task<TResponse>> Bind<TRequest, TResponse>(
         UnaryServerMethod<TRequest, TResponse> handler, TRequest request, ServerCallContext context)
@@ -123,9 +131,9 @@ internal sealed class GuardedMethod(Port port, MethodStatistics statistics)
             long bytes = CallMemory.LargeSize(reply);
             call.Memory.TrimReply(bytes);
             call.Memory.Reads.NoteReply(bytes);
-            if (bytes > 0 && !IsRead(request))
+            if (bytes > 0 && !IsRead(request) && (bytes > call.Memory.MaxReplyBytes || !IsEtcdRead(request)))
             {
-                call.Memory.TakeFinalReply(bytes);
+                await call.Memory.TakeFinalReplyAsync(bytes);
             }
             else if (bytes > 0 && !call.Memory.TryTakeReply(bytes))
             {

@@ -1,5 +1,7 @@
+using Google.Protobuf;
 using Grpc.Core;
 using Regatta.Api.Messages;
+using Regatta.Protocol.Replication;
 using Regatta.Server;
 
 namespace Regatta.Api.Transport;
@@ -26,13 +28,17 @@ internal sealed class GuardedWriter<T>(IServerStreamWriter<T> inner, ServerCallC
             if (bytes == 0)
                 await inner.WriteAsync(message, cancellationToken);
             else
-                await CallMemory.Of(context).SendAsync(bytes, () => inner.WriteAsync(message, cancellationToken));
+                await CallMemory.Of(context).SendAsync(bytes, SharedPart(message), () => inner.WriteAsync(message, cancellationToken));
         }
         catch (InvalidOperationException e) when (CallEnd.HasEnded(context))
         {
             throw new OperationCanceledException(e.Message, e, context.CancellationToken);
         }
     }
+
+    // Follower sites share their batches of changes, so hundreds of them can wait with the same one. A large batch ends its message.
+    private static ByteString SharedPart(T message) =>
+        message is FollowResponse { Updates: [.., var last] } ? last.Commands : ByteString.Empty;
 }
 
 /// <summary>

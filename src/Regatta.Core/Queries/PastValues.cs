@@ -17,9 +17,14 @@ public sealed class PastValues(Func<long, ChangeParts, IChangeReader> open)
     private ImmutableArray<Change> _changes = [];
     private long _written;
     private long _replaced;
+    private long _changesBytes;
+    private long _savedBytes;
 
     /// <summary>The total number of bytes read from the changelog so far.</summary>
     public long BytesRead { get; private set; }
+
+    /// <summary>The size of the cached changelog records.</summary>
+    public long CachedBytes => _changesBytes + _savedBytes;
 
     /// <param name="written">The revision that wrote the record.</param>
     /// <param name="replaced">The later revision that overwrote or deleted the record.</param>
@@ -46,27 +51,31 @@ public sealed class PastValues(Func<long, ChangeParts, IChangeReader> open)
     /// <summary>Clears the cached changelog records.</summary>
     public void Forget()
     {
-        (_written, _replaced, _changes) = (0, 0, []);
+        (_written, _replaced, _changes, _changesBytes, _savedBytes) = (0, 0, [], 0, 0);
         _saved.Clear();
     }
 
     private ImmutableArray<Change> Read(long revision)
     {
+        _changesBytes = 0;
         if (open(revision, ChangeParts.Effects).Read(1) is not ChangelogRead.Records { Items: [var record, ..] })
             return [];
-        BytesRead += record.Record.Length;
+        _changesBytes = record.Record.Length;
+        BytesRead += _changesBytes;
         return ChangeCodec.Read(record.Record).Changes;
     }
 
     private void ReadSaved(long revision)
     {
         _saved.Clear();
+        _savedBytes = 0;
         IChangeReader changes = open(revision, ChangeParts.All);
         while (changes.Read(PageBytes) is ChangelogRead.Records { Items: var parts } && parts[0].Revision == revision)
         {
             foreach (StoredChange part in parts.Where(part => part.Revision == revision && part.Part > 0))
             {
                 BytesRead += part.Record.Length;
+                _savedBytes += part.Record.Length;
                 foreach (KeyRecord saved in ChangeCodec.ReadSaved(part.Record))
                     _saved[saved.Key] = saved;
             }

@@ -34,7 +34,7 @@ internal sealed partial class GrpcPorts(
     MetadataService metadata, LocalReads reads, TableFeeds feeds, NodeAddresses addresses, CallGuard guard, PortFactory factory,
     EtcdHttpApi etcdHttp, LeaderPresence leaders, SiteAdmission admission, NodeCertificates certificates, NodeOptions options,
     RelayedCalls relayed, LeaderSiteCalls leaderSite, InvitationsService invitations, TimeProvider time, ReleaseService releases,
-    TablesService tables, Authorizer access, ILoggerFactory loggers, Issuers? idTokens = null) : IHostedService
+    TablesService tables, Authorizer access, ReplyReservations replies, ILoggerFactory loggers, Issuers? idTokens = null) : IHostedService
 {
     // How long running calls get to finish at shutdown. Chosen so that the shutdown, including closing the ports, takes under ten seconds.
     private static readonly TimeSpan DrainTime = TimeSpan.FromSeconds(6);
@@ -90,7 +90,7 @@ internal sealed partial class GrpcPorts(
 
     private void AddSiteServices(IServicePort plain)
     {
-        RelayingPort port = new(plain, relayed, leaderSite);
+        RelayingPort port = new(plain, relayed, leaderSite, replies);
         port.Add(binder => Log.BindService(binder, log));
         port.Add(binder => Snapshot.BindService(binder, snapshots));
         port.Add(binder => Metadata.BindService(binder, metadata));

@@ -169,7 +169,7 @@ internal static class ServerServices
         .Add<WritePipeline>().Add<LocalWrites>().Add<ForwardedWrites>().Add<GoWrites>().Add<WriteOrigins>()
         .Add<ReadOnlyCheck>().Add<TableImports>().Add<ImportLoads>()
         .Add<QuotaCheck>().Add<QuotaCache>().Add<QuotaAdmin>().Add<TableSizes>().Add<WriteRates>()
-        .Add<ReadPipeline>().Add<LocalReads>().Add<SortedReads>().Add<TxnCost>().Add<WatchHub>()
+        .Add<ReadPipeline>().Add<LocalReads>().Add<SortedReads>().Add<TxnCost>().Add<ReplyReservations>().Add<WatchHub>()
         .Add<Listings>().Add<BlockingReads>().Add<ConditionalWrites>().Add<RingAlias>().Add<RingReads>()
         .Add<LeaseOperations>().Add<Lessor>().Add<WaitQueue>().Add<TableHistory>().Add<PastComparison>()
         .Add<KeyReverts>().Add<LogPages>()

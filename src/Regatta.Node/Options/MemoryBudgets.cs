@@ -12,6 +12,9 @@ public static class MemoryBudgets
     // caches, because caches matter more on a small node.
     private const long FixedBytes = 48 * MiB;
 
+    // The memory of an idle table. Without a limit on their number, an upstream could invent tables until the node runs out of memory.
+    private const long TableBytes = MiB / 2;
+
     // The size limit for replication messages is never scaled below this value. It is enough for the largest request or result page that a
     // leader site allows by default.
     private const long LeastMessageBytes = 8 * MiB;
@@ -27,6 +30,7 @@ public static class MemoryBudgets
         return defaults with
         {
             HeapBytes = available,
+            OpenFiles = defaults.OpenFiles with { MaxTablesInMemory = Math.Max(available - FixedBytes, available / 2) / TableBytes },
             ReplicationMaxReceiveBytes = Math.Max(LeastMessageBytes, Share(defaults.ReplicationMaxReceiveBytes, FixedBytes)),
             Groups = defaults.Groups with { ApplyBytes = Share(defaults.Groups.ApplyBytes) },
             Log = defaults.Log with

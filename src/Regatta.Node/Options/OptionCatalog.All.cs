@@ -309,7 +309,8 @@ public static partial class OptionCatalog
             o => o.OpenFiles.WantedTables, (o, v) => o with { OpenFiles = o.OpenFiles with { WantedTables = (int)v } },
             0, 1_000_000,
             "Maximum number of tables on this node. If 0, allows about one table for every 21 files the process can open. You can go up to "
-                + "one for every 9, but reads then have to reopen files often, so it is better to raise ulimit -n.",
+                + "one for every 9, but reads then have to reopen files often, so it is better to raise ulimit -n. "
+                + "If 0, memory limits the number too: 192 tables in a container of 192 MiB, and 1,440 in one of 1 GiB.",
             "tables"),
         Ranged("limits.max-watches", OptionKinds.Number, o => o.MaxWatches, (o, v) => o with { MaxWatches = v },
             1, 1_000_000,

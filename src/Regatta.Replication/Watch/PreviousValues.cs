@@ -26,6 +26,9 @@ internal sealed class PreviousValues(Func<long, ChangeParts, IChangeReader> open
     /// <summary>The total number of bytes read from the changelog so far.</summary>
     public long BytesRead => _past.BytesRead + _bytesRead;
 
+    /// <inheritdoc cref="PastValues.CachedBytes"/>
+    public long CachedBytes => _past.CachedBytes;
+
     /// <summary>
     /// Returns the placeholder to use when an event's previous value was compacted. It contains only the key and mod revision. Returns null
     /// if the key did not exist before the event.
@@ -42,7 +45,7 @@ internal sealed class PreviousValues(Func<long, ChangeParts, IChangeReader> open
     public KeyRecord? Of(in WatchEvent change)
     {
         if (change.Replaced != 0 && change.Replaced != change.Revision)
-            return _past.Find(change.Key, change.Replaced, change.Revision) ?? NotKept(change);
+            return Detached(_past.Find(change.Key, change.Replaced, change.Revision)) ?? NotKept(change);
         if (change.Replaced == 0 || !Load(change.Replaced))
             return NotKept(change);
         // The previous value was written in the same revision, so look for it among the transaction's earlier operations.
@@ -62,6 +65,11 @@ internal sealed class PreviousValues(Func<long, ChangeParts, IChangeReader> open
         _past.Forget();
         (_revision, _changes) = (0, []);
     }
+
+    /// <summary>Copies a record that is a small part of its revision, or it would keep the whole revision in memory.</summary>
+    private KeyRecord? Detached(KeyRecord? found) => found is not null && found.Value.Length < CachedBytes / 2
+        ? new KeyRecord(found.Key.ToArray(), found.Header, found.Value.ToArray())
+        : found;
 
     /// <returns>False if the changelog does not have the revision.</returns>
     private bool Load(long revision)

@@ -17,6 +17,7 @@ internal sealed class RevisionEvents(ChainHash? before)
 {
     private ImmutableArray<Change> _changes = [];
     private int _at;
+    private int _recordBytes;
     private long _removed;
     private WatchedRevision? _current;
 
@@ -25,6 +26,9 @@ internal sealed class RevisionEvents(ChainHash? before)
 
     /// <summary>True if all events of <see cref="Revision"/> were returned.</summary>
     public bool IsComplete => _at == _changes.Length;
+
+    /// <summary>The size of the record that stays in memory until <see cref="Revision"/> is complete.</summary>
+    public int RetainedBytes => IsComplete ? 0 : _recordBytes;
 
     /// <summary>The hash of the table's history up to the last revision whose events were all returned, or null if unknown.</summary>
     public ChainHash? Chain => IsComplete && _current is not null ? _current.Chain : Before;
@@ -55,7 +59,7 @@ internal sealed class RevisionEvents(ChainHash? before)
         if (!IsComplete)
             throw new InvalidDataException($"The changelog's revision {Revision} misses {_removed} of the keys that it removed.");
         ChangeRecord read = ChangeCodec.Read(record.Record);
-        _changes = read.Changes;
+        (_changes, _recordBytes) = (read.Changes, record.Record.Length);
         _current = new WatchedRevision(record.Revision, _current is null ? before : _current.Chain, read.Chain);
         _at = 0;
         GoOn(events);

@@ -47,6 +47,9 @@ public sealed class Watch
     /// <summary>Events left over for a later call of <c>Next</c>. Their previous values have not been looked up yet.</summary>
     private WatchItem.Events? _rest;
 
+    /// <summary>The size of the events that <c>_rest</c> was split from. They can share one buffer, so all stay in memory.</summary>
+    private long _splitBytes;
+
     /// <summary>The next revision that this watch needs.</summary>
     private long _next;
 
@@ -102,6 +105,11 @@ public sealed class Watch
         }
     }
 
+    /// <summary>The bytes of a large revision that stay in memory between calls of <see cref="Next"/>, or 0. Not thread-safe.</summary>
+    public long RetainedBytes =>
+        Math.Max(_rest is null ? 0 : _splitBytes, _reading.RetainedBytes) + (_previous?.CachedBytes ?? 0)
+            is > 2 * PieceBytes and var bytes ? bytes : 0;
+
     /// <summary>Whether the watch was closed. Used by <see cref="TableWatches"/> while holding its lock.</summary>
     internal bool IsClosed { get; set; }
 
@@ -145,6 +153,8 @@ public sealed class Watch
         WatchItem? item = _rest ?? NextEvents();
         if (item is not WatchItem.Events all)
             return item;
+        if (_rest is null)
+            _splitBytes = all.Bytes;
         if (_table.Retracted is var retracted && all.Items[0].Revision < retracted)
             return Ended(new WatchEnd.Compacted(retracted));
         if (all.Items[0].Revision > until)
@@ -155,7 +165,7 @@ public sealed class Watch
             return new WatchItem.Progress(until, Chain: null);
         }
 
-        if (_rest is not null || _previous is not null || all.Items[^1].Revision > until || all.Bytes > MessageBytes)
+        if (_rest is not null || _previous is not null || all.Items[^1].Revision > until || _splitBytes > MessageBytes)
             item = Piece(all, until);
         if (item is WatchItem.Events events)
             Count(events);
@@ -385,6 +395,9 @@ public sealed class Watch
         if (_reading.IsComplete)
             (_next, _before) = (_reading.Revision + 1, _reading.Chain);
         ImmutableArray<WatchEvent> ours = [.. all.Where(Wants)];
+        // Copy a small part of a large record, or the events would keep all of it in memory.
+        if (records[0].Record.Length is > PageBytes and var length && ours.Sum(static change => (long)change.Bytes) < length / 2)
+            ours = [.. ours.Select(static change => change with { Key = change.Key.ToArray(), Value = change.Value.ToArray() })];
         return ours.IsEmpty ? null : new WatchItem.Events(ours, _reading.Revision, _reading.IsComplete, _reading.Chain);
     }
 

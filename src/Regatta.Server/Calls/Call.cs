@@ -133,6 +133,9 @@ internal interface IReplyMemory
     /// <summary>The size in bytes of the largest reply that can be sent without reserving memory.</summary>
     const int Small = 16 << 10;
 
+    /// <summary>The largest reservation that is worth waiting for. A larger one may never fit beside the other calls.</summary>
+    long MaxReplyBytes { get; }
+
     /// <summary>Tries to reserve memory for the next reply. Returns false if not enough is available.</summary>
     bool TryTakeReply(long bytes);
 

@@ -3,7 +3,7 @@ using Regatta.Storage;
 
 namespace Regatta.Server.Catalogue;
 
-/// <summary>Derives a node's table limit from its open file limit, and builds the errors that report too many tables.</summary>
+/// <summary>Derives a node's table limit from its open file limit and memory, and builds the errors that report too many tables.</summary>
 internal sealed class TableLimit(long nodeId, OpenFileLimit files)
 {
     public long Files => files.Files;
@@ -25,7 +25,7 @@ internal sealed class TableLimit(long nodeId, OpenFileLimit files)
         ErrorKind.Unavailable,
         string.Create(CultureInfo.InvariantCulture,
             $"table '{table}' is not open on node {nodeId}, which serves {MostOpen} tables: "
-                + $"more would exceed its limit of {Files} open files. {Advice}"));
+                + $"more would exceed its limit of {Files} open files, or its memory. {Advice}"));
 
     /// <summary>Builds the error message that says a table cannot be created because a node has reached its table limit.</summary>
     public static string TooMany(long nodeId, int most) =>
@@ -33,5 +33,5 @@ internal sealed class TableLimit(long nodeId, OpenFileLimit files)
 
     private const string Advice =
         "Raise the limit of open files (ulimit -n, or LimitNOFILE of its service), raise limits.max-tables if you have set it, "
-        + "and restart the node; or delete tables";
+        + "add memory if the node has less than 1 MiB for each table, and restart the node; or delete tables";
 }

@@ -52,6 +52,8 @@ internal sealed class WaitQueue(
         Selection own = new(KeyRange.Single(key));
         (_, TxnResult entered) = await IfCreatedAtAsync(
             call, table, key, 0, new TxnOp.Put(key, value, WantPrevious: false) { Lease = lease }, [new TxnOp.Select(own)]);
+        // That transaction's reply is not sent, so do not hold its memory during the wait.
+        call.Memory.TrimReply(0);
         KeyRecord? present = entered.Succeeded ? null : ((TxnOpResult.Range)entered.Responses[0]).Records[0];
         QueuePlace place = new(key, present?.Header.CreateRevision ?? entered.Revision, lease);
         bool mayHaveBeenFirst = present is not null;

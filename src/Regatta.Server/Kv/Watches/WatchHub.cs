@@ -36,6 +36,9 @@ internal sealed class WatchHub(
 
     public RevisionBuffers Buffers { get; } = new(options.HeapBytes / 6);
 
+    /// <summary>Limits concurrent changelog reads. Each loads a whole revision before memory can be reserved for it.</summary>
+    public SemaphoreSlim Reads { get; } = new((int)Math.Max(2, options.HeapBytes / (64 << 20)));
+
     /// <summary>
     /// Serves a watch stream until it is cancelled, receiving fails, or the client has finished sending and all its watches have ended.
     /// </summary>

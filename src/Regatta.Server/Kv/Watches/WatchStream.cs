@@ -1,5 +1,4 @@
 using System.Threading.Channels;
-using Regatta.Replication.Watch;
 using Regatta.Server.Calls;
 
 namespace Regatta.Server.Kv.Watches;
@@ -8,7 +7,7 @@ namespace Regatta.Server.Kv.Watches;
 /// Serves one client's stream, which can carry many watches. One loop reads the client's requests, another one sends one message at a time
 /// from any watch that has changes. Changes that the client has not received yet stay in the table's changelog and are not buffered.
 /// </summary>
-internal sealed class WatchStream(
+internal sealed partial class WatchStream(
     WatchHub hub, Call call, IWatchClient client, Signal rulesChanged, Signal placementChanged, Signal ringsChanged, TimeProvider time)
     : IDisposable
 {
@@ -230,95 +229,6 @@ internal sealed class WatchStream(
         _progress = null;
         barrier.Release();
         answered.SetResult();
-    }
-
-    private async ValueTask WriteNextAsync(OpenWatch watch, CancellationToken cancellationToken)
-    {
-        // Reserve memory only if the watch will read from the changelog. Otherwise (IsFed), its events come from a small in-memory queue.
-        if (!watch.Watch.IsFed)
-            await _memory.TakeToReadAsync(cancellationToken);
-        WatchMessage? message;
-        while (TakeNext(watch, out message) is > 0 and var lacking)
-            await _memory.TakeReplyAsync(lacking, cancellationToken);
-        try
-        {
-            if (message is not null)
-                await client.SendAsync(message, cancellationToken);
-            else
-                // Yield the thread, because the watch might be scanning a long stretch of the changelog without finding a matching event.
-                await Task.Yield();
-        }
-        finally
-        {
-            _memory.TrimReply(0);
-        }
-    }
-
-    /// <summary>Reads the next message of a watch and reserves memory for it until the client has received it.</summary>
-    /// <returns>
-    /// 0 on success. If there is not enough memory, returns the bytes needed and discards the message, which the next call reads again.
-    /// </returns>
-    private long TakeNext(OpenWatch watch, out WatchMessage? message)
-    {
-        ProgressBarrier? barrier = _progress?.Barrier;
-        WatchItem? item = watch.Next(barrier?.Header.Revision);
-        if (item is WatchItem.Progress reached && reached.Revision >= barrier?.Header.Revision)
-        {
-            barrier.Arrive(watch);
-            item = null;
-        }
-
-        message = item is null ? null : Message(watch, item);
-        long bytes = item is WatchItem.Events large ? LargeSize(large) : 0;
-        _memory.TrimReply(bytes);
-        if (item is not WatchItem.Events events || bytes == 0 || _memory.TryTakeReply(bytes))
-            return 0;
-        message = null;
-        lock (_gate)
-        {
-            // The client may have cancelled the watch meanwhile.
-            if (!IsOpen(watch))
-                return 0;
-            watch.Repeat(events);
-        }
-
-        return bytes;
-    }
-
-    private WatchMessage Message(OpenWatch watch, WatchItem item)
-    {
-        switch (item)
-        {
-            case WatchItem.Events events:
-                watch.LastSent = events.Items[^1].Revision;
-                return Changes(watch, events);
-            case WatchItem.Progress progress:
-                return new WatchMessage.Changes(
-                    watch.Id, watch.Table.Header(progress.Revision), [], More: false, watch.HasHashes ? progress.Chain : null)
-                { StalenessMs = hub.StalenessMs(watch) };
-            case WatchItem.Ended { End: var end }:
-                // Close only this instance. The client might have cancelled it meanwhile and reused its id for a new watch.
-                Close(watch.Id, byServer: true, watch);
-                return hub.Ended(watch, end);
-            default:
-                throw new InvalidOperationException($"Unexpected watch item {item.GetType().Name}.");
-        }
-    }
-
-    private static WatchMessage.Changes Changes(OpenWatch watch, WatchItem.Events events) =>
-        new(watch.Id, watch.Table.Header(events.Revision), events.Items, More: !events.IsComplete, watch.HasHashes ? events.Chain : null)
-        {
-            Encodings = events.Encodings,
-        };
-
-    /// <summary>Returns the bytes to reserve for a message with these events, or 0 if it is too small to need a reservation.</summary>
-    private static long LargeSize(WatchItem.Events events)
-    {
-        long bytes = 0;
-        foreach (ref readonly WatchEvent change in events.Items.AsSpan())
-            bytes += EventOverhead + change.Key.Length + change.Value.Length
-                + (change.Previous is { } old ? old.Key.Length + old.Value.Length : 0);
-        return bytes > IReplyMemory.Small ? bytes : 0;
     }
 
     private OpenWatch? Find(long id)

@@ -3,6 +3,7 @@ using Regatta.Core;
 using Regatta.Protocol.Channels;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Kv.Reads;
 using Regatta.Server.Sites.Routing;
 
 namespace Regatta.Server.Kv.Writes;
@@ -13,13 +14,14 @@ namespace Regatta.Server.Kv.Writes;
 /// the error says so, and the write is not retried. Thread-safe.
 /// </summary>
 internal sealed class ForwardedWrites(
-    Router router, IForwarder leaderSite, Sessions sessions, ServedTables tables, GoWrites go, CatchUp catchUp)
+    Router router, IForwarder leaderSite, Sessions sessions, ServedTables tables, GoWrites go, CatchUp catchUp, ReplyReservations replies)
 {
     public async Task<WriteResult> ForwardAsync(Call call, ByteString table, TableCommand command, CallDeadline deadline)
     {
         ForwardedCall forwarded = router.Prepare(call, table);
         if (command is not GrantLeaseCommand)
             router.ThrowIfStalled(table);
+        await replies.ForForwardedAsync(call, table, command);
         if (forwarded.IsToGoRegatta)
             return await go.ForwardAsync(forwarded, command, deadline);
 

@@ -16,7 +16,7 @@ namespace Regatta.Server.Kv.Writes;
 /// <summary>At the leader site: checks a write against the limits, and proposes it to the table's Raft group. Thread-safe.</summary>
 internal sealed class LocalWrites(
     ServedTables tables, SiteLeadership leadership, TxnCost cost, SortedReads sorted, WriteOrigins origins,
-    Sessions sessions, LeaseAccess leases, ReadOnlyCheck readOnly, QuotaCheck quotas, ServerOptions options)
+    Sessions sessions, LeaseAccess leases, ReadOnlyCheck readOnly, QuotaCheck quotas, ReplyReservations replies, ServerOptions options)
 {
     /// <summary>Validates a write, proposes it to the table's Raft group, and waits for the result.</summary>
     /// <param name="seen">The latest revision that the client's session has seen, or 0 if there is none.</param>
@@ -46,6 +46,8 @@ internal sealed class LocalWrites(
         long replyBytes = PreviousRecords.Measure(reader, command, (int)options.PageBytes, deadline);
         if (replyBytes > IReplyMemory.Small && !call.Memory.TryTakeReply(replyBytes))
             await call.Memory.TakeReplyAsync(replyBytes, call.Cancellation);
+        if (command is TxnCommand { IsEtcd: true } etcd)
+            await replies.ForEtcdAsync(call, name, etcd);
 
         using IDisposable? room = await quotas.AdmitAsync(call, table, command, deadline);
         ProposalOutcome outcome =

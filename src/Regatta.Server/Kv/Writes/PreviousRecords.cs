@@ -16,7 +16,7 @@ internal static class PreviousRecords
     /// <summary>
     /// Estimates the size of the records in a write's reply: the previous key-value pairs, plus the results of a transaction's reads.
     /// </summary>
-    /// <returns>The size in bytes, or 0 for a command with etcd semantics, whose reply size is not limited.</returns>
+    /// <returns>The size in bytes, or 0 for a command with etcd semantics, which <c>ReplyReservations</c> measures.</returns>
     /// <exception cref="ServerException">The previous key-value pairs are too large for a reply, or the deadline passed.</exception>
     public static long Measure(ITableReader reader, TableCommand command, int pageBytes, CallDeadline deadline) => command switch
     {

@@ -11,10 +11,9 @@ namespace Regatta.Server.Sites.Feed;
 /// buffered, because they can be read from the changelog. Used by one receiving task and one sending task.
 /// </summary>
 internal sealed class FollowerStream(
-    Call call, Authorizer access, AccessControl rules, TableFeeds gate, SharedFeeds feeds, TimeProvider time) : IDisposable
+    Call call, Authorizer access, AccessControl rules, TableFeeds gate, SharedFeeds feeds, SubscriptionLimit limit, TimeProvider time)
+    : IDisposable
 {
-    private const int MostSubscriptions = 1 << 16;
-
     /// <summary>
     /// A stream can have one subscription per table, plus this many. The extra ones allow for the catalogue and for subscriptions that are
     /// about to end.
@@ -25,6 +24,7 @@ internal sealed class FollowerStream(
     private const int FullBytes = 64 << 10;
 
     private readonly Action _reauthorize = access.AuthorizeStream(call);
+    private readonly string? _identity = call.Site?.Name;
     private readonly ConcurrentDictionary<ulong, Subscription> _subscriptions = new(concurrencyLevel: 1, capacity: 0);
     private readonly Channel<bool> _work = Channel.CreateBounded<bool>(1);
     private readonly SentWatermarks _sent = new();
@@ -62,12 +62,11 @@ internal sealed class FollowerStream(
         foreach (Subscribe wanted in request.Subscribe)
         {
             Subscription added = new(wanted.Id, wanted.Credit, _pacer, MarkDue);
-            if (_subscriptions.Count >= MostSubscriptions)
-                throw ServerError.Invalid(
-                    $"cannot add subscription {wanted.Id}: a stream can have at most {MostSubscriptions} subscriptions").ToException();
-            if (!_subscriptions.TryAdd(wanted.Id, added))
+            if (_subscriptions.ContainsKey(wanted.Id))
                 throw ServerError.Invalid(
                     $"cannot add subscription {wanted.Id}: that id is already in use on this stream").ToException();
+            limit.Take(_identity);
+            _subscriptions[wanted.Id] = added;
             // Limit the subscriptions to this node's number of tables, plus a margin. Fail only the excess subscription and not the whole
             // stream, because a follower can legitimately know more tables than this node.
             if (_subscriptions.Count > gate.TableCount + SpareSubscriptions)
@@ -172,6 +171,7 @@ internal sealed class FollowerStream(
     {
         if (!_subscriptions.TryRemove(id, out Subscription? removed))
             return;
+        limit.Release(_identity);
         removed.Close();
         lock (_due)
         {

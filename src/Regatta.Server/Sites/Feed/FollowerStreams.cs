@@ -1,6 +1,7 @@
 using Regatta.Protocol.Replication;
 using Regatta.Server.Access;
 using Regatta.Server.Calls;
+using Regatta.Server.Options;
 using Regatta.Server.Sites.Staleness;
 
 namespace Regatta.Server.Sites.Feed;
@@ -11,7 +12,7 @@ namespace Regatta.Server.Sites.Feed;
 /// </summary>
 internal sealed class FollowerStreams(
     Authorizer access, AccessControl rules, TableFeeds gate, SharedFeeds feeds, WatermarkRounds rounds, Freshness freshness,
-    TimeProvider time) : IDisposable
+    ServerOptions options, TimeProvider time) : IDisposable
 {
     /// <summary>
     /// The time between heartbeats. Must stay well below 2.5 seconds, after which a follower treats a silent stream as stalled.
@@ -19,6 +20,7 @@ internal sealed class FollowerStreams(
     private static readonly TimeSpan HeartbeatInterval = TimeSpan.FromSeconds(1);
 
     private readonly StreamAdmission _admission = new(time);
+    private readonly SubscriptionLimit _subscriptions = new(options.HeapBytes / 4);
 
     /// <summary>
     /// Limits concurrent changelog reads, so that hundreds of followers catching up cannot take all threads away from writes.
@@ -30,7 +32,7 @@ internal sealed class FollowerStreams(
         Call call, IAsyncEnumerable<FollowRequest> requests, Func<FollowResponse, CancellationToken, Task> send,
         CancellationToken cancellationToken)
     {
-        using FollowerStream stream = new(call, access, rules, gate, feeds, time);
+        using FollowerStream stream = new(call, access, rules, gate, feeds, _subscriptions, time);
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         TaskCompletionSource admitted = new(TaskCreationOptions.RunContinuationsAsynchronously);
         Task place = _admission.RunAsync(call.Site?.Name, admitted.SetResult, () => stream.HasDueTables, ending.Token);

@@ -14,6 +14,7 @@ namespace Regatta.Server.Sites.Feed;
 internal sealed class Subscription(ulong id, long credit, StreamPacer? pacer, Action<Subscription> markDue)
 {
     private const long NotTold = -1;
+    private const int MaxNameBytes = 2 * TableName.MaxLength;
 
     private long _credit = credit;
 
@@ -54,6 +55,9 @@ internal sealed class Subscription(ulong id, long credit, StreamPacer? pacer, Ac
             _position = FeedMessages.Position(from);
             if (_position.Incarnation is null)
                 throw ServerError.Invalid("history_id (the deployment id) must be set in a Log.Follow request").ToException();
+            // An error can quote the name, and stays in memory until it is sent.
+            if (from.Table.Length > MaxNameBytes)
+                throw ServerError.Invalid($"invalid table: the name must have at most {MaxNameBytes} bytes").ToException();
             (ServedTable table, _check) = gate.Admit(call, from.Table, _position);
             long had = _position.Next - 1;
             _unpin = () => gate.Unpin(table, had);
