@@ -111,10 +111,10 @@ let private writeAndRead (invoker: CallInvoker) : Task =
     Etcd.KV.KVClient(invoker).TxnAsync(txn, patiently ()).ResponseAsync
 
 let private transactions =
-    onProcesses "80 etcd transactions that write and return 4 MB do not exhaust the heap" (fun fleet ->
+    onProcesses "80 etcd transactions that write and return 10 MB do not exhaust the heap" (fun fleet ->
         task {
-            let! node = startSmall (fleet.LeaderSite(1, [])) []
-            let! _ = fill node 4
+            let! node = startSmall (fleet.LeaderSite(1, [ "--limits.max-request-bytes"; "11000000" ])) []
+            let! _ = fill node 10
             do! flood "transactions" node node.Ports.Etcd 80 writeAndRead
         })
 
@@ -150,7 +150,29 @@ let private relayed (invoker: CallInvoker) : Task =
 let private iterate (invoker: CallInvoker) : Task =
     receive (V1.KV.KVClient(invoker).IterateRange(range, patiently ()).ResponseStream) (fun (page: V1.RangeResponse) -> page.Kvs.Count) 4
 
-let tests =
+let private globalReads =
+    onlySimulated "global ranges wait while too many are in progress, and small gets do not" (fun fleet ->
+        task {
+            let! leader = fleet.Leader()
+            let! follower = fleet.Follower leader
+            let! revision = leader.Put("k", "1")
+            do! follower.Reaches revision
+
+            let read (request: V1.RangeRequest) (options: CallOptions) =
+                V1.KV.KVClient(follower.V1).RangeAsync(request, options).ResponseAsync
+
+            let ahead = V1.RangeRequest(range, MinRevision = uint64 revision + 1UL)
+            let blocked = [| for _ in 1..40 -> read ahead (patiently ()) |]
+            do! sleep 100.
+            let waiting = read range (patiently ())
+            let! _ = read (V1.RangeRequest(range, RangeEnd = ByteString.Empty)) (patiently ())
+            do! sleep 1000.
+            Expect.isFalse waiting.IsCompleted "one more range was read"
+            let! _ = leader.Put("k", "2")
+            do! Task.WhenAll(Array.append blocked [| waiting |]) :> Task
+        })
+
+let private floods =
     [ watches
       transactions
       followers
@@ -160,3 +182,5 @@ let tests =
       atFollower "global ranges" _.Clients (fun invoker -> V1.KV.KVClient(invoker).RangeAsync(range, patiently ()).ResponseAsync) ]
     |> testList "small nodes"
     |> Tier.medium
+
+let tests = TestList([ testList "global reads" [ globalReads ]; floods ], Normal)
