@@ -132,6 +132,8 @@ let private programs =
             do! by github "root" "kv get k" |> ends 0 "v"
             do! root $"access token create oidc.ci:{job}" |> ends ExitCode.Failed "reserved for sign-in"
             do! root "access grant group:oidc.ci:74 * follow" |> ends ExitCode.Failed "rights of sites"
+            do! root "access grant oidc.ci:deploy * admin" |> ends 0 ""
+            do! by github "deploy" "access revoke root *" |> ends ExitCode.Failed "could lock all administrators out"
 
             do! node.Stop()
             do! github.Stop()

@@ -64,6 +64,47 @@ let private expiry =
             do! using guest edge "kv get a" |> succeeds
         })
 
+let private uploads =
+    simulated "an import that is under way ends when its token is deleted" (fun fleet ->
+        task {
+            let! leader, root, guest = administered fleet
+            let headers = Metadata()
+            headers.Add("authorization", $"Bearer {guest}")
+            let imports = V1Ext.Import.ImportClient leader.V1
+            use load = imports.Load(headers, deadlineIn patience)
+            use apply = imports.Apply(headers, deadlineIn patience)
+
+            let send more =
+                task {
+                    do! load.RequestStream.WriteAsync(V1Ext.ImportLoadRequest(Table = "new", Source = "s", Revision = 5L, More = more))
+                    do! apply.RequestStream.WriteAsync(V1Ext.ImportApplyRequest(Table = "new", More = more))
+                    let replies = [ load.ResponseStream; apply.ResponseStream ]
+                    return! Task.WhenAll [ for one in replies -> statusOf (one.MoveNext CancellationToken.None) ]
+                }
+
+            let! before = send true
+            Expect.allEqual before StatusCode.OK "with the token"
+            do! using root leader "access token delete guest" |> succeeds
+            let! after = send false
+            Expect.allEqual after StatusCode.Unauthenticated "without it"
+        })
+
+let private restoreUnderWay =
+    simulated "a restore that is under way ends when its token is deleted" (fun fleet ->
+        task {
+            let! leader, root, guest = administered fleet
+            let headers = Metadata()
+            headers.Add("authorization", $"Bearer {guest}")
+            use call = Maintenance.Maintenance.MaintenanceClient(leader.V1).Restore(headers, deadlineIn patience)
+            do! call.RequestStream.WriteAsync(Maintenance.RestoreMessage(Info = Maintenance.RestoreInfo(Table = bytes "default")))
+            do! runAll (using root leader) [ "kv put a 2"; "access token delete guest" ]
+            do! call.RequestStream.WriteAsync(Maintenance.RestoreMessage(Chunk = Replication.SnapshotChunk()))
+            do! call.RequestStream.CompleteAsync()
+            let! status = statusOf call.ResponseAsync
+            Expect.equal status StatusCode.Unauthenticated "the restore"
+            do! using root leader "kv get a" |> succeeds
+        })
+
 let private successors =
     simulated "an expiring token creates nothing that outlives it, and cannot remove the last lasting administrator" (fun fleet ->
         task {
@@ -121,6 +162,18 @@ let private restore =
             do! using guest rebuilt "kv get a" |> fails "the token expired at"
         })
 
+let private forgottenAdministrator =
+    drill "an expiring token cannot forget the site whose certificates are the only lasting administrators" (fun fleet ->
+        task {
+            let tls = Secured fleet
+            let! home = tls.Leader [ "--tls.client-auth=false" ]
+            do! tls.Run(home, "access grant group:ops * admin") |> succeeds
+            let! token = tls.Run(home, "access token create root --ttl 1h") |> output
+            let forget site = using token home $"""site forget %s{site} --force --yes --cacert {tls.File "ca.crt"}"""
+            do! forget "ops" |> fails "could lock all administrators out"
+            do! forget "shop" |> succeeds
+        })
+
 let private certificateRequired =
     drill "with access.require-admin-cert, a token changes no access and promotes no site, even with a node's certificate" (fun fleet ->
         task {
@@ -157,4 +210,7 @@ let private certificateRequired =
         })
 
 let tests =
-    testList "stolen tokens" ([ expiry; successors; pruning ] @ List.map Tier.medium [ restore; certificateRequired ])
+    testList
+        "stolen tokens"
+        ([ expiry; uploads; restoreUnderWay; successors; pruning ]
+         @ List.map Tier.medium [ restore; forgottenAdministrator; certificateRequired ])

@@ -47,10 +47,16 @@ internal sealed partial class TableRestores(
         CancellationToken cancellationToken)
     {
         call.AuditDetail = table.DryRun ? "dry run" : null;
-        Admit(call, table.Name);
+        Action reauthorize = Admit(call, table.Name);
         SnapshotManifest manifest = CopyMessages.Read(table.Files ?? throw ServerError.Invalid(
             "the restore request does not list the backup's files; set the field 'files'").ToException());
-        return await InstallAsync(table, manifest, read, cancellationToken);
+        return await InstallAsync(table, manifest, ReadAsync, reauthorize, cancellationToken);
+
+        Task<ReadOnlyMemory<byte>> ReadAsync(int file, long offset, int count, CancellationToken token)
+        {
+            reauthorize();
+            return read(file, offset, count, token);
+        }
     }
 
     /// <summary>
@@ -60,7 +66,12 @@ internal sealed partial class TableRestores(
     public async Task RestoreGoBackupAsync(
         Call call, string name, IAsyncEnumerable<ReadOnlyMemory<byte>> chunks, CancellationToken cancellationToken)
     {
-        Admit(call, name);
+        Action reauthorize = Admit(call, name);
+        chunks = chunks.Select(chunk =>
+        {
+            reauthorize();
+            return chunk;
+        });
         using ReceivedSnapshot backup =
             await ReceivedSnapshot.ReceiveAsync(chunks, directory.ScratchPath, () => groups.DiskShortage, cancellationToken);
         // A Go Regatta backup has no revisions, so give all its keys a revision above any that a table of this name has used.
@@ -68,16 +79,18 @@ internal sealed partial class TableRestores(
         await using ITableFiles files = await groups.BuildAsync(
             catalogue.Incarnation, revision, epoch: default, backup.Pages(revision, cancellationToken).ToAsyncEnumerable(),
             cancellationToken);
-        await InstallAsync(new RestoreTable { Name = name, Replace = true }, files.Manifest, files.ReadAsync, cancellationToken);
+        await InstallAsync(
+            new RestoreTable { Name = name, Replace = true }, files.Manifest, files.ReadAsync, reauthorize, cancellationToken);
     }
 
     private static ServerError Exists(string name) => new(
         ErrorKind.AlreadyExists,
         $"table '{name}' already exists, so it was not restored: restore under another name (--as), or use --replace to overwrite it");
 
-    private void Admit(Call call, string name)
+    /// <returns>A check that throws once the caller has lost its right. The client decides how long a restore takes.</returns>
+    private Action Admit(Call call, string name)
     {
-        access.Authorize(call, RequiredAccess.Admin(name));
+        Action reauthorize = access.AuthorizeStream(call, RequiredAccess.Admin(name));
         access.CheckTablesToken(call);
         if (StagedName.IsRing(name))
         {
@@ -94,11 +107,12 @@ internal sealed partial class TableRestores(
             throw Elsewhere.ToException();
         if (!options.TablesEnabled)
             throw Disabled.ToException();
+        return reauthorize;
     }
 
     private async Task<long> InstallAsync(
         RestoreTable table, SnapshotManifest manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read,
-        CancellationToken cancellationToken)
+        Action reauthorize, CancellationToken cancellationToken)
     {
         (string name, bool replaces) = (table.Name, table.Replace);
         breaks.ThrowIfClockIsWrong(table.BumpRevision);
@@ -120,6 +134,7 @@ internal sealed partial class TableRestores(
                 async (restore, group) =>
                 {
                     await hidden.InstallFilesAsync(group, manifest, read, cancellationToken);
+                    reauthorize();
                     using (StagedView view = new(group.Reader, manifest.Applied.Incarnation))
                         backup = view.ReadDecision();
                     if (!table.DryRun)

@@ -32,6 +32,7 @@ internal sealed partial class ImportLoads(
         Call call, ImportLoadRequest first, Func<CancellationToken, Task<ImportLoadRequest>> next, CancellationToken cancellationToken)
     {
         imports.Admit(call, first.Table, isAudited: true);
+        next = imports.Admitting(call, first.Table, next);
         if (first.Source.Length is 0 or > MostSourceLength)
             throw ServerError.Invalid($"the field 'source' must have 1 to {MostSourceLength} characters").ToException();
         if (first.Revision is < 1 or > HistoryBreak.HighestRequested)

@@ -58,6 +58,14 @@ internal sealed partial class TableImports(
             throw Disabled.ToException();
     }
 
+    /// <summary>Wraps the source of a stream's requests, so that each is admitted like the first. Rights can end meanwhile.</summary>
+    public Func<CancellationToken, Task<T>> Admitting<T>(Call call, string name, Func<CancellationToken, Task<T>> next) => async token =>
+    {
+        T request = await next(token);
+        Admit(call, name, isAudited: false);
+        return request;
+    };
+
     public async Task<ImportStatus> StatusAsync(Call call, string name)
     {
         Admit(call, name, isAudited: false);
@@ -74,6 +82,7 @@ internal sealed partial class TableImports(
         Call call, ImportApplyRequest first, Func<CancellationToken, Task<ImportApplyRequest>> next, CancellationToken cancellationToken)
     {
         Admit(call, first.Table, isAudited: false);
+        next = Admitting(call, first.Table, next);
         List<ImportedKey> changes = [.. first.Changes];
         long bytes = first.CalculateSize();
         for (ImportApplyRequest part = first; part.More && bytes <= MostBatchBytes; bytes += part.CalculateSize())

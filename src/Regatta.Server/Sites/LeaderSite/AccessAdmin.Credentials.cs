@@ -110,17 +110,24 @@ internal sealed partial class AccessAdmin
         if (call.BearerToken is not { } carried || after.IsOpen)
             return;
 
-        // The caller remains an administrator. That is enough, unless the caller's token is deleted or expires. An ID token is renewable.
+        // The caller remains an administrator. That is enough, unless the caller's token is deleted or expires. A person can renew an
+        // ID token, but the job that has one from a named issuer may never run again.
         StoredToken? own = before.TokensByHash.GetValueOrDefault(AccessRecords.HashOf(carried));
-        if (own is null ? before.IsOpen || IdTokens.IsJwt(carried) : own.Expires is null)
+        bool isRenewable = IdTokens.IsJwt(carried) && !SignInNames.IsOfNamedIssuer(access.CallerOf(call).Name);
+        if (own is null ? isRenewable || (before.IsOpen && !IdTokens.IsJwt(carried)) : own.Expires is null)
             return;
         bool mayRemoveAdministrator = before.IsOpen || after.RevokedKeys.Count > before.RevokedKeys.Count
             || before.Rules.Any(rule => rule.IsFullAdmin && !after.Rules.Any(kept => kept.IsFullAdmin && kept.Who == rule.Who))
-            || before.PermanentAdminTokens().Any(IsDeleted);
+            || before.PermanentAdminTokens().Any(IsDeleted)
+            || after.Placements.Keys.Select(Caller.OfSiteName).Concat(catalogue.AllSiteNodes().Select(SitePlacements.IdentityOf))
+                .Any(IsLimitedAdministrator);
         if (mayRemoveAdministrator && after.PermanentAdminTokens().All(IsDeleted))
             throw ServerError.Precondition(
                 "this change could lock all administrators out once your token has expired; "
                     + "use a client certificate or a permanent token").ToException();
+
+        bool IsLimitedAdministrator(Caller site) => before.LimitOf(site) is null && after.LimitOf(site) is not null
+            && after.Rules.Any(rule => rule.IsFullAdmin && rule.Concerns(site));
 
         bool IsDeleted(StoredToken token) => AccessRecords.KeyOfToken(token.Id) is var key
             && changes.Any(change => change is TxnOp.DeleteRange && change.Keys().Start.Span.SequenceEqual(key));

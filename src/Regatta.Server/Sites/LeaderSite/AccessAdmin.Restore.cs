@@ -27,7 +27,12 @@ internal sealed partial class AccessAdmin
         using (CallDeadline deadline = deadlines.Start(call))
             await catalogue.Group.BarrierBeforeWriteAsync(deadline);
         RestoreAccessResponse response = new();
-        if (Plan(Policy()).Length > 0 && !isDryRun)
+        AccessPolicy current = Policy();
+        if (Plan(current) is not [_, ..] planned)
+            return response;
+        if (isDryRun)
+            ThrowIfCredentialsAreAtRisk(current, planned, call);
+        else
             await ChangeAsync(Plan, call);
         return response;
 
