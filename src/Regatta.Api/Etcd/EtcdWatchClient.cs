@@ -224,7 +224,7 @@ internal sealed class EtcdWatchClient(
             case WatchMessage.Created created:
                 watch.IsCreated = true;
                 // If the request has no start revision, the header must tell the client the revision after which the watch begins.
-                ResponseHeader header = watch.Request.StartRevision > 0 ? Newest() : table.Header(created.Header);
+                ResponseHeader header = watch.StartRevision > 0 ? Newest() : table.Header(created.Header);
                 yield return new WatchResponse { Header = header, WatchId = watch.Id, Created = true };
                 break;
             case WatchMessage.Ended end:
@@ -248,13 +248,13 @@ internal sealed class EtcdWatchClient(
                 if (!watch.Add(changes.Events, MostBytes))
                     throw TooLarge.ToException();
                 // Keep buffering: all events of a revision go in one response, unless the client has enabled fragmentation.
-                if (changes.More && !watch.Request.Fragment)
+                if (changes.More && !watch.WantsFragments)
                     break;
                 foreach (WatchResponse part in Take(watch, changes.Header, changes.More))
                     yield return part;
                 // Skip progress notifications while the watch's start revision is still in the future. They would report the start revision
                 // minus one, which etcd clients would mistake for the table's current revision.
-                if (changes.Events.IsEmpty && watch.Request.ProgressNotify && changes.Header.Revision <= Newest().Revision)
+                if (changes.Events.IsEmpty && watch.WantsProgress && changes.Header.Revision <= Newest().Revision)
                     yield return Progress(changes.Header, watch.Id);
                 break;
         }
@@ -295,7 +295,12 @@ internal sealed class EtcdWatchClient(
 
         public long Id => id;
 
-        public WatchCreateRequest Request => request;
+        // These are copied, because the request can have megabytes of filters or unknown fields.
+        public bool WantsFragments { get; } = request.Fragment;
+
+        public bool WantsProgress { get; } = request.ProgressNotify;
+
+        public long StartRevision { get; } = request.StartRevision;
 
         public bool IsCreated { get; set; }
 
@@ -305,7 +310,7 @@ internal sealed class EtcdWatchClient(
         public long Reserved { get; set; }
 
         /// <summary>Whether events can be sent unchanged: the watch has no filters, no fragments and no buffered events.</summary>
-        public bool TakesAll => Reserved == 0 && _events.Count == 0 && _wantsPuts && _wantsDeletes && !request.Fragment;
+        public bool TakesAll => Reserved == 0 && _events.Count == 0 && _wantsPuts && _wantsDeletes && !WantsFragments;
 
         /// <summary>Buffers the events that pass the watch's filters.</summary>
         /// <returns>False if the buffer now exceeds the size limit.</returns>
@@ -330,7 +335,7 @@ internal sealed class EtcdWatchClient(
             long bytes = 0;
             foreach (Event change in _events)
             {
-                int size = request.Fragment ? change.CalculateSize() : 0;
+                int size = WantsFragments ? change.CalculateSize() : 0;
                 if (bytes > 0 && bytes + size > fragmentBytes)
                 {
                     part.Fragment = true;

@@ -32,6 +32,9 @@ internal sealed class KeyReverts(
     {
         if (state is EarlierState.OfTable)
             throw ServerError.Invalid("a single key cannot be reverted to match another table; give a revision or a time").ToException();
+        // The values stay in memory during the later steps. Authorize first, so that a stranger cannot reserve memory.
+        access.Authorize(call, new RequiredAccess(AccessRights.Read, table.ToStringUtf8(), KeyRange.Single(key)));
+        await call.Memory.TakeToReadAsync(call.Cancellation);
         // Use a session, so that the later steps fail if the table is recreated in between and its revisions are no longer comparable.
         call.Session ??= SessionToken.Empty;
         Query.Paged query = new(new RangeQuery(KeyRange.Single(key), Limit: 0, KeysOnly: false, CountOnly: false), At: 0);

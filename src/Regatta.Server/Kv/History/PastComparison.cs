@@ -51,7 +51,7 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
     /// <summary>
     /// Maximum total size of the changed keys. All of them are held in memory, even those whose values turn out to be equal.
     /// </summary>
-    private const int MostKeyBytes = 128 << 20;
+    private long MaxKeyBytes => Math.Min(128 << 20, options.HeapBytes / 12);
 
     /// <summary>Limits concurrent comparisons, because each keeps its differences in memory.</summary>
     private SemaphoreSlim Turns { get; } = new(2);
@@ -75,8 +75,8 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
                         _ =>
                         {
                             bool isDone = !past.Advance(PageBytes);
-                            return past.Count > MostKeys || past.KeyBytes > MostKeyBytes || past.Bytes > 2 * options.MaxRequestBytes
-                                ? throw TooMuch(past.Count, past.KeyBytes > MostKeyBytes ? null : 2 * options.MaxRequestBytes)
+                            return past.Count > MostKeys || past.KeyBytes > MaxKeyBytes || past.Bytes > 2 * options.MaxRequestBytes
+                                ? throw TooMuch(past.Count, past.KeyBytes > MaxKeyBytes ? null : 2 * options.MaxRequestBytes)
                                 : isDone;
                         },
                         isLarge: true, token);
@@ -121,10 +121,10 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
     private long MostHeld(Compared compared) => compared == Compared.PresentValues ? 8 * options.MaxRequestBytes : options.MaxRequestBytes;
 
     /// <summary>Creates the error for an exceeded limit. <c>mostBytes</c> is null if the keys alone are too large.</summary>
-    private static ServerException TooMuch(long keys, long? mostBytes)
+    private ServerException TooMuch(long keys, long? mostBytes)
     {
         string excess = keys > MostKeys ? $"more than {MostKeys} keys have changed"
-            : mostBytes is null ? $"the changed keys exceed {MostKeyBytes >> 20} MiB"
+            : mostBytes is null ? $"the changed keys exceed {MaxKeyBytes >> 20} MiB"
             : $"the changes exceed {mostBytes} bytes (this limit depends on limits.max-request-bytes)";
         return ServerError.Precondition(
             "there are too many differences to compare or revert: "
@@ -168,7 +168,7 @@ internal sealed class PastComparison(ReadScheduler scheduler, ServerOptions opti
                 key, compared == Compared.PresentValues || now is null ? now : new KeyRecord(key, now.Header, default), then);
             Keys.Add(found);
             if (Keys.Count > MostKeys || (_bytes += found.Bytes) > comparison.MostHeld(compared))
-                throw TooMuch(Keys.Count, comparison.MostHeld(compared));
+                throw comparison.TooMuch(Keys.Count, comparison.MostHeld(compared));
         }
     }
 }

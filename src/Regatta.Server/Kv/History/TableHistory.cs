@@ -51,7 +51,17 @@ internal sealed class TableHistory(
     {
         Action reauthorize = access.AuthorizeStream(call, RequiredToRead(name, state));
         ServedTable table = tables.Get(name);
-        PastDifference found = await FindAsync(await CurrentSourceAsync(call, table), state, Compared.PresentValues, call.Cancellation);
+        ServedTable source = await CurrentSourceAsync(call, table);
+        PastDifference? found = await FindAsync(source, state, Compared.PresentValues, call.Cancellation);
+        // All differences stay in memory until the client has read the last page. If they do not fit, drop them during the wait.
+        long held = Math.Min(found.Keys.Sum(static one => one.Bytes + PageSize.RecordBytes), call.Memory.MaxReplyBytes);
+        if (held > IReplyMemory.Small && !call.Memory.TryTakeReply(held))
+        {
+            found = null;
+            await call.Memory.TakeReplyAsync(held, call.Cancellation);
+        }
+
+        found ??= await FindAsync(source, state, Compared.PresentValues, call.Cancellation);
 
         List<KeyDifference> page = [];
         long bytes = 0;
@@ -129,6 +139,7 @@ internal sealed class TableHistory(
     {
         Action reauthorize = access.AuthorizeStream(call, new RequiredAccess(AccessRights.Read, name.ToStringUtf8(), KeyRange.Single(key)));
         ITableReader reader = (await CurrentSourceAsync(call, tables.Get(name))).Group.Reader;
+        await call.Memory.TakeToReadAsync(call.Cancellation);
         KeyHistory history = new(reader, key, from: 1);
         List<KeyChange> found = [];
         IReadOnlyList<RevisionTime> times = reader.Times;

@@ -29,7 +29,7 @@ internal sealed class WatchHub(
 
     // Not keyed by group id: if a recovery undoes a table's deletion, a new group is opened under the same id.
     private readonly ConcurrentDictionary<ITableGroup, TableWatches> _tables = new();
-    private readonly WatchLimit _limit = new(options.MaxWatches);
+    private readonly WatchLimit _limit = new(options.MaxWatches, options.HeapBytes);
 
     /// <summary>The maximum total size, in bytes, of one revision's events when they must be sent in a single message.</summary>
     public long MostRevisionBytes => Math.Min(256 << 20, options.HeapBytes / 12);

@@ -6,15 +6,15 @@ namespace Regatta.Server.Kv.Watches;
 /// Limits the number of open watches on a node. So that no connection can take them all, each gets at most 90% of the capacity that other
 /// connections are not using. A watch with long keys counts as several watches, because its keys stay in memory. Thread-safe.
 /// </summary>
-internal sealed class WatchLimit(long most)
+internal sealed class WatchLimit(long most, long heapBytes)
 {
     private const int OwnPerFree = 9;
 
     /// <summary>
     /// A watch's start and end keys count as one extra watch per 16 KiB, because that is how much memory another watch's event queue would
-    /// take.
+    /// take. A node with little memory counts them sooner.
     /// </summary>
-    private const int KeyBytesPerWatch = 16 << 10;
+    private readonly int _keyBytesPerWatch = (int)Math.Clamp(heapBytes / 32 / most, 512, 16 << 10);
 
     private readonly Lock _gate = new();
     private readonly Dictionary<string, long> _byConnection = new(StringComparer.Ordinal);
@@ -50,5 +50,5 @@ internal sealed class WatchLimit(long most)
         }
     }
 
-    private static int Weight(KeyRange keys) => 1 + ((keys.Start.Length + keys.End.Length) / KeyBytesPerWatch);
+    private int Weight(KeyRange keys) => 1 + ((keys.Start.Length + keys.End.Length) / _keyBytesPerWatch);
 }
