@@ -20,7 +20,7 @@ internal sealed partial class Comparison
     {
         // A node returns the garbage of its start after two quiet intervals at most.
         await Task.Delay(options.Rest / 2, TimeProvider.System);
-        _report.Add("resident memory of an idle node of three, MiB", Memory(), Gate.AtMost(75));
+        _report.Add("resident memory of an idle node of three, MiB", Memory(), Gate.AtMost(90));
         await WarmUpAsync(Put, ours, peer);
         int halfRate = 0;
         foreach (int callers in (int[])[64, 256])

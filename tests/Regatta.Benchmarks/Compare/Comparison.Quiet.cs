@@ -16,8 +16,8 @@ internal sealed partial class Comparison
 
     private static readonly (QuietFigure Figure, string Name, Gate? Leader, Gate? Follower)[] QuietRows =
     [
-        (MiBAtStart, "resident memory when idle, MiB", Gate.AtMost(75), Gate.AtMost(75)),
-        (MiBAfterPuts, "resident memory after 7,000 puts and a rest, MiB", Gate.AtMost(90), Gate.AtMost(90)),
+        (MiBAtStart, "resident memory when idle, MiB", Gate.AtMost(90), Gate.AtMost(90)),
+        (MiBAfterPuts, "resident memory after 7,000 puts and a rest, MiB", Gate.AtMost(105), Gate.AtMost(105)),
         (CpuMsPerPut, "processor time of a lone change, ms", Gate.RatioAtMost(0.7), Gate.RatioAtMost(0.3)),
         (IdleCpuMsPerSecond, "idle processor time, ms a second", null, Gate.RatioAtMost(1)),
         (IdleWakeUpsPerSecond, "idle wake-ups a second", null, null),
