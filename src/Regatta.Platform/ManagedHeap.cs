@@ -25,6 +25,8 @@ public sealed class ManagedHeap : IDisposable
 
     public void Dispose() => _timer.Dispose();
 
+    internal static void Compact() => GC.Collect(GC.MaxGeneration, GCCollectionMode.Aggressive, blocking: true, compacting: true);
+
     private void TrimIfQuiet()
     {
         (long before, _allocated) = (_allocated, GC.GetTotalAllocatedBytes());
@@ -32,6 +34,6 @@ public sealed class ManagedHeap : IDisposable
             || GC.GetTotalMemory(forceFullCollection: false) > MostHeapBytes)
             return;
         _allocatedAtTrim = _allocated;
-        GC.Collect(GC.MaxGeneration, GCCollectionMode.Aggressive, blocking: true, compacting: true);
+        Compact();
     }
 }

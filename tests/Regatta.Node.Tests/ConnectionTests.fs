@@ -91,6 +91,24 @@ let private lingers (finish: FakeTimeProvider -> RawClient -> unit) () =
         do! stopped
     }
 
+let private handshakes () =
+    task {
+        let clock = FakeTimeProvider()
+        let limit = HandshakeLimit(1, clock)
+        let quick, slow, last = TaskCompletionSource<string>(), TaskCompletionSource<string>(), TaskCompletionSource<string>()
+        let enter (ended: TaskCompletionSource<_>) = limit.EnterAsync(ended.Task, (fun () -> ended.TrySetResult "aborted" |> ignore), never)
+        do! enter quick
+        clock.Advance HandshakeLimit.Grace
+        let second = enter slow
+        Expect.isFalse second.IsCompleted "a handshake too many has begun"
+        Expect.isTrue (quick.TrySetResult "done") "a handshake may be slow while none waits"
+        do! second
+        let third = enter last
+        clock.Advance HandshakeLimit.Grace
+        do! third
+        Expect.equal slow.Task.Result "aborted" "the slow handshake"
+    }
+
 let private largeReads () =
     let clock = FakeTimeProvider()
     let port = LargeReads clock
@@ -110,7 +128,8 @@ let private largeReads () =
 let tests =
     testList
         "connections"
-        [ Nodes.test "a port that stops lets the client close the connection" (lingers (fun _ client -> leave [| client |]))
+        [ Nodes.test "TLS handshakes wait for a slot, and displace only slow ones" handshakes
+          Nodes.test "a port that stops lets the client close the connection" (lingers (fun _ client -> leave [| client |]))
 
           Nodes.test
               "a port that stops closes the connection of a client that does not, after a second"

@@ -82,7 +82,7 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
         // Use the indexer rather than Features.Get and Set: with Native AOT, those generic virtual methods cost a lookup on every call.
         var connection = (ClientConnection)context.Features[typeof(ClientConnection)]!;
         connection.MarkUsed();
-        if (connection.All.IsFull && !connection.HasFewCalls)
+        if (connection.IsAborted || (connection.All.IsFull && !connection.HasFewCalls))
             return refuse(context, connection.All.Full());
         CallMemory memory = new(connection, context, context.Request.BodyReader) { _unchecked = port };
         context.Features[typeof(IRequestBodyPipeFeature)] = memory;
@@ -115,6 +115,7 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     /// </summary>
     public bool TryTakeReply(long bytes)
     {
+        connection.All.Heap?.Poll();
         long more = bytes - _reply;
         if (more > 0 && !connection.TryTake(connection.Replies, more))
             return false;
@@ -239,6 +240,7 @@ internal sealed class CallMemory(ClientConnection connection, HttpContext contex
     /// </exception>
     public async Task SendAsync(long bytes, ByteString shared, Func<Task> send)
     {
+        connection.All.Heap?.Poll();
         if (bytes <= _reply)
         {
             // The client has taken the previous message, so the call has not stalled.

@@ -54,6 +54,21 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
     /// <summary>The connection is being closed. Set by <see cref="ClientConnections"/>.</summary>
     public bool IsClosing { get; set; }
 
+    public bool IsAborted { get; private set; }
+
+    /// <summary>Completes when the TLS handshake has succeeded, or the connection has ended.</summary>
+    public TaskCompletionSource HandshakeEnded { get; } = new();
+
+    /// <summary>The bytes that are charged to the connection's pending calls.</summary>
+    public long Held
+    {
+        get
+        {
+            lock (_gate)
+                return _calls.Sum(static call => call.Held);
+        }
+    }
+
     /// <summary>Memory for requests that are being received and served.</summary>
     public ByteBudget Requests { get; } = new(all.Limits.Bytes / RequestShare);
 
@@ -205,5 +220,9 @@ internal sealed class ClientConnection(ClientConnections all, ConnectionContext 
     }
 
     /// <summary>Closes the connection and aborts its calls.</summary>
-    public void Abort(string reason) => context.Abort(new ConnectionAbortedException("the connection was closed: " + reason));
+    public void Abort(string reason)
+    {
+        IsAborted = true;
+        context.Abort(new ConnectionAbortedException("the connection was closed: " + reason));
+    }
 }

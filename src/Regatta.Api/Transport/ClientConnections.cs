@@ -4,6 +4,7 @@ using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Connections.Features;
 using Microsoft.Extensions.Logging;
 using Regatta.Api.Messages;
+using Regatta.Platform;
 using Regatta.Server;
 
 namespace Regatta.Api.Transport;
@@ -55,6 +56,19 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
 
     public StrangerCalls Strangers { get; } = new(limits.StrangerBytes / CallMemory.Least);
 
+    public HeapMonitor? Heap { get; init; }
+
+    public HandshakeLimit Handshakes { get; } = new(limits.Handshakes, time);
+
+    public IReadOnlyList<ClientConnection> Open
+    {
+        get
+        {
+            lock (_gate)
+                return [.. _open];
+        }
+    }
+
     /// <summary>The number of open connections.</summary>
     public int Count
     {
@@ -104,6 +118,7 @@ internal sealed partial class ClientConnections(ConnectionLimits limits, TimePro
         }
         finally
         {
+            connection.HandshakeEnded.TrySetResult();
             Remove(connection);
         }
     }

@@ -13,11 +13,16 @@ internal sealed record ConnectionLimits(int Connections, long Bytes, int Streams
     /// <summary>The memory budgeted for each idle connection. The measured usage is 25 KB.</summary>
     private const long ConnectionBytes = 32 << 10;
 
+    private const long HandshakeBytes = 512 << 10;
+
     /// <summary>
     /// The maximum number of sockets. It exceeds the connection limit, because a connection that is evicted to admit a new one takes time
     /// to close.
     /// </summary>
     public int Sockets => Connections + (Connections / 8) + 8;
+
+    /// <summary>The maximum number of unfinished TLS handshakes.</summary>
+    public int Handshakes => (int)Math.Max(16, Bytes / HandshakeBytes);
 
     /// <summary>The most that one request may grow when it is decompressed and parsed. The largest transaction fits.</summary>
     public long RequestGrowth => Math.Max(Math.Max(16L << 20, 4 * RequestBytes), Bytes / 4);

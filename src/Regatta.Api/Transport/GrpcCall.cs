@@ -40,7 +40,9 @@ internal sealed class GrpcCall : Call
 
     public override DateTime Deadline => _context.Deadline;
 
-    public override CancellationToken Cancellation => _context.CancellationToken;
+    // The web server cancels the calls of an aborted connection through the thread pool, where a flood's calls can be ahead of it.
+    public override CancellationToken Cancellation =>
+        Memory.Connection.IsAborted ? new(canceled: true) : _context.CancellationToken;
 
     public override CallMemory Memory { get; }
 

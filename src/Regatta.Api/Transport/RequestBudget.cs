@@ -49,6 +49,7 @@ internal sealed class RequestBudget(CallMemory call) : IParseBudget
     /// <exception cref="RpcException">The request takes too much memory, or too much for a stranger.</exception>
     public void Charge(long bytes)
     {
+        call.Connection.All.Heap?.Poll();
         long growth = Math.Max(0, bytes - call.Received - FreeBytes);
         if (growth == Volatile.Read(ref _growth))
             return;

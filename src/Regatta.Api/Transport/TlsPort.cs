@@ -29,14 +29,22 @@ internal sealed partial class TlsPort(string option, PortSecurity security, Time
         listen.UseHttps(new TlsHandshakeCallbackOptions
         {
             HandshakeTimeout = HandshakeTimeout,
-            OnConnection = context =>
+            OnConnection = async context =>
             {
                 ClientConnection connection = context.Connection.Features.Get<ClientConnection>()!;
-                return ValueTask.FromResult(Security.Certificates.Current.ForServer(
-                    Security.NeedsClientCertificate, Refused, () => connection.Close("its certificate is no longer valid", time), time));
+                using CancellationTokenSource wait =
+                    CancellationTokenSource.CreateLinkedTokenSource(context.CancellationToken, connection.Closed);
+                await connection.All.Handshakes.EnterAsync(
+                    connection.HandshakeEnded.Task, () => connection.Abort("its TLS handshake was slow while others waited"), wait.Token);
+                return Security.Certificates.Current.ForServer(
+                    Security.NeedsClientCertificate, Refused, () => connection.Close("its certificate is no longer valid", time), time);
             },
         });
-        listen.Use(static next => connection => BatchedOutput.ServeAsync(connection, next));
+        listen.Use(static next => connection =>
+        {
+            connection.Features.Get<ClientConnection>()!.HandshakeEnded.SetResult();
+            return BatchedOutput.ServeAsync(connection, next);
+        });
     }
 
     private void Refused(string reason)

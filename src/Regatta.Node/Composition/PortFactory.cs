@@ -16,6 +16,7 @@ internal sealed partial class PortFactory(NodeOptions options, NodeEnvironment e
     public static readonly TimeSpan CloseTime = TimeSpan.FromSeconds(1);
 
     private readonly ILogger _logger = loggers.CreateLogger<PortFactory>();
+    private readonly LoadShedder _shedder = new(loggers.CreateLogger<LoadShedder>());
 
     // The memory budget for in-flight calls. The default is only an eighth of the GC heap limit, because a message can have three copies in
     // memory: the received bytes, the parsed object, and the bytes sent to the log or the client.
@@ -59,11 +60,16 @@ internal sealed partial class PortFactory(NodeOptions options, NodeEnvironment e
 
     /// <summary>Creates a port's connection and memory limits.</summary>
     /// <param name="eighths">The port's share, in eighths, of the file descriptors that are available for connections.</param>
-    private ClientConnections Connections(long bytes, int eighths, long connections) => new(
-        ConnectionLimits.Of(
-            bytes, options.OpenFiles.Connections * eighths / 8, connections, options.ApiMaxConcurrentStreams, options.MaxRequestBytes),
-        time,
-        loggers.CreateLogger<ClientConnections>());
+    private ClientConnections Connections(long bytes, int eighths, long connections)
+    {
+        long files = options.OpenFiles.Connections * eighths / 8;
+        ClientConnections port = new(
+            ConnectionLimits.Of(bytes, files, connections, options.ApiMaxConcurrentStreams, options.MaxRequestBytes), time,
+            loggers.CreateLogger<ClientConnections>())
+        { Heap = _shedder.Heap };
+        _shedder.Add(port);
+        return port;
+    }
 
     [LoggerMessage(
         LogLevel.Warning,

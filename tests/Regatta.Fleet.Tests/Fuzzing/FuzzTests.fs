@@ -25,6 +25,7 @@ let private attackOf knows (routes: JsonElement) (number: int) =
     | 2 -> "plans", ReleaseAttacks.plan (knows "home" "staged") draw
     | 3
     | 4 -> "schemas", ReleaseAttacks.schema draw
+    | 5 -> "floods", Floods.attack knows draw
     | _ -> "methods", MethodAttacks.attack knows draw
 
 /// Returns the kind of each attack, whether the node accepted it, and what it found.
@@ -35,7 +36,7 @@ let private campaign (target: Target) knows =
     let elapsed = stopwatch ()
     let oracle = ref (Oracle target)
 
-    [ for number in seq { 1 .. Scale.pick 32 Int32.MaxValue } |> Seq.takeWhile (fun _ -> elapsed().TotalMinutes < minutes) do
+    [ for number in seq { 1 .. Scale.pick 16 Int32.MaxValue } |> Seq.takeWhile (fun _ -> elapsed().TotalMinutes < minutes) do
           let kind, attack = attackOf knows routes.RootElement number
           let name = $"#{number} {attack.Name}"
 

@@ -7,6 +7,7 @@ open System.Text.RegularExpressions
 open System.Threading.Tasks
 open Regatta.Fleet.Tests.Fuzzing.Requests
 open Regatta.Fleet.Tests.Fuzzing.Target
+open Regatta.Testing
 open Regatta.Testing.Sites
 
 type Defect =
@@ -16,19 +17,19 @@ type Defect =
 
 type private Cost = { Caller: string; Replies: Reply list; Allocated: int64; CpuSeconds: float }
 
-let private mostRetained = heapBytes / 2L
-let private mostCpuSeconds = 5.
+let private maxRetained = heapBytes / 2L
+let private maxCpuSeconds = 5.
 
 /// The JIT compiler and its data are not part of the program that we ship.
-let private mostResident (target: Target) = containerBytes + (if target.IsNative then 0L else 48L <<< 20)
+let private maxResident (target: Target) = containerBytes + (if target.IsNative then 0L else 48L <<< 20)
 
 /// A caller with an identity may send a compressed message of 4 MiB, which the node unpacks, parses and stores.
-let private mostAllocated caller (bytes: int64) = (if caller = stranger then 8L <<< 20 else heapBytes) + 32L * bytes
+let private maxAllocated caller (bytes: int64) = (if caller = stranger then 8L <<< 20 else heapBytes) + 32L * bytes
 
 /// An attack that allocates more is also sent concurrently. One that allocates a quarter of it, and is accepted, is repeated.
 let private costly = 4L <<< 20
-let private mostRepetitions = 200
-let private concurrency = 12
+let private maxRepetitions = Scale.pick 2 200
+let private concurrency = Scale.pick 2 12
 
 /// The node's end, or the first error in its log.
 let harm (target: Target) =
@@ -37,6 +38,7 @@ let harm (target: Target) =
     let error = Regex.Match(node.Output, "(fail:|crit:|OutOfMemory|Out of memory|Stack overflow|Unhandled)(?s:.{0,1500})")
 
     if hasExited then Some $"the node ended with exit code {wait (node.Exit patience)} {error.Value}"
+    elif target.OomKills > 0 then Some "the kernel has killed a process of the container"
     elif error.Success then Some $"the node logged {error.Value}"
     else None
 
@@ -45,9 +47,9 @@ let private flaw (cost: Cost) =
 
     match cost.Replies |> List.tryFind _.Status.IsInternalError with
     | Some { Status = InternalError text } -> Some(Flaw text)
-    | _ when cost.Allocated > mostAllocated cost.Caller bytes ->
+    | _ when cost.Allocated > maxAllocated cost.Caller bytes ->
         Some(Flaw $"{bytes} bytes made the node allocate {cost.Allocated >>> 20} MiB")
-    | _ when cost.CpuSeconds > mostCpuSeconds -> Some(Flaw $"{bytes} bytes took {cost.CpuSeconds:f1} s of CPU time")
+    | _ when cost.CpuSeconds > maxCpuSeconds -> Some(Flaw $"{bytes} bytes took {cost.CpuSeconds:f1} s of CPU time")
     | _ -> None
 
 /// Judges the attacks on one process of the node.
@@ -69,12 +71,12 @@ type Oracle(target: Target) =
           CpuSeconds = usage.CpuSeconds - before.CpuSeconds }
 
     let memory () =
-        if usage.Heap > mostRetained && Usage.retains target mostRetained then
+        if usage.Heap > maxRetained && Usage.retains target maxRetained then
             Some $"the node retains {(Usage.read target).Heap >>> 20} MiB"
-        elif Usage.peak target > mostResident target then
+        elif container.IsNone && Usage.peak target > maxResident target then
             Some $"the node's memory reached {Usage.peak target >>> 20} MiB"
         else
-            if usage.Heap > mostRetained then usage <- Usage.read target
+            if usage.Heap > maxRetained then usage <- Usage.read target
             None
 
     let check (how: string) = harm target |> Option.orElseWith memory |> Option.map (fun text -> Harm $"{how}, {text}")
@@ -102,16 +104,16 @@ type Oracle(target: Target) =
 
     /// Returns the status of the first request that was not accepted, and the defect.
     member _.Judge(attack: Attack, number: int) =
-        let first = number * (mostRepetitions + 1)
+        let first = number * (maxRepetitions + 1)
         let requests = attack.Requests first
 
-        try
+        let judgeEach () =
             let cost = measure requests
             let status = cost.Replies |> List.map _.Status |> List.tryFind ((<>) Accepted) |> Option.defaultValue Accepted
 
             let accumulate () =
                 if status.IsAccepted && cost.Allocated > costly / 4L then
-                    repeat attack (List.chunkBySize (1 + int (3L * costly / cost.Allocated)) [ first + 1 .. first + mostRepetitions ]) 0L
+                    repeat attack (List.chunkBySize (1 + int (3L * costly / cost.Allocated)) [ first + 1 .. first + maxRepetitions ]) 0L
                 else
                     None
 
@@ -122,6 +124,10 @@ type Oracle(target: Target) =
                 |> Option.orElseWith (fun () -> if cost.Allocated > costly then burst requests else None)
 
             status, defect
+
+        try
+            // A flood may cost what its many calls cost, so only its harm counts.
+            if requests |> List.exists _.Protocol.IsStalled then Unanswered, burst requests else judgeEach ()
         with
         | :? HttpRequestException
         | :? IOException

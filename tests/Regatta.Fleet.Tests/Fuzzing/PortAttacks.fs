@@ -64,11 +64,8 @@ let private raftFrames (draw: Random) =
     frame 1 (Array.concat hello), frame (draw.Next 12 + draw.Of [ 0; 128 ]) (draw.Noise(draw.UpTo 1000))
 
 let private http2Frames (draw: Random) =
-    let frame (kind: int) (flags: int) (stream: int) (body: byte array) =
-        Array.append (Array.map byte [| 0; 0; body.Length; kind; flags; 0; 0; 0; stream |]) body
-
-    Array.append "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"B (frame 4 0 0 [||]),
-    frame (draw.Next 11) (draw.Of [ 0; 0; 1; 4 ]) (draw.Next 2) (draw.Noise(draw.Of [ 0; 4; 5; 6; 8; 200 ]))
+    Array.append http2Preface (http2Frame 4 0 0 [||]),
+    http2Frame (draw.Next 11) (draw.Of [ 0; 0; 1; 4 ]) (draw.Next 2) (draw.Noise(draw.Of [ 0; 4; 5; 6; 8; 200 ]))
 
 let private http1Chunks (draw: Random) =
     let start =

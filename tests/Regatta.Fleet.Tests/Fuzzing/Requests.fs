@@ -25,6 +25,8 @@ type Protocol =
     | Http of Head
     | Tls of SslApplicationProtocol
     | Tcp
+    /// HTTP/2 over TLS, kept open for the whole of `Patience`.
+    | Stalled
 
 /// `Caller` is the name of a certificate, or `stranger`. After `Patience`, the fuzzer cancels the request.
 [<NoComparison>]
@@ -52,12 +54,18 @@ let post version target headers = Http { Version = version; Verb = "POST"; Targe
 let pathOf (method: MethodDescriptor) = $"/{method.Service.FullName}/{method.Name}"
 let frame (flags: byte) (message: byte array) = Array.concat [ [| flags |]; Array.rev (BitConverter.GetBytes message.Length); message ]
 
-let grpc caller port (method: MethodDescriptor) headers body =
-    let usual = [ "content-type", "application/grpc"; "regatta-format-version", string Regatta.Core.FormatVersion.Current ]
+let grpcHeaders =
+    [ "content-type", "application/grpc"; "regatta-format-version", string Regatta.Core.FormatVersion.Current ]
 
+let http2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"B
+
+let http2Frame (kind: int) (flags: int) (stream: int) (body: byte array) =
+    Array.append (Array.map byte [| 0; body.Length >>> 8; body.Length; kind; flags; 0; 0; 0; stream |]) body
+
+let grpc caller port (method: MethodDescriptor) headers body =
     { Caller = caller
       Port = port
-      Protocol = post HttpVersion.Version20 (pathOf method) (usual @ headers)
+      Protocol = post HttpVersion.Version20 (pathOf method) (grpcHeaders @ headers)
       Body = body
       Patience = if method.IsServerStreaming then shortPatience else TimeSpan.FromSeconds 20. }
 
@@ -110,7 +118,7 @@ let send (http: HttpClient) (tls: unit -> SslClientAuthenticationOptions) (port:
                 do! socket.ConnectAsync(IPAddress.Loopback, port, limit.Token)
                 let stream: Stream = if raw.IsTcp then socket.GetStream() else new SslStream(socket.GetStream())
 
-                match raw, stream with
+                match (if raw.IsStalled then Tls SslApplicationProtocol.Http2 else raw), stream with
                 | Tls protocol, (:? SslStream as secured) ->
                     let options = tls ()
                     options.ApplicationProtocols <- ResizeArray [ protocol ]
@@ -118,7 +126,7 @@ let send (http: HttpClient) (tls: unit -> SslClientAuthenticationOptions) (port:
                 | _ -> ()
 
                 do! stream.WriteAsync(ReadOnlyMemory request.Body, limit.Token)
-                limit.CancelAfter briefly
+                if not raw.IsStalled then limit.CancelAfter briefly
                 do! stream.CopyToAsync(received, limit.Token)
                 status <- Refused "closed"
         with

@@ -6,6 +6,7 @@ open System.IO
 open System.Net.Http
 open System.Net.Security
 open System.Security.Cryptography.X509Certificates
+open System.Text.RegularExpressions
 open System.Threading.Tasks
 open Regatta.Fleet.Tests.Fuzzing.Messages
 open Regatta.Fleet.Tests.Fuzzing.Requests
@@ -17,6 +18,25 @@ let containerBytes = 192L <<< 20
 
 /// What .NET derives from the container's limit.
 let heapBytes = containerBytes / 4L * 3L
+
+/// The directory of a cgroup with that limit. Without one, only the heap is limited.
+let container = Environment.GetEnvironmentVariable "REGATTA_TEST_CGROUP" |> Option.ofObj
+
+/// The first of these files of the cgroup that exists. Versions 1 and 2 name them differently.
+let private readControl (names: string list) (cgroup: string) =
+    File.ReadAllText(names |> List.map (fun name -> Path.Combine(cgroup, name)) |> List.find File.Exists)
+
+let private oomKills () =
+    match container |> Option.map (readControl [ "memory.events"; "memory.oom_control" ]) with
+    | Some events -> int (Regex.Match(events, @"oom_kill (\d+)").Groups[1].Value)
+    | None -> 0
+
+let private limited () =
+    match container with
+    | None -> [ "env"; $"DOTNET_GCHeapHardLimit={heapBytes:x}" ]
+    | Some cgroup when (readControl [ "memory.max"; "memory.limit_in_bytes" ] cgroup).Trim() = string containerBytes ->
+        [ "sh"; "-c"; "echo $$ >\"$0/cgroup.procs\" && exec \"$@\""; cgroup ]
+    | Some cgroup -> failwith $"set the memory limit of {cgroup} to {containerBytes}"
 
 let wait (running: Task<'a>) = running.GetAwaiter().GetResult()
 
@@ -39,6 +59,7 @@ let private setUp =
       "kv put -t honest large " + String('x', 500_000) ]
 
 type Target(fleet: Fleet) =
+    let mutable earlierKills = oomKills ()
     let file name = Path.Combine(fleet.Path "certs", name)
 
     let options =
@@ -53,7 +74,7 @@ type Target(fleet: Fleet) =
         let create arguments = regatta $"""certs create --dir {file ""} %s{arguments}"""
         wait (runAll create (home :: [ for site in sites -> $"--site {site} --nodes {site}" ]))
         File.WriteAllText(file "plan.yaml", "rings: [{ name: first, sites: [home] }, { name: rest }]")
-        node.Prefix <- [ "env"; $"DOTNET_GCHeapHardLimit={heapBytes:x}" ]
+        node.Prefix <- limited ()
         wait (node.Start())
         wait (runAll asRoot (setUp @ [ "release init staged --plan " + file "plan.yaml" ]))
         // A node opens its Raft port only if it expects another node. This one never comes.
@@ -87,7 +108,13 @@ type Target(fleet: Fleet) =
     /// Whether the program runs without a JIT compiler.
     member _.IsNative = not (File.Exists(node.Program + ".dll"))
 
-    member _.Restart() = wait (node.Start())
+    /// Counts child processes too, because Kubernetes would end the whole container.
+    member _.OomKills = oomKills () - earlierKills
+
+    member _.Restart() =
+        wait (node.Start())
+        earlierKills <- oomKills ()
+
     member _.Send(request: Request) = send connections[request.Caller] (tls request.Caller) (numberOf request.Port) request
 
     /// Reads a page of the HTTP port as the administrator.
