@@ -128,6 +128,8 @@ let private programs =
             do! by github job "kv put k v" |> ends 0 ""
             do! by github "root" "kv get k" |> unnamed
             do! by people job "kv put k v" |> ends ExitCode.Failed "may not"
+            do! root "access revoke * public" |> ends 0 ""
+            do! by people "nobody" "table list" |> unnamed
             do! root "access grant group:oidc.ci:74 default read" |> ends 0 ""
             do! by github "root" "kv get k" |> ends 0 "v"
             do! root $"access token create oidc.ci:{job}" |> ends ExitCode.Failed "reserved for sign-in"
@@ -140,6 +142,19 @@ let private programs =
             File.WriteAllText(Path.Combine(node.Data, "issuer-ci.json"), "damaged")
             do! node.Start()
             do! by github job "kv put k v" |> ends 0 ""
+        })
+
+let private expiry =
+    withProvider Entra "a watch ends when its ID token expires" (fun fleet provider ->
+        task {
+            let! node = fleet.Leader(trusting provider)
+            let lasting = provider.Sign [ "sub", "ann" ]
+            do! node.Run $"access grant oidc:ann * admin --token {lasting}" |> succeeds
+            let brief = provider.Sign [ "sub", "ann"; "exp", DateTimeOffset.UtcNow.AddSeconds(5.).ToUnixTimeSeconds() ]
+            let watching = node.Run $"kv watch k --token {brief}"
+            do! until "the watch has ended" (fun () -> Task.FromResult watching.IsCompleted)
+            let! ended = watching
+            Expect.stringContains ended.Errors "has expired" "the end of the watch"
         })
 
 let private rotation =
@@ -169,4 +184,5 @@ let tests =
           withoutTls
           otherAuthority
           programs
+          Regatta.Testing.Tier.medium expiry
           rotation ]

@@ -105,6 +105,23 @@ let private restoreUnderWay =
             do! using root leader "kv get a" |> succeeds
         })
 
+let private withdrawn =
+    simulated "a follower site ends the watch of a deleted token or revoked rule, and refuses further calls" (fun fleet ->
+        task {
+            let! leader, root, guest = administered fleet
+            do! using root leader "access grant reader * read" |> succeeds
+            let! reader = using root leader "access token create reader" |> output
+            let! edge = fleet.Follower leader
+
+            for token, line, error in [ guest, "access token delete guest", "unknown"; reader, "access revoke reader *", "may not" ] do
+                let headers = Metadata()
+                headers.Add("token", token)
+                let! ended = watch edge.Etcd headers
+                do! using root leader line |> succeeds
+                do! ended
+                do! using token edge "kv get a" |> fails error
+        })
+
 let private successors =
     simulated "an expiring token creates nothing that outlives it, and cannot remove the last lasting administrator" (fun fleet ->
         task {
@@ -213,4 +230,4 @@ let tests =
     testList
         "stolen tokens"
         ([ expiry; uploads; restoreUnderWay; successors; pruning ]
-         @ List.map Tier.medium [ restore; forgottenAdministrator; certificateRequired ])
+         @ List.map Tier.medium [ withdrawn; restore; forgottenAdministrator; certificateRequired ])

@@ -97,10 +97,11 @@ type Secured(fleet: Fleet) =
             return node
         }
 
-    /// Redeems a token for a new key.
-    member this.Redeem(leader: Node, token: string) =
+    /// Redeems a token for the key in this file, or for a new key.
+    member this.Redeem(leader: Node, token: string, ?keyFile: string) =
         task {
             use key = ECDsa.Create ECCurve.NamedCurves.nistP256
+            keyFile |> Option.iter (fun path -> key.ImportFromPem(File.ReadAllText(path).AsSpan()))
             use channel = connect leader.Ports.Replication this.Stranger
             let publicKey = ByteString.CopyFrom(key.ExportSubjectPublicKeyInfo())
             let request = Replication.RedeemRequest(Secret = JoinTokenText.Parse(token).Secret, PublicKey = publicKey)

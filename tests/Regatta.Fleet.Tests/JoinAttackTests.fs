@@ -61,6 +61,27 @@ let private strangers =
             do! fleet.Logs "from the join CA, but was not issued to a node that joined"
         })
 
+let private reuse =
+    drill "a used token yields no certificate for another key, or for its own key once that is revoked" (fun fleet ->
+        task {
+            let tls = Secured fleet
+            let! home = tls.Leader []
+            let! token = tls.Invite(home, "edge")
+            let own = issue tls "ca" "any"
+
+            let redeem what keyFile expected =
+                task {
+                    let! status = tls.Redeem(home, token, ?keyFile = keyFile)
+                    Expect.equal status.StatusCode expected what
+                }
+
+            do! redeem "the first use" (Some own.Key) StatusCode.OK
+            do! redeem "a use with another key" None StatusCode.PermissionDenied
+            do! redeem "a renewal" (Some own.Key) StatusCode.OK
+            do! tls.Run(home, $"access revoke --certificate {own.Certificate} *") |> succeeds
+            do! redeem "a renewal of the revoked key" (Some own.Key) StatusCode.PermissionDenied
+        })
+
 let private impostor =
     drill "a node does not send its token to a joined site that has taken the leader site's address" (fun fleet ->
         task {
@@ -153,4 +174,5 @@ let private promotion =
                     })
         })
 
-let all = testList "attacks on join tokens" (List.map Tier.medium [ strangers; impostor; forgetting; restore; promotion ])
+let all =
+    testList "attacks on join tokens" (List.map Tier.medium [ strangers; reuse; impostor; forgetting; restore; promotion ])

@@ -202,6 +202,16 @@ let tests =
               rig.Time.Advance(TimeSpan.FromMinutes 1.)
               Expect.equal [ tokens.Sweep(); tokens.Sweep() ] [ true; false ] "after the expiry")
 
+          testCase "a certificate with the name or group of an account identifies nobody" (fun () ->
+              use key = ECDsa.Create ECCurve.NamedCurves.nistP256
+
+              let isKnown (subject: string) =
+                  let request = X509Certificates.CertificateRequest(subject, key, HashAlgorithmName.SHA256)
+                  use certificate = request.CreateSelfSigned(now, now.AddDays 1.)
+                  Regatta.Server.Calls.Caller.Of(certificate).IsKnown
+
+              Expect.equal (List.filter isKnown [ "CN=a"; "CN=oidc:a"; "CN=a, O=oidc.ci:b" ]) [ "CN=a" ] "accepted subjects")
+
           case "a malformed token is refused without an exception" (fun rig ->
               let tokens, _ = rig.Start()
               let parts = [ ""; "[]"; "{"; "{}"; """{"iss":1}"""; """{"iss":{}}"""; """{"iss":"\ud800"}"""; """{"exp":1e999,"alg":[]}""" ]

@@ -52,6 +52,23 @@ let private hostile =
             Expect.hasLength (matching "Break.*InvalidArgument.*edge" untrusted) 1 "lines for the edge's failed calls"
         })
 
+let private stranger =
+    drill "a stranger can neither state a name nor add a line of its own" (fun fleet ->
+        task {
+            let audit = fleet.Path "audit"
+            let! home = fleet.Leader [ "--audit.file"; audit ]
+            let! token = home.Run "access token create root" |> output
+            do! home.Run $"access grant root * admin --token={token}" |> succeeds
+            let headers = Metadata()
+            headers.Add("regatta-caller-bin", "innocent"B)
+            let call = V1Ext.Access.AccessClient(home.V1).CreateTokenAsync(V1Ext.CreateTokenRequest(Who = "a\nforged"), headers)
+            let! _ = statusOf call.ResponseAsync
+            do! home.Stop()
+            let line = File.ReadAllLines audit |> Array.find _.Contains("forged")
+            Expect.stringStarts line "{" "the line with the stranger's text"
+            Expect.isFalse (line.Contains "innocent") "the log has the stated name"
+        })
+
 let private files =
     testCaseTask "only the owner can read existing, rotated and new audit files, and long names hide no site" (fun () ->
         task {
@@ -82,4 +99,4 @@ let private files =
             Expect.stringContains (File.ReadAllText path) "via edge" "the authenticated site"
         })
 
-let tests = testList "audit log" [ Tier.medium hostile; files ]
+let tests = testList "audit log" [ Tier.medium hostile; Tier.medium stranger; files ]

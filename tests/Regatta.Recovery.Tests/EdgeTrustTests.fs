@@ -160,6 +160,12 @@ let private revoked =
             let! refused = ca.Root standby "site promote --force --yes"
             Expect.stringContains refused.Errors "site home is running, but refused to list its tables" "the error"
             do! ca.Root standby "site promote --force --yes --skip-sites home" |> succeeds
+
+            let status () = ca.Root home "status --all"
+            let hasHeard (shown: Outcome) = Regex.IsMatch(shown.Output + shown.Errors, @"does not accept|\(here\) +follower")
+            do! eventually "the leader site has heard of the promotion" hasHeard status
+            let! shown = status ()
+            Expect.isMatch shown.Output @"\(here\) +leader" "the site that knows of the revocation still leads"
         })
 
 let private harmless (site: string, setUp) =
@@ -229,15 +235,25 @@ let private relayedReports =
             let widened = real.Consent.Clone()
             widened.Relays.Add "thief"
 
+            let forgeLag (sender: Channels.ChannelSet) (consent: V1Ext.RelayConsent option) lag =
+                task {
+                    let metadata, delta = Metadata.MetadataClient sender.Current.Invoker, ReportDelta()
+                    delta.Reports.Add(V1Ext.SiteReport(real, AgeMs = 0UL, BehindBytes = lag, Consent = Option.toObj consent))
+                    delta.Renewals.Add(ReportRenewal(Site = real.Id, Edition = real.Edition, BehindBytes = lag))
+                    let! receipt = metadata.SendReportsAsync(ReportBatch(Delta = ReportDelta()), patiently ())
+                    let! _ = metadata.SendReportsAsync(ReportBatch(Delta = delta, NotBefore = receipt.Answered), patiently ())
+                    let! after = stored ()
+                    return after.BehindBytes
+                }
+
             for sender, consent, expected in
                 [ stolen, None, 0UL; stolen, Some real.Consent, 0UL; stolen, Some widened, 0UL; above, Some real.Consent, 9UL ] do
-                let metadata, delta = Metadata.MetadataClient sender.Current.Invoker, ReportDelta()
-                delta.Reports.Add(V1Ext.SiteReport(real, AgeMs = 0UL, BehindBytes = 9UL, Consent = Option.toObj consent))
-                delta.Renewals.Add(ReportRenewal(Site = real.Id, Edition = real.Edition, BehindBytes = 9UL))
-                let! receipt = metadata.SendReportsAsync(ReportBatch(Delta = ReportDelta()), patiently ())
-                let! _ = metadata.SendReportsAsync(ReportBatch(Delta = delta, NotBefore = receipt.Answered), patiently ())
-                let! after = stored ()
-                Expect.equal after.BehindBytes expected "the forged lag"
+                let! lag = forgeLag sender consent 9UL
+                Expect.equal lag expected "the forged lag"
+
+            do! ca.Root home "access grant shop * follow,promote" |> succeeds
+            let! lag = forgeLag above (Some real.Consent) 99UL
+            Expect.equal lag 9UL "the lag of a site with promote"
         })
 
 let private firstRule =

@@ -217,6 +217,7 @@ let private serve (listener: HttpListener) (status: int ref) : Task =
             let isKnown = List.contains (string context.Request.RawUrl) [ "/canary"; "/world" ]
             let isAllowed = string (context.Request.Headers.Get "Authorization") = "Basic " + Convert.ToBase64String "me:s@fe"B
             context.Response.StatusCode <- if isKnown && isAllowed then status.Value else 404
+            context.Response.RedirectLocation <- "/elsewhere"
             context.Response.Close()
     }
 

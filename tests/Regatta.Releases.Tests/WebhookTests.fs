@@ -178,4 +178,16 @@ let private failovers =
             Expect.allEqual (receiver.Got 0 @ receiver.Got 503) delivered[1] "the attempts that failed"
         })
 
-let tests = testList "webhook" [ signature; format; queue; Tier.medium failures; Tier.medium failovers ]
+let private otherHost =
+    drill "a receiver outside releases.allowed-hosts gets no event" (fun fleet ->
+        task {
+            use receiver = new Receiver()
+            store fleet [ secret ]
+            let! node = fleet.Leader(options fleet "lab" @ [ "--releases.allowed-hosts"; "hooks.example" ])
+            do! node.Init(planWith receiver.Url)
+            do! untilStatus node "the first attempt has ended" (fun now -> now.Webhook.Problem <> "" || not (receiver.Got 204).IsEmpty)
+            Expect.isEmpty (receiver.Got 204) "events at the other host"
+            do! node |> reports "releases.allowed-hosts"
+        })
+
+let tests = testList "webhook" ([ signature; format; queue ] @ List.map Tier.medium [ failures; failovers; otherHost ])

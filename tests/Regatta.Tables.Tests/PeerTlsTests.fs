@@ -5,6 +5,7 @@ open System
 open System.IO
 open System.Threading.Tasks
 open Expecto
+open Microsoft.Extensions.Logging.Abstractions
 open Regatta.Security
 open Regatta.Testing
 open Regatta.Tables.Tests.Fixtures
@@ -15,6 +16,19 @@ let private certificate (issued: IssuedCertificates) authority hosts age =
     let name = Guid.NewGuid().ToString "N"
     issued.Issue(authority, name, hosts, age)
     Some(issued.Store(Some name, "ours", age))
+
+/// The certificate of a node that takes all keys for revoked.
+let private revoking (host: string) (issued: IssuedCertificates) =
+    issued.Issue("ours", host, [ host ])
+    Some(CertificateStore(issued.Files(Some host, "ours"), TimeProvider.System, NullLogger.Instance, IsRevoked = fun _ -> true))
+
+let private ofOrganization (site: string) (host: string) (issued: IssuedCertificates) =
+    let authority, files = issued.Files(Some "ours", "ours"), issued.Files(Some host, "ours")
+    use issuer = CertificateAuthority.Load(authority.Certificate, authority.Key)
+    let struct (certificate, key) = issuer.Issue(host, [| host |], DateTimeOffset.UtcNow, TimeSpan.FromDays 1., site)
+    File.WriteAllText(files.Certificate, certificate)
+    File.WriteAllText(files.Key, key)
+    Some(issued.Store(Some host, "ours"))
 
 let private withCertificates body =
     task {
@@ -76,6 +90,9 @@ let private refused: (string * (IssuedCertificates -> int64 -> CertificateStore 
       "listens with a web server's wildcard certificate",
       second (fun issued -> certificate issued "ours" [ "node-2"; "*.example" ] 0.0),
       "does not name the site"
+      "dials with a certificate of another organization", first (ofOrganization "south" "node-1"), "does not name the site"
+      "dials with a revoked key", second (revoking "node-2"), "has a revoked key"
+      "listens with a revoked key", first (revoking "node-1"), "has a revoked key"
       "listens without TLS", second (fun _ -> None), "It uses TLS, and this node does not"
       "listens with another node's certificate",
       second (fun issued -> certificate issued "ours" [ "node-3" ] 0.0),
@@ -91,7 +108,8 @@ let private refusals =
                       use journal = new Journal()
                       let! two = site.Start(2L, echo, journal)
                       let! one = site.Start(1L, echo, journal)
-                      do! journal.Has reason
+                      let! outcome = Task.WhenAny(journal.Has reason, connected two 1L)
+                      do! outcome
                       Expect.isFalse (one[2L].IsConnected || two[1L].IsConnected) "no connection"
                   }) ]
 
