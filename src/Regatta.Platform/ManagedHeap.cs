@@ -25,7 +25,8 @@ public sealed class ManagedHeap : IDisposable
 
     public void Dispose() => _timer.Dispose();
 
-    internal static void Compact() => GC.Collect(GC.MaxGeneration, GCCollectionMode.Aggressive, blocking: true, compacting: true);
+    /// <summary>Collects all garbage, and returns its memory to the operating system. Pauses all threads.</summary>
+    public static void Compact() => GC.Collect(GC.MaxGeneration, GCCollectionMode.Aggressive, blocking: true, compacting: true);
 
     private void TrimIfQuiet()
     {

@@ -10,13 +10,35 @@ namespace Regatta.Server.Releases.Guards;
 /// <param name="maxHeapBytes">The limit of the child's managed heap.</param>
 internal sealed class SchemaProcess(long maxHeapBytes) : ISchemaEvaluator
 {
+    private static readonly bool IsSmallNode = GC.GetGCMemoryInfo().TotalAvailableMemoryBytes < 256 << 20;
+
     private readonly string[] _command = [.. ChildProcess.Command("regatta.dll"), SchemaWorker.Argument];
+
+    // A small container has room for only one child, and only without the node's garbage.
+    private SemaphoreSlim Children { get; } = new(IsSmallNode ? 1 : int.MaxValue);
 
     /// <summary>Gives the child a quarter as much heap as this process may have, but between 32 and 512 MiB.</summary>
     public static SchemaProcess OfThisMachine() =>
         new(Math.Clamp(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes / 4, 32 << 20, 512 << 20));
 
     public async IAsyncEnumerable<string> EvaluateAsync(
+        IEnumerable<SchemaInput> inputs, [EnumeratorCancellation] CancellationToken cancellationToken)
+    {
+        await Children.WaitAsync(cancellationToken);
+        try
+        {
+            if (IsSmallNode)
+                ManagedHeap.Compact();
+            await foreach (string answer in RunAsync(inputs, cancellationToken))
+                yield return answer;
+        }
+        finally
+        {
+            Children.Release();
+        }
+    }
+
+    private async IAsyncEnumerable<string> RunAsync(
         IEnumerable<SchemaInput> inputs, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
         using Process child = Start();
