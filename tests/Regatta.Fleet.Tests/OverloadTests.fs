@@ -24,20 +24,49 @@ let private hoard (invoker: CallInvoker) =
             do! call.ResponseStream.MoveNext never :> Task
     }
 
-let private shedding () =
+let private small (name: string) (body: Node -> Task<unit>) =
+    testCaseTask name (fun () ->
+        task {
+            use fleet = Fleet.Real OwnProcesses
+            let node = fleet.LeaderSite(1, []).Head
+            node.Prefix <- [ "env"; $"DOTNET_GCHeapHardLimit={144 <<< 20:x}" ]
+            do! node.Start()
+            do! body node
+            Expect.isFalse (node.Log.Contains "OutOfMemory") node.Log
+        })
+
+let private shedding (node: Node) =
     task {
-        use fleet = Fleet.Real OwnProcesses
-        let node = fleet.LeaderSite(1, []).Head
-        node.Prefix <- [ "env"; $"DOTNET_GCHeapHardLimit={144 <<< 20:x}" ]
-        do! node.Start()
         let! watch = ExpiringTokenTests.watch node.Etcd (Metadata())
         use channel = dial node.Ports.Clients None
         let! status = fullStatusOf (hoard channel.Current.Invoker)
         Expect.equal status.StatusCode StatusCode.Unavailable $"{status}"
         do! node.Run "kv put a 1" |> succeeds
-        Expect.isFalse (node.Log.Contains "OutOfMemory") node.Log
         Expect.isFalse watch.IsCompleted "another client's watch has ended"
     }
 
+/// Each connection would keep the 4 MB of its last request.
+let private malformed (name: string) (node: Node) =
+    task {
+        let raw = Marshallers.Create<byte array>(id, id)
+        let method = Method(MethodType.Unary, "regatta.v1.KV", name, raw, raw)
+        let headers = Metadata()
+        headers.Add("grpc-internal-encoding-request", "gzip")
+        let request = Array.zeroCreate<byte> 4_000_000
+        let channels = List.init 50 (fun _ -> dial node.Ports.Clients None)
+
+        try
+            for channel in channels do
+                use call = channel.Current.Invoker.AsyncUnaryCall(method, null, CallOptions(headers, deadlineIn patience), request)
+                let! status = fullStatusOf call.ResponseAsync
+                Expect.equal status.StatusCode StatusCode.InvalidArgument $"{status}"
+        finally
+            channels |> List.iter _.Dispose()
+    }
+
 let tests =
-    testList "overload" [ Tier.medium (testCaseTask "a node whose heap is nearly full closes its busiest connection" shedding) ]
+    [ small "a node whose heap is nearly full closes its busiest connection" shedding
+      for name in [ "Put"; "Watch" ] do
+          small $"a request for {name} that cannot be parsed does not stay in memory" (malformed name) ]
+    |> List.map Tier.medium
+    |> testList "overload"

@@ -2,6 +2,7 @@ using System.Globalization;
 using Grpc.AspNetCore.Server;
 using Grpc.Core;
 using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Http.Features;
 using Regatta.Api.Messages;
 using Regatta.Protocol.Channels;
 using Regatta.Server;
@@ -30,10 +31,19 @@ internal static class LibraryErrors
     /// Wraps an endpoint to handle requests that the gRPC library rejects before our handler runs. The wrapper corrects the status code
     /// and, except on an etcd port, adds Regatta's error details.
     /// </summary>
-    public static RequestDelegate Explaining(RequestDelegate call, Port port) => context =>
+    public static RequestDelegate Explaining(RequestDelegate call, Port port) => async context =>
     {
-        Task done = call(context);
-        return done.IsCompletedSuccessfully && context.Response.HasStarted ? done : ExplainAsync(done, context, port);
+        try
+        {
+            await call(context);
+            Explain(context, port);
+        }
+        finally
+        {
+            // The library's context keeps a request that could not be parsed, and the web server keeps the features of pooled streams.
+            context.Features[typeof(IServerCallContextFeature)] = null;
+            (context.Features[typeof(IRequestBodyPipeFeature)] as CallMemory)?.Call = null;
+        }
     };
 
     private static ServerError? Of(StatusCode code, string message) => code switch
@@ -45,9 +55,8 @@ internal static class LibraryErrors
         _ => new((ErrorKind)code, message),
     };
 
-    private static async Task ExplainAsync(Task call, HttpContext context, Port port)
+    private static void Explain(HttpContext context, Port port)
     {
-        await call;
         // If the response has not started, the gRPC library's status is still in the unsent headers and can be changed.
         IHeaderDictionary headers = context.Response.Headers;
         if (context.Response.HasStarted || !Enum.TryParse(headers.GrpcStatus, out StatusCode code))
