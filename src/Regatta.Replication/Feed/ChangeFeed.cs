@@ -27,6 +27,9 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
     /// </summary>
     public static readonly TimeSpan IdleInterval = TimeSpan.FromSeconds(1);
 
+    /// <summary>Awaited before <see cref="ReadAsync"/> loads a batch, so that the caller can reserve memory for it.</summary>
+    public Func<CancellationToken, ValueTask>? BeforeBatch { get; init; }
+
     /// <summary>
     /// Streams the table's changes from the given position. Stops early if the follower is ahead, has diverged or needs a snapshot.
     /// </summary>
@@ -47,6 +50,8 @@ public sealed class ChangeFeed(ITableGroup group, Incarnation incarnation, int b
         while (true)
         {
             cancellationToken.ThrowIfCancellationRequested();
+            if (BeforeBatch is not null && position.Next <= group.Reader.Revision)
+                await BeforeBatch(cancellationToken).ConfigureAwait(false);
             FeedItem? item = TryRead(ref position, batchBytes);
             if (item is null)
             {

@@ -49,9 +49,15 @@ internal sealed class TableFeeds(
         (ServedTable table, Action<FeedItem> check) = isForPromotion ? AdmitForPromotion(call, name) : Admit(call, name, position);
         if (!isForPromotion)
             await Task.WhenAll(BarrierAsync(call, table), CatchUpAsync(call, table, position));
-        ChangeFeed feed = new(table.Group, table.Incarnation, (int)options.ReplicationMessageBytes, time);
+        ChangeFeed feed = new(table.Group, table.Incarnation, (int)options.ReplicationMessageBytes, time)
+        {
+            // Wait for memory without the batch. Otherwise many streams that one revision wakes would each load a copy first.
+            BeforeBatch = token => call.Memory.TakeReplyAsync(Math.Min(options.MaxRequestBytes, call.Memory.MaxReplyBytes), token),
+        };
         await foreach (FeedItem item in feed.ReadAsync(position, follows, cancellationToken))
         {
+            // Sending reserves the actual size.
+            call.Memory.TrimReply(0);
             check(item);
             yield return WithState(item, table);
         }
