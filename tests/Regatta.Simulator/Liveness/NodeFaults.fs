@@ -74,6 +74,11 @@ type NodeFaults(sites: Site list) =
         | Dead
         | NoPower -> ()
 
+    /// A thin link must not reopen one that another fault has cut.
+    let restoreCuts () =
+        for node, fault in faults do
+            if fault.IsDrops || fault.IsRejects then set true (node, fault)
+
     member _.Of(node: Node) = faults |> Seq.filter (fst >> (=) node) |> Seq.map snd |> List.ofSeq
 
     /// Whether its link carries a few calls. The thinner one carries none in time.
@@ -85,7 +90,10 @@ type NodeFaults(sites: Site list) =
         match fault with
         | Dead -> node.KillAsync()
         | NoPower -> node.LosePowerAsync()
-        | _ -> Task.FromResult(set true (node, fault))
+        | _ ->
+            set true (node, fault)
+            if fault.IsTrickles then restoreCuts ()
+            Task.CompletedTask
 
     /// Ends the faults of a node, but does not start it.
     member all.Heal(node: Node) =
@@ -94,3 +102,4 @@ type NodeFaults(sites: Site list) =
             set false (node, fault)
             // The faults of two nodes can share a link.
             Seq.iter (set true) faults
+            restoreCuts ()
