@@ -47,7 +47,9 @@ let directUntil deadline =
     let context = DirectCall(deadline, CancellationToken.None)
     context.GetHttpContext().Request.Headers.Authorization <- StringValues "bearer none"
 
-    let memory = CallMemory(Unchecked.defaultof<_>, context.GetHttpContext(), IO.Pipelines.PipeReader.Create IO.Stream.Null)
+    let port = ClientConnections(ConnectionLimits(10, 1L <<< 30, 10, 1L <<< 20), TimeProvider.System, NullLogger<_>.Instance)
+    let connection = ClientConnection(port, new Microsoft.AspNetCore.Connections.DefaultConnectionContext())
+    let memory = CallMemory(connection, context.GetHttpContext(), IO.Pipelines.PipeReader.Create IO.Stream.Null)
     context.GetHttpContext().Features.Set<Microsoft.AspNetCore.Http.Features.IRequestBodyPipeFeature> memory
     let statistics = CallStatistics(new Diagnostics.Metrics.Meter "Test")
     GrpcCall(Port(CallGuard(statistics, NullLogger<CallGuard>.Instance), Func<_, _> V1Errors.StatusOf), context) |> ignore
