@@ -28,9 +28,7 @@ let private small (name: string) (body: Node -> Task<unit>) =
     testCaseTask name (fun () ->
         task {
             use fleet = Fleet.Real OwnProcesses
-            let node = fleet.LeaderSite(1, []).Head
-            node.Prefix <- [ "env"; $"DOTNET_GCHeapHardLimit={144 <<< 20:x}" ]
-            do! node.Start()
+            let! node = SmallNodeTests.startSmall (fleet.LeaderSite(1, [])) []
             do! body node
             Expect.isFalse (node.Log.Contains "OutOfMemory") node.Log
         })

@@ -38,6 +38,7 @@ let private joining: Test list =
       Regatta.Fleet.Tests.DisclosureTests.tests
       Regatta.Fleet.Tests.RestoredSiteTests.tests
       Regatta.Fleet.Tests.AuthorityTests.tests
+      Regatta.Fleet.Tests.OverloadTests.tests
       Regatta.Fleet.Tests.CloneTests.tests
       Regatta.Fleet.Tests.BalancerTests.tests ]
 

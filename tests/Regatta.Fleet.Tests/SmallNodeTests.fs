@@ -17,7 +17,7 @@ let private megabyte = ByteString.CopyFrom(Array.zeroCreate<byte> 1_000_000)
 let private first = bytes "k"
 let private last = bytes "l"
 
-let private startSmall (site: Node list) (options: string list) =
+let startSmall (site: Node list) (options: string list) =
     task {
         site.Head.Prefix <- [ "env"; $"DOTNET_GCHeapHardLimit={144 <<< 20:x}" ]
         do! site.Head.Start options
