@@ -28,6 +28,7 @@ let main argv =
               ExitCodeTests.all
               Tier.medium BulkTests.all
               StatusTests.all
+              ProgressTests.tests
               SiteNodeTests.all
               Tier.medium DevTests.all
               DevRunTests.tests

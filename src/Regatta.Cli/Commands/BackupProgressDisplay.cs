@@ -9,7 +9,7 @@ namespace Regatta.Cli.Commands;
 /// <summary>Shows the progress of a backup, a verification or a restore.</summary>
 internal static class BackupProgressDisplay
 {
-    /// <summary>Runs a long operation, and shows its progress if standard error is a terminal.</summary>
+    /// <summary>Runs a long operation, and shows its progress.</summary>
     public static Task<T> ShowAsync<T>(CommandContext context, Func<IProgress<BackupProgress>, Task<T>> run)
     {
         LatestProgress latest = new();

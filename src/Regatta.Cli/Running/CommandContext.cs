@@ -59,7 +59,7 @@ internal sealed record CommandContext
             InputIsTerminal = !Console.IsInputRedirected,
             Output = new StandardOutputStream(),
             OutputIsTerminal = !Console.IsOutputRedirected,
-            Error = error,
+            Error = TextWriter.Synchronized(error),
             ErrorIsTerminal = !Console.IsErrorRedirected,
             Environment = Variables(),
         };
