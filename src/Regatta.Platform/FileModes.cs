@@ -15,6 +15,18 @@ public static class FileModes
         return new FileStream(path, options);
     }
 
+    /// <summary>Creates a private file that disappears when it is closed, even if the process is killed.</summary>
+    public static FileStream CreateTemporary(string directory)
+    {
+        string path = Path.Combine(directory, "regatta-" + Path.GetRandomFileName());
+        if (OperatingSystem.IsWindows())
+            return new FileStream(path, FileMode.CreateNew, FileAccess.ReadWrite, FileShare.None, bufferSize: 0, FileOptions.DeleteOnClose);
+        FileStream file = new(
+            path, new FileStreamOptions { Mode = FileMode.CreateNew, Access = FileAccess.ReadWrite, UnixCreateMode = PrivateFile });
+        File.Delete(path);
+        return file;
+    }
+
     /// <summary>Removes all permissions for "others", like <c>chmod o-rwx</c>. Does nothing if another user owns the path.</summary>
     public static void DenyOthers(string path)
     {

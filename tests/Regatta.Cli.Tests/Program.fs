@@ -9,7 +9,7 @@ let main argv =
         (testList
             "cli"
             [ TextTests.all
-              RecordTests.all
+              RecordTests.tests
               BaselineTests.all
               TxnTextTests.all
               SettingsTests.all

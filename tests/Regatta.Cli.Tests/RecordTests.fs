@@ -14,11 +14,10 @@ open Regatta.Protocol.Mvcc
 open Regatta.Testing
 
 let private parse (line: byte array) =
-    let mutable key = ByteString.Empty
-    let mutable value = ByteString.Empty
+    let record = RecordLine()
 
-    match RecordLine.TryParse(ReadOnlySpan line, &key, &value) with
-    | null -> Ok(key.ToByteArray(), value.ToByteArray())
+    match record.TryParse(ReadOnlySpan line) with
+    | null -> Ok(record.Key.ToArray(), record.Value.ToArray())
     | error -> Error error
 
 let private dumped withRevisions (key: byte array, value: byte array) =
@@ -150,4 +149,57 @@ let private files =
                   Expect.equal found [ 2L, "a", "v"; 3L, "b", "v" ] "from line 2 on"
               }) ]
 
-let all = testList "records" [ lines; files ]
+let private sort directory maxBytes (lines: byte array seq) =
+    let input = new MemoryStream(lines |> Seq.collect (fun line -> [ line; [| 10uy |] ]) |> Array.concat)
+    SortedRecords.ReadAsync(RecordReader(input, 1L, false), "feed", directory, maxBytes, CancellationToken.None)
+
+let private expectSorted maxBytes (pairs: (byte array * byte array) list) =
+    task {
+        let directory = Directory.CreateTempSubdirectory "regatta-sort-"
+
+        try
+            use! sorted = sort directory.FullName maxBytes (pairs |> List.map (dumped false))
+            let hex (bytes: byte array) = Convert.ToHexString bytes
+            let expected = pairs |> List.mapi (fun index (key, value) -> hex key, (hex value, int64 index + 1L)) |> Map |> Map.toList
+
+            for pass in 1..2 do
+                let found = [ for record in sorted.Read() -> hex (record.Key.ToArray()), (hex (record.Value.ToArray()), record.Line) ]
+                Expect.isTrue (found = expected) $"pass {pass} with {maxBytes} bytes, seed {Seed.current}"
+
+            let bytes = expected |> List.sumBy (fun (key, (value, _)) -> int64 (key.Length + value.Length) / 2L)
+            Expect.equal (sorted.Count, sorted.Bytes) (int64 expected.Length, bytes) "the totals"
+            if not (OperatingSystem.IsWindows()) then Expect.isEmpty (directory.GetFiles()) "files that a kill would leave"
+        finally
+            directory.Delete true
+    }
+
+let private sorting =
+    testList
+        "Sorted records"
+        [ testCaseTask "have each key's last value, for any input order and memory limit" (fun () ->
+              task {
+                  let random = Random(int Seed.current)
+                  let bytes count = random.GetItems([| 0uy; 0uy; 0uy; 97uy; 255uy |], count)
+                  let pairs = [ for i in 1..3000 -> bytes (random.Next(1, 12)), bytes (if i % 1400 = 0 then 300_000 else random.Next 200) ]
+                  let ascending = pairs |> List.sortBy (fst >> Convert.ToHexString)
+                  let prefixed = [ for key, value in pairs -> Array.append "common/prefix"B key, value ]
+
+                  for input in [ []; pairs; ascending; List.distinctBy fst ascending; List.rev ascending; prefixed ] do
+                      for maxBytes in [ 2000; 1_000_000; 4_000_000 ] do
+                          do! expectSorted maxBytes input
+              })
+
+          for name, line, expected in
+              [ "a malformed line", "{", "feed, line 2: this is not JSON"
+                "an empty key", record "", "feed, line 2: the key is empty"
+                "an unusable temporary directory", record (String('k', 200_000)), "cannot write a temporary file in /nowhere" ] do
+              testCaseTask $"report {name}" (fun () ->
+                  task {
+                      try
+                          use! _sorted = sort "/nowhere" 1000 ([ record "a"; line; record "b" ] |> List.map Bytes.ofText)
+                          failtest "the input was accepted"
+                      with :? Regatta.Cli.Running.CommandException as error ->
+                          Expect.stringStarts error.Message expected "the error"
+                  }) ]
+
+let tests = testList "records" [ lines; files; sorting ]

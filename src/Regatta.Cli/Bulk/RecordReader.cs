@@ -1,5 +1,3 @@
-using System.Buffers;
-using System.IO.Pipelines;
 using System.Runtime.CompilerServices;
 using Google.Protobuf;
 using Regatta.Cli.Running;
@@ -8,8 +6,8 @@ using Regatta.Client;
 namespace Regatta.Cli.Bulk;
 
 /// <summary>
-/// Reads the input of <c>import</c>, one key-value record per line. An instance can be used only once. <see cref="BytesRead"/> is safe to
-/// read from any thread.
+/// Reads the input of <c>import</c>, one key-value record per line. An instance can be used only once. <see cref="BytesRead"/> and
+/// <see cref="Lines"/> are safe to read from any thread.
 /// </summary>
 /// <param name="input">JSON lines.</param>
 /// <param name="fromLine">The first line to parse, counted from 1; earlier lines are skipped.</param>
@@ -23,93 +21,105 @@ internal sealed class RecordReader(Stream input, long fromLine, bool skipMalform
     private const int KeptErrors = 100;
 
     private readonly List<LineError> _errors = [];
+    private byte[] _buffer = new byte[256 << 10];
+
+    // _start <= _searched <= _end. The unread input is _buffer[_start.._end], and it has no line break before _searched.
+    private int _start;
+    private int _searched;
+    private int _end;
     private long _line;
     private long _bytesRead;
     private bool _isInsideLine;
+    private bool _hasInputEnded;
 
-    public long BytesRead => Interlocked.Read(ref _bytesRead);
+    public long BytesRead => Volatile.Read(ref _bytesRead);
 
     /// <summary>The errors for malformed lines. Holds at most one error, or the first 100 if <c>skipMalformed</c> is set.</summary>
     public IReadOnlyList<LineError> Errors => _errors;
 
     /// <summary>The number of lines read so far, including skipped ones.</summary>
-    public long Lines => _line;
+    public long Lines => Volatile.Read(ref _line);
 
     public long Malformed { get; private set; }
+
+    /// <summary>The record that <see cref="TryRead"/> has found.</summary>
+    public RecordLine Current { get; } = new();
+
+    private bool IsStopped => Malformed > 0 && !skipMalformed;
 
     /// <summary>Yields records until the input ends. Stops at the first malformed line, unless <c>skipMalformed</c> is set.</summary>
     public async IAsyncEnumerable<PutRecord> ReadAsync([EnumeratorCancellation] CancellationToken token)
     {
-        PipeReader reader = PipeReader.Create(input, new StreamPipeReaderOptions(bufferSize: 128 << 10, leaveOpen: true));
-        try
+        while (await FillAsync(token))
         {
-            for (bool end = false; !end;)
-            {
-                ReadResult result = await reader.ReadAsync(token);
-                ReadOnlySequence<byte> rest = result.Buffer;
-                end = result.IsCompleted;
-                for (bool isRest = _isInsideLine; TakeLine(ref rest, end, out ReadOnlySequence<byte> line); isRest = _isInsideLine)
-                {
-                    if (isRest)
-                        continue;
-                    if (Parse(line) is { } record)
-                        yield return record;
-                    else if (Malformed > 0 && !skipMalformed)
-                        yield break;
-                }
-                reader.AdvanceTo(rest.Start, rest.End);
-            }
-        }
-        finally
-        {
-            await reader.CompleteAsync();
+            while (TryRead())
+                yield return new PutRecord(_line, ByteString.CopyFrom(Current.Key.Span), ByteString.CopyFrom(Current.Value.Span));
         }
     }
 
-    private bool TakeLine(ref ReadOnlySequence<byte> rest, bool end, out ReadOnlySequence<byte> line)
+    /// <summary>Waits for more input. Call it first, and whenever <see cref="TryRead"/> returns false.</summary>
+    /// <returns>False if there are no more records.</returns>
+    public async ValueTask<bool> FillAsync(CancellationToken token)
     {
-        if (rest.PositionOf((byte)'\n') is { } feed)
-        {
-            line = rest.Slice(0, feed);
-            Interlocked.Add(ref _bytesRead, line.Length + 1);
-            rest = rest.Slice(rest.GetPosition(1, feed));
-            _isInsideLine = false;
-            return true;
-        }
-        // The buffer contains no line break. Wait for more input, unless the input has ended or the line is already too long. An overlong
-        // line is returned in pieces: the caller reports an error for the first piece and skips the others.
-        line = rest;
-        if (rest.IsEmpty || !(end || rest.Length > MaxLineBytes))
+        if (_hasInputEnded || IsStopped)
             return false;
-        Interlocked.Add(ref _bytesRead, line.Length);
-        rest = rest.Slice(rest.End);
-        _isInsideLine = true;
+        _buffer.AsSpan(_start.._end).CopyTo(_buffer);
+        (_start, _searched, _end) = (0, _searched - _start, _end - _start);
+        if (_end == _buffer.Length)
+            Array.Resize(ref _buffer, 2 * _end < MaxLineBytes ? 2 * _end : MaxLineBytes + 1);
+        int count = await input.ReadAsync(_buffer.AsMemory(_end), token);
+        _end += count;
+        _hasInputEnded = count == 0;
         return true;
     }
 
-    private PutRecord? Parse(ReadOnlySequence<byte> line)
+    /// <summary>Parses the next buffered record into <see cref="Current"/>, without allocating.</summary>
+    public bool TryRead()
+    {
+        for (bool isRest = _isInsideLine; !IsStopped && TakeLine(out ReadOnlySpan<byte> line); isRest = _isInsideLine)
+        {
+            if (!isRest && Parse(line))
+                return true;
+        }
+        return false;
+    }
+
+    private bool TakeLine(out ReadOnlySpan<byte> line)
+    {
+        int feed = _buffer.AsSpan(_searched.._end).IndexOf((byte)'\n');
+        _searched = feed < 0 ? _end : _searched + feed;
+        line = _buffer.AsSpan(_start.._searched);
+        // Without a line break, wait for more input, unless the input has ended or the line is already too long. An overlong line is
+        // returned in pieces: the caller reports an error for the first piece and skips the others.
+        if (feed >= 0)
+            _searched++;
+        else if (line.IsEmpty || !(_hasInputEnded || line.Length > MaxLineBytes))
+            return false;
+        _isInsideLine = feed < 0;
+        _bytesRead += _searched - _start;
+        _start = _searched;
+        return true;
+    }
+
+    private bool Parse(ReadOnlySpan<byte> line)
     {
         _line++;
         if (_line < fromLine)
-            return null;
+            return false;
         if (line.Length > MaxLineBytes)
             return Wrong($"the line is longer than {MaxLineBytes >> 20} MiB");
-        ReadOnlySpan<byte> text = line.IsSingleSegment ? line.FirstSpan : line.ToArray();
-        if (_line == 1 && text.StartsWith("\uFEFF"u8))
-            text = text["\uFEFF"u8.Length..];
-        text = text.Trim(" \t\r"u8);
-        if (text.IsEmpty)
-            return null;
-        string? error = RecordLine.TryParse(text, out ByteString key, out ByteString value);
-        return error is null ? new PutRecord(_line, key, value) : Wrong(error);
+        if (_line == 1 && line.StartsWith("\uFEFF"u8))
+            line = line["\uFEFF"u8.Length..];
+        line = line.Trim(" \t\r"u8);
+        return !line.IsEmpty && (Current.TryParse(line) is not { } error || Wrong(error));
     }
 
-    private PutRecord? Wrong(string error)
+    private bool Wrong(string error)
     {
         Malformed++;
         if (_errors.Count < KeptErrors)
             _errors.Add(new LineError(_line, error, ExitCode.Failed));
-        return null;
+        return false;
     }
 }
 

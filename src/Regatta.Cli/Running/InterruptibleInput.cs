@@ -6,6 +6,9 @@ namespace Regatta.Cli.Running;
 /// </summary>
 internal sealed class InterruptibleInput(Stream source) : Stream
 {
+    // A separate buffer: an abandoned read must not write to memory that the caller has reused.
+    private byte[]? _buffer;
+
     public override bool CanRead => true;
 
     public override bool CanSeek => false;
@@ -20,9 +23,9 @@ internal sealed class InterruptibleInput(Stream source) : Stream
 
     public override async ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default)
     {
-        // A separate buffer: an abandoned read must not write to memory that the caller has reused.
-        byte[] own = new byte[buffer.Length];
-        int count = await Task.Run(() => source.Read(own, 0, own.Length), CancellationToken.None).WaitAsync(cancellationToken);
+        byte[] own = _buffer ??= new byte[256 << 10];
+        int wanted = Math.Min(own.Length, buffer.Length);
+        int count = await Task.Run(() => source.Read(own, 0, wanted), CancellationToken.None).WaitAsync(cancellationToken);
         own.AsMemory(0, count).CopyTo(buffer);
         return count;
     }

@@ -6,65 +6,99 @@ using Regatta.Client;
 
 namespace Regatta.Cli.Commands.Files;
 
-/// <summary><c>regatta import</c>: imports keys and values from JSON lines, one put per record.</summary>
-internal static class ImportCommand
+/// <summary><c>regatta import</c>: imports keys and values from JSON lines.</summary>
+internal sealed class ImportCommand
 {
-    public static Command Create(CommonOptions common)
-    {
-        Positional<string> file = new(
-            "FILE", "JSON lines of the form {\"key\": ..., \"value\": ...}; use key_b64 and value_b64 for base64. - is standard input.");
-        ValueOption<int> concurrency = new("--concurrency", "N",
-            "Maximum number of concurrent writes, from 1 to 1000. At most 4 MiB are in flight.", defaultValue: 64);
-        Flag skip = new("--continue", "Report and skip records that are malformed or rejected. The exit code is then 1.");
-        ValueOption<long> from = new("--from-line", "LINE", "Start at this line.", defaultValue: 1);
-        ValueOption<string> retryFor = new("--retry-for", "DURATION",
-            "How long to retry a record when the site stops answering, as in an election. The record may then be written twice.", "1m");
-        Command command = new("import",
-            "Write the records of a file from `regatta export`, one write per record. Stops at the first error and prints its line number. "
-                + "Records with the same key are written in order.")
-        {
-            file, concurrency, skip, from, retryFor, common.Message, common.Table,
-        };
-        return common.Runs(common.Connected(command), async (run, token) =>
-        {
-            if (run.Get(concurrency) is < 1 or > 1000)
-                throw CommandException.Usage("--concurrency must be from 1 to 1000");
-            if (run.Get(from) < 1)
-                throw CommandException.Usage("--from-line must be 1 or more");
-            string source = run.Get(file);
-            await using Stream input = source == "-" ? run.Context.Input : UserFile.OpenRead(source);
-            RecordReader reader = new(input, run.Get(from), run.Get(skip));
-            // The client restarts its session when the table has lost earlier writes. The import cannot succeed after that.
-            using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(token);
-            using RegattaClient client = new(run.Connection with { SessionRestarted = _ => ending.Cancel() });
-            PutPipeline pipeline = new(client, run.Table, run.Get(concurrency))
-            {
-                RetryFor = Duration.Parse(run.Get(retryFor), retryFor.Name),
-            };
-            PutPipelineResult result = await ProgressDisplay.RunAsync(
-                run.Context,
-                input.CanSeek ? input.Length : null,
-                () => (reader.BytesRead, pipeline.Written),
-                () => pipeline.RunAsync(reader.ReadAsync(ending.Token), run.Get(skip), ending.Token));
-            if (ending.IsCancellationRequested && !token.IsCancellationRequested)
-                throw RecordsLost(run.Table);
-            if (!result.Cancelled && run.Get(from) > Math.Max(reader.Lines, 1))
-                throw CommandException.Usage($"--from-line is too high: the input ends at line {reader.Lines}; nothing was written");
-            LoadReport report = new(result, reader);
-            report.Explain(run.Context.Error, source == "-" ? "standard input" : source, run.Get(skip));
-            if (result.Failed == 0 && pipeline.Unsettled.Count > 0)
-            {
-                run.Warn($"{KeyCount.Of(pipeline.Unsettled.Count)} had to be sent again, and the first attempt may still arrive",
-                    "wait until `regatta status` is healthy before you change the imported keys");
-            }
+    private readonly Positional<string> _file = new(
+        "FILE", "JSON lines of the form {\"key\": ..., \"value\": ...}; use key_b64 and value_b64 for base64. - is standard input.");
+    private readonly ValueOption<int> _concurrency = new("--concurrency", "N",
+        "Maximum number of concurrent writes, from 1 to 1000. At most 4 MiB are in flight.", defaultValue: 64);
+    private readonly Flag _skip = new("--continue", "Report and skip records that are malformed or rejected. The exit code is then 1.");
+    private readonly ValueOption<long> _from = new("--from-line", "LINE", "Start at this line.", defaultValue: 1);
+    private readonly ValueOption<string> _retryFor = new("--retry-for", "DURATION",
+        "How long to retry a record when the site stops answering, as in an election. The record may then be written twice.", "1m");
+    private readonly ValueOption<int> _maxDelete = new(FullImport.MaxDeleteOption, "PERCENT",
+        "With --prune or --replace: change nothing if more than this share of the keys would be deleted, as with a truncated file.",
+        defaultValue: 10);
 
-            await run.Context.PrintAsync(output => report.Write(output, run.Format()));
-            return report.Code;
-        });
-    }
+    public static Command Create(CommonOptions common) => new ImportCommand().Build(common);
 
     private static CommandException RecordsLost(string table) => new(
         ExitCode.Failed,
         $"records that were already imported may be lost, because table {table} was recreated, restored or recovered during the import",
         "the table may now have only some of the records; import the file again from its first line");
+
+    private Command Build(CommonOptions common)
+    {
+        Mode[] modes =
+        [
+        ];
+        Command command = new("import",
+            "Write the records of a file from `regatta export`, one write per record. Stops at the first error and prints its line number. "
+                + "Records with the same key are written in order.")
+        {
+            _file, _concurrency, _skip, _from, _retryFor,
+        };
+        foreach (Option option in (Option[])[.. modes.Select(static mode => mode.Flag), _maxDelete, common.Message, common.Table])
+            command.Add(option);
+        Confirmation confirmation = new(command);
+        return common.Runs(common.Connected(command), async (run, token) =>
+        {
+            Mode[] chosen = [.. modes.Where(mode => run.Get(mode.Flag))];
+            if (FindUsageError(run, chosen, confirmation) is { } error)
+                throw CommandException.Usage(error);
+            string path = run.Get(_file);
+            string source = path == "-" ? "standard input" : path;
+            await using Stream input = path == "-" ? run.Context.Input : UserFile.OpenRead(path);
+            if (chosen is not [var only])
+                return await PutAsync(run, input, source, token);
+            await only.RunAsync(new FullImport(run, input, source, confirmation, run.Get(_maxDelete)), token);
+            return ExitCode.Ok;
+        });
+    }
+
+    private string? FindUsageError(Invocation run, Mode[] chosen, Confirmation confirmation) => chosen switch
+    {
+        _ when run.Get(_concurrency) is < 1 or > 1000 => "--concurrency must be from 1 to 1000",
+        _ when run.Get(_from) < 1 => "--from-line must be 1 or more",
+        _ when run.Get(_maxDelete) is < 0 or > 100 => $"{_maxDelete.Name} must be from 0 to 100",
+        [var first, var second, ..] => $"use either {first.Flag.Name} or {second.Flag.Name}",
+        [var mode] when run.Get(_skip) || run.IsGiven(_from) =>
+            $"{mode.Flag.Name} cannot be used with --continue or --from-line, because it would delete the keys of the skipped lines",
+        [] when confirmation.IsDryRun(run) || run.IsGiven(_maxDelete) => $"--dry-run and {_maxDelete.Name} need --prune or --replace",
+        _ => null,
+    };
+
+    private TimeSpan RetryFor(Invocation run) => Duration.Parse(run.Get(_retryFor), _retryFor.Name);
+
+    private async Task<int> PutAsync(Invocation run, Stream input, string source, CancellationToken token)
+    {
+        RecordReader reader = new(input, run.Get(_from), run.Get(_skip));
+        // The client restarts its session when the table has lost earlier writes. The import cannot succeed after that.
+        using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(token);
+        using RegattaClient client = new(run.Connection with { SessionRestarted = _ => ending.Cancel() });
+        PutPipeline pipeline = new(client, run.Table, run.Get(_concurrency)) { RetryFor = RetryFor(run) };
+        PutPipelineResult result = await ProgressDisplay.RunAsync(
+            run.Context,
+            input.CanSeek ? input.Length : null,
+            () => (reader.BytesRead, pipeline.Written),
+            () => pipeline.RunAsync(reader.ReadAsync(ending.Token), run.Get(_skip), ending.Token));
+        if (ending.IsCancellationRequested && !token.IsCancellationRequested)
+            throw RecordsLost(run.Table);
+        if (!result.Cancelled && run.Get(_from) > Math.Max(reader.Lines, 1))
+            throw CommandException.Usage($"--from-line is too high: the input ends at line {reader.Lines}; nothing was written");
+        LoadReport report = new(result, reader);
+        report.Explain(run.Context.Error, source, run.Get(_skip));
+        if (result.Failed == 0 && pipeline.Unsettled.Count > 0)
+        {
+            run.Warn($"{KeyCount.Of(pipeline.Unsettled.Count)} had to be sent again, and the first attempt may still arrive",
+                "wait until `regatta status` is healthy before you change the imported keys");
+        }
+
+        await run.Context.PrintAsync(output => report.Write(output, run.Format()));
+        return report.Code;
+    }
+
+    /// <summary>A way to make the table equal to the input, and the option that selects it.</summary>
+    private sealed record Mode(Flag Flag, Func<FullImport, CancellationToken, Task> RunAsync);
 }
