@@ -104,7 +104,7 @@ let tests =
               let limit (heap: int64) = MemoryBudgets.Fit(NodeOptions(), heap <<< 20).ReplicationMaxReceiveBytes >>> 20
               Expect.equal (List.map limit [ 16L; 144L; 384L; 768L ]) [ 8L; 8L; 29L; 64L ] "MiB")
 
-          testCase "caches and write buffers shrink with a container below 1 GiB" (fun () ->
+          testCase "caches and write buffers shrink with a container below 1 GiB, and the block cache grows above it" (fun () ->
               let sizes (container: int64) =
                   let options = MemoryBudgets.Fit(NodeOptions(), (container <<< 20) * 3L / 4L)
                   let storage, log = options.Storage, options.Log
@@ -112,6 +112,7 @@ let tests =
                   [ storage.BlockCacheBytes; storage.WriteBufferBytes; log.BlockCacheBytes; log.WriteBufferBytes ]
                   |> List.map (fun n -> n >>> 20)
 
-              Expect.equal (sizes 65_536L) [ 32L; 64L; 8L; 16L ] "MiB on a large machine"
+              Expect.equal (sizes 65_536L) [ 2048L; 64L; 8L; 16L ] "MiB on a large machine"
+              Expect.equal (sizes 1024L) [ 32L; 64L; 8L; 16L ] "MiB in 1 GiB"
               Expect.equal (sizes 192L) [ 6L; 8L; 1L; 2L ] "MiB in 192 MiB"
               Expect.equal (sizes 8L) [ 1L; 1L; 1L; 1L ] "the least") ]

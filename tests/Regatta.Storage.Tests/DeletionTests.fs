@@ -35,16 +35,10 @@ let private filled body =
 
 /// How many deleted entries the database passes until it finds the first record.
 let private passed (store: TableStore) =
-    Native.rocksdb_set_perf_level 2
-    let context = Native.rocksdb_perfcontext_create ()
-    Native.rocksdb_perfcontext_reset context
-    use view = store.OpenView()
-    use cursor = view.Scan(KeyRange.From ReadOnlyMemory.Empty)
-    Expect.isTrue (cursor.MoveNext()) "there is a record"
-    let skipped = Native.rocksdb_perfcontext_metric (context, 10) + Native.rocksdb_perfcontext_metric (context, 11)
-    Native.rocksdb_perfcontext_destroy context
-    Native.rocksdb_set_perf_level 1
-    int64 skipped
+    Native.count [ 10; 11 ] (fun () ->
+        use view = store.OpenView()
+        use cursor = view.Scan(KeyRange.From ReadOnlyMemory.Empty)
+        Expect.isTrue (cursor.MoveNext()) "there is a record")
 
 let tests =
     testList

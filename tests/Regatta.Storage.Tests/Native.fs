@@ -32,3 +32,14 @@ extern uint64 rocksdb_perfcontext_metric(nativeint _context, int _metric)
 
 [<DllImport("rocksdb")>]
 extern void rocksdb_perfcontext_destroy(nativeint _context)
+
+/// The sum of these counters of RocksDB's performance context, for what the body does on this thread.
+let count (metrics: int list) (body: unit -> unit) =
+    rocksdb_set_perf_level 2
+    let context = rocksdb_perfcontext_create ()
+    rocksdb_perfcontext_reset context
+    body ()
+    let sum = metrics |> List.sumBy (fun metric -> rocksdb_perfcontext_metric (context, metric))
+    rocksdb_perfcontext_destroy context
+    rocksdb_set_perf_level 1
+    int64 sum

@@ -11,6 +11,7 @@ let private all =
           DeletionTests.tests
           MemoryTests.tests
           FileCountTests.tests
+          BlockCacheTests.tests
           GoldenTests.tests
           ChangelogTests.tests
           PastTests.tests

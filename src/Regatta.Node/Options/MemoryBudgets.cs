@@ -1,6 +1,6 @@
 namespace Regatta.Node.Options;
 
-/// <summary>Scales down the default cache and buffer sizes for containers and machines with little memory. See decision 0065.</summary>
+/// <summary>Fits the default cache and buffer sizes to the memory of the container or machine. See decisions 0065 and 0087.</summary>
 public static class MemoryBudgets
 {
     // The default sizes are scaled down only if the available memory is below this value. .NET reports 768 MiB in a 1 GiB container,
@@ -20,8 +20,8 @@ public static class MemoryBudgets
     private const long LeastMessageBytes = 8 * MiB;
 
     /// <summary>
-    /// Scales down the default cache and buffer sizes if the node has less than 1 GiB of memory. No size falls below 1 MiB. Call this
-    /// before applying the operator's settings, so that those are not scaled.
+    /// Scales down the default cache and buffer sizes if the node has less than 1 GiB of memory. No size falls below 1 MiB. Only the
+    /// tables' block cache also grows with more memory. Call this before applying the operator's settings, so that those are not scaled.
     /// </summary>
     /// <param name="available">The available memory in bytes; see <see cref="GCMemoryInfo.TotalAvailableMemoryBytes"/>.</param>
     public static NodeOptions Fit(NodeOptions defaults, long available)
@@ -43,7 +43,7 @@ public static class MemoryBudgets
             Storage = defaults.Storage with
             {
                 WriteBufferBytes = Share(defaults.Storage.WriteBufferBytes, FixedBytes),
-                BlockCacheBytes = Share(defaults.Storage.BlockCacheBytes),
+                BlockCacheBytes = Math.Max(1, defaults.Storage.BlockCacheBytes / MiB * available / FullBytes) * MiB,
             },
         };
 

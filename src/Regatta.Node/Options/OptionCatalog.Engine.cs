@@ -94,7 +94,8 @@ public static partial class OptionCatalog
     [
         Ranged("storage.block-cache-size", OptionKinds.Bytes, o => o.Storage.BlockCacheBytes, (o, v) =>
             o with { Storage = o.Storage with { BlockCacheBytes = v } },
-            MiB, TiB, "Size of the block cache shared by all tables."),
+            MiB, TiB,
+            "Maximum size of the block cache shared by all tables. The default is for a container of 1 GiB, and scales with the memory."),
         Ranged("storage.write-buffer-bytes", OptionKinds.Bytes, o => o.Storage.WriteBufferBytes, (o, v) =>
             o with { Storage = o.Storage with { WriteBufferBytes = v } },
             MiB, TiB,

@@ -16,6 +16,9 @@ internal sealed class PointReadCache(long bytes)
     /// <summary>The memory that one cache entry can use: the largest record plus object overhead.</summary>
     private const int MaxEntryBytes = 1024;
 
+    /// <summary>Keeps the garbage collector's work small, however large the block cache is.</summary>
+    private const int MaxEntries = 1 << 15;
+
     /// <summary>
     /// Only every Nth miss is cached, so that keys that are read just once cost little. N is prime, so that a reader that loops over a set
     /// of keys does not always cache the same few.
@@ -25,7 +28,7 @@ internal sealed class PointReadCache(long bytes)
     // Allocated on first use, without a lock: if two threads race, the only harm is that some cached entries are lost.
     private Entry?[]? _slots;
 
-    private Entry?[] Slots => _slots ??= new Entry?[Math.Min(bytes / MaxEntryBytes, 1 << 16)];
+    private Entry?[] Slots => _slots ??= new Entry?[Math.Min(bytes / MaxEntryBytes, MaxEntries)];
 
     /// <summary>Returns the cached result for a key, or null on a miss.</summary>
     /// <param name="state">The table's current state.</param>

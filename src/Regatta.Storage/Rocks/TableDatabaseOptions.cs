@@ -22,6 +22,9 @@ internal sealed class TableDatabaseOptions : IDisposable
     // compaction.
     private const int DeletionWindow = 10_000;
 
+    // RocksDB stops looking for a deleted file's blocks when too few of them are cached. At this value, that is almost never.
+    private const int UncacheAggressiveness = 1000;
+
     private readonly SharedResources _shared;
     private readonly StorageOptions _wanted;
 
@@ -84,6 +87,9 @@ internal sealed class TableDatabaseOptions : IDisposable
             _wanted.BlockBytes,
             $"block_based_table_factory.filter_policy=bloomfilter:{_wanted.FilterBitsPerKey}",
             "block_based_table_factory.data_block_index_type=kDataBlockBinaryAndHash",
+            // Cut each file's filter and index into pieces of 4 KiB, so that a cache miss costs the same in a table of any size.
+            "block_based_table_factory.index_type=kTwoLevelIndexSearch", "block_based_table_factory.partition_filters=true",
+            "block_based_table_factory.pin_top_level_index_and_filter=true",
             // Do not compress the first two levels. Their data is rewritten often, so compression is not worth the CPU time.
             "compression_per_level=kNoCompression:kNoCompression" + string.Concat(Enumerable.Repeat(":kLZ4Compression", 5)));
         // Compact files with many tombstones early, because range reads have to step over each tombstone.
@@ -107,6 +113,8 @@ internal sealed class TableDatabaseOptions : IDisposable
         "block_based_table_factory.cache_index_and_filter_blocks=true",
         "block_based_table_factory.cache_index_and_filter_blocks_with_high_priority=true",
         "block_based_table_factory.pin_l0_filter_and_index_blocks_in_cache=true",
+        // Drop the blocks of deleted files from the cache. Otherwise even a small table would fill a large cache over time.
+        $"uncache_aggressiveness={UncacheAggressiveness}",
         .. further,
     ]);
 }

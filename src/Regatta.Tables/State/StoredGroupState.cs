@@ -164,10 +164,13 @@ internal sealed class StoredGroupState : IGroupState
         bool hasMore = _store.Use(store =>
         {
             store.CompactIfDue();
-            return store.MergeSmallFiles(() => FreeSpace.BytesAvailable(_directory.Root)) || store.IsSweepingHistory;
+            return store.MergeSmallFiles(FreeBytes) || (!_isDiskLow() && store.UpgradeNextFile(_directory.ScratchPath, FreeBytes))
+                || store.IsSweepingHistory;
         });
         Sweep();
         return hasMore;
+
+        long FreeBytes() => FreeSpace.BytesAvailable(_directory.Root);
     }
 
     /// <summary>
