@@ -48,6 +48,7 @@ let private reports: Test list =
       Regatta.Fleet.Tests.ReportTests.tests
       Regatta.Fleet.Tests.BundleTests.tests
       Regatta.Fleet.Tests.SignalTests.tests
+      Regatta.Fleet.Tests.SystemRootsTests.tests
       Regatta.Fleet.Tests.StandbyTests.tests
       Regatta.Fleet.Tests.LogTests.tests ]
 

@@ -15,6 +15,9 @@ internal sealed class CommonOptions(CommandContext context)
 {
     private static readonly string[] Formats = ["table", "json", "jsonl", "simple"];
 
+    // These also connect to S3, an identity provider or etcd, to which --cacert does not apply.
+    private static readonly string[] CommandsWithOtherServers = ["backup", LoginCommand.Name, "migrate"];
+
     public Option<string> Context { get; } = new("--context")
     {
         Description = "Saved connection to use (see `regatta context`). It overrides environment variables, but not other options.",
@@ -111,6 +114,8 @@ internal sealed class CommonOptions(CommandContext context)
         command.SetAction(async (parsed, token) =>
         {
             await using ActiveSignIn? signIn = SignInFor(parsed) is { } saved ? await ActiveSignIn.StartAsync(saved, context, token) : null;
+            if (signIn is null && NeedsOnlyGivenAuthorities(parsed))
+                context.SkipSystemRoots?.Invoke();
             using Invocation run = new(parsed, this, context) { TokenSource = signIn is null ? null : () => signIn.Token };
             try
             {
@@ -205,6 +210,11 @@ internal sealed class CommonOptions(CommandContext context)
         "simple" => OutputFormat.Simple,
         _ => otherwise,
     };
+
+    private bool NeedsOnlyGivenAuthorities(ParseResult parsed) =>
+        parsed.GetResult(Authorities) is not null && parsed.GetValue(Authorities) is { Length: > 0 }
+        && !parsed.RootCommandResult.Children.OfType<CommandResult>()
+            .Any(static group => CommandsWithOtherServers.Contains(group.Command.Name));
 
     private static string ReadToken(string file) => file.Length > 0 ? UserFile.ReadText(file).Trim() : "";
 

@@ -33,6 +33,9 @@ internal sealed record CommandContext
     /// <summary>Null if the process does not handle SIGHUP.</summary>
     public Hangups? Hangups { get; init; }
 
+    /// <summary>See <see cref="SystemRoots.Skip"/>. Null if the command shares its process with other work.</summary>
+    public Action? SkipSystemRoots { get; init; }
+
     /// <inheritdoc cref="ChannelSettings.OpenChannel"/>
     public OpenChannel? OpenChannel { get; init; }
 
@@ -62,6 +65,7 @@ internal sealed record CommandContext
             Error = TextWriter.Synchronized(error),
             ErrorIsTerminal = !Console.IsErrorRedirected,
             Environment = Variables(),
+            SkipSystemRoots = SystemRoots.Skip,
         };
     }
 
