@@ -8,6 +8,14 @@ namespace Regatta.Client;
 /// </summary>
 public sealed class BackupCalls
 {
+    private const int MaxPageBytes = 256 << 10;
+
+    /// <summary>A parsed record takes far more of the node's memory than a small one takes on the wire.</summary>
+    private const int MaxPageRecords = 2048;
+
+    /// <summary>An upper bound on the tags and lengths around a record's key and value.</summary>
+    private const int RecordOverhead = 16;
+
     private readonly CallRunner _runner;
 
     internal BackupCalls(CallRunner runner) => _runner = runner;
@@ -43,6 +51,53 @@ public sealed class BackupCalls
         }
 
         return reply.Restored;
+    }
+
+    /// <summary>
+    /// Replaces a table's whole content, or creates the table. Like a restore, this is a history break: it ends watches and leases, and
+    /// discards the writes made meanwhile. Completes when the new table can be used.
+    /// </summary>
+    /// <param name="records">In ascending order of keys, without duplicates. If enumerating them throws, nothing is changed.</param>
+    public async Task<ReplaceResponse> ReplaceAsync(ReplaceTable table, IAsyncEnumerable<ReplaceRecord> records, CancellationToken token)
+    {
+        for (int attempt = 1; ; attempt++)
+        {
+            using DuplexCall<ReplaceRequest, ReplaceResponse> call = _runner.Duplex(
+                (invoker, options) => new Backup.BackupClient(invoker).Replace(options), isWrite: false, token);
+            ReplaceResponse limits;
+            try
+            {
+                limits = await call.AskAsync(new ReplaceRequest { Table = table }, token);
+            }
+            catch (RegattaException e) when (e.Kind == FailureKind.Unreachable && attempt < _runner.EndpointCount)
+            {
+                continue;
+            }
+
+            await SendAsync(call, records, Math.Min(MaxPageBytes, limits.MaxKeyBytes + limits.MaxValueBytes), token);
+            call.IsWrite = !table.DryRun;
+            return await call.AskAsync(new ReplaceRequest { Last = true }, token);
+        }
+    }
+
+    private static async Task SendAsync(
+        DuplexCall<ReplaceRequest, ReplaceResponse> call, IAsyncEnumerable<ReplaceRecord> records, int maxBytes, CancellationToken token)
+    {
+        (ReplaceRequest page, long pageBytes) = (new(), 0);
+        await foreach (ReplaceRecord record in records.WithCancellation(token))
+        {
+            long bytes = (long)record.Key.Length + record.Value.Length + RecordOverhead;
+            if (pageBytes > 0 && (pageBytes + bytes > maxBytes || page.Records.Count == MaxPageRecords))
+            {
+                await call.SendAsync(page, token);
+                (page, pageBytes) = (new(), 0);
+            }
+
+            page.Records.Add(record);
+            pageBytes += bytes;
+        }
+
+        await call.SendAsync(page, token);
     }
 
     /// <summary>Gets the metadata to back up: the names of all tables, the access rules and the token hashes.</summary>

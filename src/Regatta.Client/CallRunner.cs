@@ -101,21 +101,23 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
     public Task<TReply> WriteAsync<TReply>(Session? session, UnaryCall<TReply> call, CancellationToken token) =>
         UnaryAsync(call, session, isWrite: true, options.Timeout, token);
 
-    /// <summary>Opens a bidirectional stream to the current endpoint, on which each request gets one reply.</summary>
+    public int EndpointCount => _endpoints.Count;
+
+    /// <summary>Opens a bidirectional stream to the current endpoint.</summary>
     public DuplexCall<TRequest, TReply> Duplex<TRequest, TReply>(
         Func<CallInvoker, CallOptions, AsyncDuplexStreamingCall<TRequest, TReply>> call, bool isWrite, CancellationToken token)
         where TReply : class
     {
         Attempt attempt = new(_endpoints.Current, Session: null, Sent: null, Observed: null);
         CallOptions settings = new(Headers(seen: null), cancellationToken: token);
-        return new DuplexCall<TRequest, TReply>(call(attempt.Invoker, settings), (e, cancelled) =>
+        return new DuplexCall<TRequest, TReply>(call(attempt.Invoker, settings), isWrite, (e, mayHaveWritten, cancelled) =>
         {
             if (e.StatusCode == StatusCode.Cancelled && cancelled.IsCancellationRequested)
                 return new OperationCanceledException(e.Message, e, cancelled);
             // If this node has damaged files, another one may have good ones.
-            if (Failure.IsUnavailable(e) || (e.StatusCode == StatusCode.DataLoss && !isWrite))
+            if (Failure.IsUnavailable(e) || (e.StatusCode == StatusCode.DataLoss && !mayHaveWritten))
                 Leave(attempt, e);
-            return FailureOf(attempt, e, isWrite);
+            return FailureOf(attempt, e, mayHaveWritten);
         });
     }
 

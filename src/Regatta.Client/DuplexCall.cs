@@ -3,28 +3,54 @@ using Grpc.Core;
 namespace Regatta.Client;
 
 /// <summary>
-/// Wraps a bidirectional gRPC stream on which the client sends one request at a time and waits for the reply. Not thread-safe.
+/// Wraps a bidirectional gRPC stream on which the client sends one request at a time. Not thread-safe.
 /// </summary>
 /// <param name="failed">
 /// Converts a gRPC error to the exception to throw. If the node is at fault, it also switches the client to another endpoint.
 /// </param>
 internal sealed class DuplexCall<TRequest, TReply>(
-    AsyncDuplexStreamingCall<TRequest, TReply> call, Func<RpcException, CancellationToken, Exception> failed) : IDisposable
+    AsyncDuplexStreamingCall<TRequest, TReply> call, bool isWrite, Func<RpcException, bool, CancellationToken, Exception> failed)
+    : IDisposable
     where TReply : class
 {
+    /// <summary>Whether a failure from now on can leave the outcome of a write unknown.</summary>
+    public bool IsWrite { get; set; } = isWrite;
+
+    /// <summary>Sends a request that the node does not answer.</summary>
+    /// <exception cref="RegattaException">The node refused an earlier request, or cannot be reached.</exception>
+    public async Task SendAsync(TRequest request, CancellationToken token)
+    {
+        if (await TrySendAsync(request, token))
+            return;
+        // No request may follow a lost one. The stream ends with the cause.
+        while (true)
+            await ReceiveAsync(token);
+    }
+
     /// <summary>Sends a request and waits for the next message.</summary>
     /// <exception cref="RegattaException">The node refused the request, or cannot be reached.</exception>
     public async Task<TReply> AskAsync(TRequest request, CancellationToken token)
     {
+        await TrySendAsync(request, token);
+        return await ReceiveAsync(token);
+    }
+
+    private async Task<bool> TrySendAsync(TRequest request, CancellationToken token)
+    {
         try
         {
             await call.RequestStream.WriteAsync(request, token);
+            return true;
         }
         catch (Exception e) when (e is RpcException or IOException or HttpRequestException or InvalidOperationException)
         {
-            // Ignore the failure to send, because the read below reports the real cause: the call was refused, or the connection closed.
+            // The next read reports the real cause: the call was refused, or the connection closed.
+            return false;
         }
+    }
 
+    private async Task<TReply> ReceiveAsync(CancellationToken token)
+    {
         try
         {
             return await call.ResponseStream.MoveNext(token)
@@ -33,7 +59,7 @@ internal sealed class DuplexCall<TRequest, TReply>(
         }
         catch (RpcException e)
         {
-            throw failed(e, token);
+            throw failed(e, IsWrite, token);
         }
     }
 

@@ -89,6 +89,7 @@ let private least =
           "Site.Timeline", "read everything"
           "Backup.Copy", "read"
           "Backup.Restore", "admin"
+          "Backup.Replace", "admin"
           "Backup.CopyCatalogue", "read everything"
           "Backup.RestoreAccess", "admin"
           "Maintenance.Backup", "read"
@@ -220,6 +221,7 @@ let private request (message: MessageDescriptor) : IMessage =
         | FieldType.String, ("tables" | "table") when not field.IsRepeated -> field.Accessor.SetValue(filled, "t")
         | FieldType.Message, "create" ->
             field.Accessor.SetValue(filled, CreateWatch(WatchId = 1L, Table = Bytes.text "t", Key = Bytes.text "a"))
+        | FieldType.Message, "table" when message.Name = "ReplaceRequest" -> field.Accessor.SetValue(filled, ReplaceTable(Name = "t"))
         | FieldType.Message, "table" -> field.Accessor.SetValue(filled, RestoreTable(Name = "t"))
         | FieldType.Message, "info" -> field.Accessor.SetValue(filled, Regatta.Protocol.Maintenance.RestoreInfo(Table = Bytes.text "t"))
         | FieldType.Message, "success" ->

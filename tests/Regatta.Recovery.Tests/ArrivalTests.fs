@@ -173,7 +173,8 @@ let private replacement =
                     let newest = Etcd.KV.KVClient(follower.Etcd).RangeAsync(Etcd.RangeRequest(Key = bytes "always"), soon).ResponseAsync
                     let! _ = Task.WhenAny newest
                     Expect.isTrue newest.IsFaulted "a linearizable read of etcd's API: the next serializable one would be older"
-                    do! isRefused follower "kv get always --consistency site"
+                    let! found = follower.Run "kv get always --consistency site" |> output
+                    Expect.equal found "before" "no node of this site has served the restored table"
                     do! isRefused follower "kv get always --max-staleness 1ms"
                 }
 

@@ -24,6 +24,7 @@ let private all =
           Tier.medium FailureTests.tests
           testSequenced NodeDirectoryTests.tests
           testSequenced MirrorTests.tests
+          LoaderTests.tests
           TableStatesTests.tests
           ModelTests.tests ]
 

@@ -4,6 +4,7 @@ using Regatta.Api.Transport;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server;
 using Regatta.Server.Operations.Backups;
+using Regatta.Server.Operations.Imports;
 using Regatta.Server.Sites.LeaderSite;
 
 namespace Regatta.Api.V1;
@@ -11,7 +12,8 @@ namespace Regatta.Api.V1;
 /// <summary>
 /// Implements the gRPC service regatta.v1ext.Backup: sends a table's files to a client, and restores a table from such files.
 /// </summary>
-internal sealed class BackupService(TableCopies copies, TableRestores restores, AccessAdmin access, OpenStreams streams, TimeProvider time)
+internal sealed class BackupService(
+    TableCopies copies, TableRestores restores, TableReplacements replacements, AccessAdmin access, OpenStreams streams, TimeProvider time)
     : Backup.BackupBase
 {
     private static readonly ServerError TableFirst = ServerError.Invalid("the first message of the stream must set the field 'table'");
@@ -43,6 +45,19 @@ internal sealed class BackupService(TableCopies copies, TableRestores restores, 
             await responseStream.WriteAsync(
                 new RestoreResponse { Restored = new RestoredTable { Incarnation = (ulong)incarnation, Revision = table.Files.Revision } },
                 context.CancellationToken);
+        });
+
+    public override Task Replace(IAsyncStreamReader<ReplaceRequest> requestStream, IServerStreamWriter<ReplaceResponse> responseStream,
+        ServerCallContext context) => streams.RunTransferAsync(context, async token =>
+        {
+            ReplaceRequest first = await NextAsync(requestStream, time, token);
+            if (first.Table is null)
+                throw TableFirst.ToException();
+            GrpcCall call = GrpcCall.Of(context);
+            ReplaceResponse replaced = await replacements.ReplaceAsync(
+                call, first, reply => responseStream.WriteAsync(reply, token), waiting => NextAsync(requestStream, time, waiting), token);
+            await call.EndAsync(error: null);
+            await responseStream.WriteAsync(replaced, context.CancellationToken);
         });
 
     public override Task<CatalogueCopy> CopyCatalogue(CopyCatalogueRequest request, ServerCallContext context) =>

@@ -167,7 +167,7 @@ internal static class ServerServices
     private static IServiceCollection AddData(this IServiceCollection services) => services
         .Add<Router>().Add<Sessions>().Add<CatchUp>().Add<FollowerHistoryCheck>().Add<HotKeys>().Add<Traffic>()
         .Add<WritePipeline>().Add<LocalWrites>().Add<ForwardedWrites>().Add<GoWrites>().Add<WriteOrigins>()
-        .Add<ReadOnlyCheck>().Add<TableImports>().Add<ImportLoads>()
+        .Add<ReadOnlyCheck>().Add<TableImports>().Add<ImportLoads>().Add<TableReplacements>().Add<ReplacedReads>()
         .Add<QuotaCheck>().Add<QuotaCache>().Add<QuotaAdmin>().Add<TableSizes>().Add<WriteRates>()
         .Add<ReadPipeline>().Add<LocalReads>().Add<SortedReads>().Add<TxnCost>().Add<ReplyReservations>().Add<WatchHub>()
         .Add<Listings>().Add<BlockingReads>().Add<ConditionalWrites>().Add<RingAlias>().Add<RingReads>()

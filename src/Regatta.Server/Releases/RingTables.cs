@@ -108,7 +108,7 @@ internal sealed partial class RingTables(
 
         async Task FillAsync(CatalogueRestore hidden, ITableGroup group)
         {
-            await copies.InstallFilesAsync(group, copy.Manifest, copy.ReadAsync, cancellationToken);
+            await copies.InstallFilesAsync(group, copy, cancellationToken);
             ReleaseCommand command;
             using (StagedView view = new(group.Reader, new Incarnation(catalogue.History, hidden.Number)))
             {

@@ -182,6 +182,16 @@ internal sealed unsafe class TableDatabase : SafeHandle
         if (error != 0) Throw(error);
     }
 
+    /// <summary>Moves an SST file into the data family. The caller must keep the database open.</summary>
+    internal void Ingest(string path)
+    {
+        nint options = rocksdb_ingestexternalfileoptions_create();
+        rocksdb_ingestexternalfileoptions_set_move_files(options, 1);
+        rocksdb_ingest_external_file(handle, [path], 1, options, out nint error);
+        rocksdb_ingestexternalfileoptions_destroy(options);
+        if (error != 0) Throw(error);
+    }
+
     /// <summary>Creates a RocksDB checkpoint in a new directory. The caller must keep the database open.</summary>
     internal void Checkpoint(string directory)
     {

@@ -1,5 +1,7 @@
+using System.Buffers;
 using Regatta.Core;
 using Regatta.Storage.Files;
+using Regatta.Storage.Formats;
 using Regatta.Storage.Rocks;
 
 namespace Regatta.Storage.Stores;
@@ -8,6 +10,9 @@ namespace Regatta.Storage.Stores;
 /// Builds a table's database from existing records, preserving their revisions, versions and leases. The new table has an empty changelog,
 /// as if it had been fully compacted. Not thread-safe.
 /// </summary>
+/// <remarks>
+/// While the keys ascend, they go straight into SST files. From the first key that does not, records take the slower way through memtables.
+/// </remarks>
 public sealed class TableLoader : IDisposable
 {
     /// <summary>
@@ -18,6 +23,10 @@ public sealed class TableLoader : IDisposable
 
     private readonly TableDatabase _database;
     private readonly Incarnation _incarnation;
+    private readonly SstWriter _files;
+    private readonly ArrayBufferWriter<byte> _lastKey = new();
+    private readonly ArrayBufferWriter<byte> _record = new();
+    private bool _isSorted = true;
 
     /// <param name="directory">A temporary working directory. It must not exist yet, and the caller deletes it afterwards.</param>
     /// <exception cref="StorageException">The disk cannot be written. The other methods can throw this too.</exception>
@@ -27,6 +36,7 @@ public sealed class TableLoader : IDisposable
         Directory.CreateDirectory(directory);
         _database = TableDatabase.Open(Path.GetFullPath(directory), environment, create: true);
         _incarnation = incarnation;
+        _files = new SstWriter(_database, environment);
     }
 
     /// <param name="records">
@@ -36,7 +46,7 @@ public sealed class TableLoader : IDisposable
     {
         foreach (((ReadOnlyMemory<byte> key, RecordHeader header, ReadOnlyMemory<byte> value), long ttl) in records)
         {
-            batch.Put(key.Span, header, value.Span);
+            if (!TryAppend(key.Span, header, value.Span)) batch.Put(key.Span, header, value.Span);
             if (header.Lease == 0) continue;
             batch.SetLease(header.Lease, ttl, Granted);
             batch.SetLeaseKey(header.Lease, key.Span, hasLease: true);
@@ -55,6 +65,7 @@ public sealed class TableLoader : IDisposable
         AppliedState state = new(0, 0, revision, _incarnation, chain) { Epoch = epoch };
         Write(batch => StoredState.Put(batch, state, hasHistory: false));
         using DatabaseLease lease = _database.Lease();
+        _files.Flush();
         _database.Flush();
         string full = Path.GetFullPath(directory);
         string staging = TableDirectory.Stage(full);
@@ -63,7 +74,31 @@ public sealed class TableLoader : IDisposable
         DurableFile.MoveDirectory(staging, full);
     }
 
-    public void Dispose() => _database.Dispose();
+    public void Dispose()
+    {
+        if (_database.IsDisposed) return;
+        _files.Dispose();
+        _database.Dispose();
+    }
+
+    private bool TryAppend(ReadOnlySpan<byte> key, in RecordHeader header, ReadOnlySpan<byte> value)
+    {
+        _isSorted = _isSorted && key.SequenceCompareTo(_lastKey.WrittenSpan) > 0;
+        if (!_isSorted)
+        {
+            // Ingest the earlier records first, so that a later record of the same key wins.
+            _files.Flush();
+            return false;
+        }
+
+        int bytes = ValueRecord.HeaderBytes(header) + value.Length;
+        Span<byte> record = _record.GetSpan(bytes)[..bytes];
+        ValueRecord.Encode(record, key, header, value);
+        _files.Put(key, record);
+        _lastKey.ResetWrittenCount();
+        _lastKey.Write(key);
+        return true;
+    }
 
     private void Write(Action<TableBatch> fill)
     {

@@ -204,6 +204,10 @@ public sealed class GroupHost : IGroupHost
         long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken) =>
         _staging.StageAsync(groupId, remote, new SnapshotOpenRequest(0, leastRevision), copied, cancellationToken);
 
+    public Task<InstallCommand> StageFilesAsync(
+        long groupId, ITableFiles files, long leastRevision, Incarnation? copied, CancellationToken cancellationToken) =>
+        _staging.StageFilesAsync(groupId, files, new SnapshotOpenRequest(0, leastRevision), copied, cancellationToken);
+
     public Task<InstallCommand> StageSmallerAsync(
         long groupId, RemoteSiteCall remote, long leastRevision, CancellationToken cancellationToken) => _staging.StageAsync(
             groupId, remote, new SnapshotOpenRequest(0, leastRevision, SnapshotOpenRequest.Compacted), copied: null, cancellationToken);

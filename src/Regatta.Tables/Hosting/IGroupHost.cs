@@ -131,6 +131,13 @@ public interface IGroupHost : IAsyncDisposable
         long groupId, RemoteSiteCall remote, long leastRevision, Incarnation? copied, CancellationToken cancellationToken);
 
     /// <summary>
+    /// Like <see cref="StageAsync"/>, for files that this node can read. Those from <see cref="BuildAsync"/> are linked, not copied.
+    /// </summary>
+    Task<InstallCommand> StageFilesAsync(
+        long groupId, ITableFiles files, long leastRevision, Incarnation? copied, CancellationToken cancellationToken) =>
+        StageAsync(groupId, new OfferedFiles(files.Manifest, files.ReadAsync).AnswerAsync, leastRevision, copied, cancellationToken);
+
+    /// <summary>
     /// Like <see cref="StageAsync"/>, but only if that frees disk space: without its history, the other site's table must be at most half
     /// the size of this node's copy. Otherwise it throws an <see cref="IOException"/>.
     /// </summary>
@@ -140,7 +147,7 @@ public interface IGroupHost : IAsyncDisposable
     string? DiskRefusal(long groupId, TableCommand command);
 
     /// <summary>
-    /// Builds a table's files from records, so that <see cref="StageAsync"/> can fetch them as a snapshot. The caller must dispose the
+    /// Builds a table's files from records, which <see cref="StageFilesAsync"/> takes as a snapshot. The caller must dispose the
     /// result.
     /// </summary>
     /// <param name="revision">
@@ -149,6 +156,7 @@ public interface IGroupHost : IAsyncDisposable
     /// <param name="epoch">The leader site's epoch, which is recorded in the new table.</param>
     /// <param name="pages">
     /// The records, in any order. A key without a lease can appear more than once, in which case its last record wins.
+    /// Ascending order is much faster.
     /// </param>
     /// <exception cref="IOException">Disk space is low.</exception>
     /// <exception cref="StorageException">The disk cannot be written.</exception>

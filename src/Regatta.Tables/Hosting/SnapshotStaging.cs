@@ -39,15 +39,27 @@ internal sealed partial class SnapshotStaging(
     public Task DrainAsync() => Task.WhenAll(_staging.Values);
 
     /// <inheritdoc cref="IGroupHost.StageAsync"/>
-    public async Task<InstallCommand> StageAsync(
-        long groupId, RemoteSiteCall remote, SnapshotOpenRequest wanted, Incarnation? copied, CancellationToken cancellationToken)
+    public Task<InstallCommand> StageAsync(
+        long groupId, RemoteSiteCall remote, SnapshotOpenRequest wanted, Incarnation? copied, CancellationToken cancellationToken) =>
+        StageAndSpreadAsync(groupId, remote, built: null, wanted, copied, cancellationToken);
+
+    /// <inheritdoc cref="IGroupHost.StageFilesAsync"/>
+    public Task<InstallCommand> StageFilesAsync(
+        long groupId, ITableFiles files, SnapshotOpenRequest wanted, Incarnation? copied, CancellationToken cancellationToken) =>
+        StageAndSpreadAsync(
+            groupId, new OfferedFiles(files.Manifest, files.ReadAsync).AnswerAsync, files as BuiltSnapshot, wanted, copied,
+            cancellationToken);
+
+    private async Task<InstallCommand> StageAndSpreadAsync(
+        long groupId, RemoteSiteCall remote, BuiltSnapshot? built, SnapshotOpenRequest wanted, Incarnation? copied,
+        CancellationToken cancellationToken)
     {
         GroupSlot slot = groups.RunningSlot(groupId);
         CancellationToken dropped = slot.Dropped.Token;
         using CancellationTokenSource ending = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, dropped);
         try
         {
-            InstallCommand install = await StageHereAsync(slot, remote, wanted, copied, ending.Token).ConfigureAwait(false);
+            InstallCommand install = await StageHereAsync(slot, remote, built, wanted, copied, ending.Token).ConfigureAwait(false);
             await SpreadAsync(slot, install, ending.Token).ConfigureAwait(false);
             return install;
         }
@@ -77,13 +89,17 @@ internal sealed partial class SnapshotStaging(
     }
 
     private async Task<InstallCommand> StageHereAsync(
-        GroupSlot slot, RemoteSiteCall remote, SnapshotOpenRequest wanted, Incarnation? copied, CancellationToken cancellationToken)
+        GroupSlot slot, RemoteSiteCall remote, BuiltSnapshot? built, SnapshotOpenRequest wanted, Incarnation? copied,
+        CancellationToken cancellationToken)
     {
         await slot.Staging.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
         {
             if (slot.State?.NewestStaged is { } staged && staged.Revision >= wanted.LeastRevision)
                 return staged;
+            // The fetch checks the disks only for files that it lacks. So link none if a majority has no room for them.
+            if (built is not null && built.Manifest.Bytes <= context.Disks.MajorityFreeBytes - context.Disk.LeastBytes)
+                built.LinkInto(SnapshotPaths.OfStaged(directory, slot.Spec!.GroupId));
             return await fetches.RunAsync(
                 slot.Spec!.GroupId, () => FetchStateAsync(slot, new RemoteSitePeer(remote), wanted, copied, Verify, cancellationToken),
                 cancellationToken).ConfigureAwait(false);

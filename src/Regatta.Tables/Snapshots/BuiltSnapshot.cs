@@ -1,5 +1,6 @@
 using Microsoft.Win32.SafeHandles;
 using Regatta.Core;
+using Regatta.Storage.Files;
 using Regatta.Storage.Rocks;
 using Regatta.Storage.Stores;
 
@@ -22,6 +23,14 @@ internal sealed class BuiltSnapshot : ITableFiles
         using SafeFileHandle handle = File.OpenHandle(Path.Combine(FilesIn(_root), Manifest.Files[file].Name));
         byte[] bytes = new byte[count];
         return bytes.AsMemory(0, await RandomAccess.ReadAsync(handle, bytes, offset, cancellationToken).ConfigureAwait(false));
+    }
+
+    /// <summary>Hard-links the files into a download directory. A fetch of this snapshot then finds nothing left to copy.</summary>
+    public void LinkInto(SnapshotPaths paths)
+    {
+        paths.Remove();
+        new SnapshotFiles(paths).Begin(Manifest);
+        DurableFile.LinkFiles(FilesIn(_root), paths.State);
     }
 
     public ValueTask DisposeAsync()

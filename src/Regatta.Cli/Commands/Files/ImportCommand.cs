@@ -17,6 +17,9 @@ internal sealed class ImportCommand
     private readonly ValueOption<long> _from = new("--from-line", "LINE", "Start at this line.", defaultValue: 1);
     private readonly ValueOption<string> _retryFor = new("--retry-for", "DURATION",
         "How long to retry a record when the site stops answering, as in an election. The record may then be written twice.", "1m");
+    private readonly Flag _replace = new("--replace",
+        "Build a new table from the file, and switch to it in one step at each site. Like a restore, this ends the table's history, "
+            + "watches and leases, and discards writes made meanwhile. Asks for confirmation. Needs admin rights, and the leader site.");
     private readonly ValueOption<int> _maxDelete = new(FullImport.MaxDeleteOption, "PERCENT",
         "With --prune or --replace: change nothing if more than this share of the keys would be deleted, as with a truncated file.",
         defaultValue: 10);
@@ -32,6 +35,7 @@ internal sealed class ImportCommand
     {
         Mode[] modes =
         [
+            new(_replace, ReplaceImport.RunAsync),
         ];
         Command command = new("import",
             "Write the records of a file from `regatta export`, one write per record. Stops at the first error and prints its line number. "

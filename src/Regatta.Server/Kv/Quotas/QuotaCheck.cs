@@ -53,19 +53,39 @@ internal sealed class QuotaCheck(QuotaCache quotas, TableSizes sizes, WriteRates
             return null;
         if (sizes.Of(table).TryReserve(growth, maxBytes) is { } room)
             return room;
+        throw Full("the write", table.Name, maxBytes);
+    }
+
+    /// <summary>Checks the size of a table's whole new content, as <see cref="SizeCounter"/> counts it.</summary>
+    /// <exception cref="ServerException">The content exceeds the table's quota.</exception>
+    public void ThrowIfTooLarge(string table, long bytes)
+    {
+        if (quotas.Current.MaxBytesOf(table) is { } maxBytes && bytes > maxBytes)
+            throw Full("the new content", table, maxBytes);
+    }
+
+    /// <summary>Charges one write to the caller's write rate.</summary>
+    /// <returns>Zero if the write is accepted. Otherwise, how long to wait before the next attempt.</returns>
+    public TimeSpan TakeRate(Call call, long bytes) => TakeRate(quotas.Current, access.CallerOf(call).Name, bytes);
+
+    private TimeSpan TakeRate(QuotaSet all, string who, long bytes) =>
+        all.Rates.TryGetValue(who, out RateRecord? rate) || all.Rates.TryGetValue(AccessRule.Everybody, out rate)
+            ? rates.Take(who, rate, bytes)
+            : TimeSpan.Zero;
+
+    private ServerException Full(string subject, string table, long maxBytes)
+    {
         Interlocked.Increment(ref _sizeRefusals);
-        throw new ServerException(
+        return new ServerException(
             ErrorKind.TableFull,
-            $"the write does not fit into the quota of table '{table.Name}' ({maxBytes} bytes); delete keys, or ask an administrator to "
-            + $"raise the quota with `regatta limit set table-size {StagedName.TableOf(table.Name)} SIZE`",
+            $"{subject} does not fit into the quota of table '{table}' ({maxBytes} bytes); delete keys, or ask an administrator to "
+            + $"raise the quota with `regatta limit set table-size {StagedName.TableOf(table)} SIZE`",
             WriteOutcome.NotApplied);
     }
 
     private void ThrowIfTooFast(QuotaSet all, string who, long bytes)
     {
-        if (!all.Rates.TryGetValue(who, out RateRecord? rate) && !all.Rates.TryGetValue(AccessRule.Everybody, out rate))
-            return;
-        TimeSpan wait = rates.Take(who, rate, bytes);
+        TimeSpan wait = TakeRate(all, who, bytes);
         if (wait == TimeSpan.Zero)
             return;
         Interlocked.Increment(ref _rateRefusals);

@@ -17,7 +17,7 @@ namespace Regatta.Server.Kv.Reads;
 internal sealed class ReadPipeline(
     Authorizer access, HotKeys hotKeys, Sessions sessions, Router router, LocalReads local, IForwarder leaderSite, ServedTables tables,
     SiteLeadership leadership, Freshness freshness, CatchUp catchUp, Traffic traffic, RingReads rings, CallDeadlines deadlines,
-    ReaderFeedback feedback, TimeProvider time)
+    ReaderFeedback feedback, ReplacedReads replacedReads, TimeProvider time)
 {
     // How long a read waits for its revision to be replicated before it is forwarded to the leader site. If the revision is already on its
     // way, waiting is faster than forwarding.
@@ -36,6 +36,7 @@ internal sealed class ReadPipeline(
         {
             while (true)
             {
+                TableSnapshot before = tables.Snapshot;
                 (RingChoice? choice, Recency needed) = await ChooseAsync(call, table, query, recency);
                 Task confirmed = Task.CompletedTask;
                 try
@@ -53,6 +54,10 @@ internal sealed class ReadPipeline(
                 catch (Exception e) when (rings.ShouldRepeat(call, table, choice, e))
                 {
                     await rings.PauseAsync(retries ??= deadlines.Start(call));
+                }
+                catch (Exception e) when (replacedReads.ShouldRepeat(before, table, needed, e))
+                {
+                    await replacedReads.PauseAsync(retries ??= deadlines.Start(call));
                 }
                 finally
                 {
@@ -79,6 +84,7 @@ internal sealed class ReadPipeline(
         bool hasSent = false;
         while (true)
         {
+            TableSnapshot before = tables.Snapshot;
             (RingChoice? choice, Recency needed) = await ChooseAsync(call, table, query, recency);
             try
             {
@@ -94,6 +100,10 @@ internal sealed class ReadPipeline(
             catch (Exception e) when (!hasSent && rings.ShouldRepeat(call, table, choice, e))
             {
                 await rings.PauseAsync(retries);
+            }
+            catch (Exception e) when (!hasSent && replacedReads.ShouldRepeat(before, table, needed, e))
+            {
+                await replacedReads.PauseAsync(retries);
             }
 
             Task SendAsync(ReadResult page, CancellationToken cancellationToken)
@@ -151,11 +161,12 @@ internal sealed class ReadPipeline(
         }
 
         if (found?.Replaced is not null && tables.FindReplaced(table) is { } replaced && rings.Choose(call, replaced) is var former
-            && IsRecentEnough(former?.Ring ?? replaced, query, recency) && !call.IsFromSite && sessions.Allows(call, table, replaced))
+            && !call.IsFromSite && sessions.Allows(call, table, replaced)
+            && await replacedReads.AdmitAsync(call, found, former?.Ring ?? replaced, query, recency) is { } left)
         {
             if (query is Query.Paged range)
                 Validation.ThrowOnForm(table, range.Range);
-            return (former, former?.Ring is null ? recency with { ReplacedGroup = replaced.Group.GroupId } : recency);
+            return (former, former?.Ring is null ? left with { ReplacedGroup = replaced.Group.GroupId } : left);
         }
 
         if (found is { Group.Reader.Staging.IsStaged: true })
@@ -230,13 +241,6 @@ internal sealed class ReadPipeline(
             && !await CatchesUpAsync(table, recency, call.Cancellation);
         return lags ? recency with { Consistency = ReadConsistency.Global } : recency;
     }
-
-    /// <summary>
-    /// Whether a table that is being replaced by a restore is fresh enough to serve the read right now. Waiting would not help, because
-    /// that table receives no more changes.
-    /// </summary>
-    private static bool IsRecentEnough(ServedTable replaced, Query query, Recency recency) =>
-        Freshness.NeedsNoWait(recency with { MinRevision = Math.Max(recency.MinRevision, query.Revision) }, replaced);
 
     private ValueTask<ReadResult> RouteAsync(Call call, ByteString table, Query query, Recency recency) => router.RunAsync(
         call,

@@ -50,7 +50,8 @@ internal sealed partial class TableRestores(
         Action reauthorize = Admit(call, table.Name);
         SnapshotManifest manifest = CopyMessages.Read(table.Files ?? throw ServerError.Invalid(
             "the restore request does not list the backup's files; set the field 'files'").ToException());
-        return await InstallAsync(table, manifest, ReadAsync, reauthorize, cancellationToken);
+        await using ClientFiles files = new(manifest, ReadAsync);
+        return await InstallAsync(table, files, reauthorize, cancellationToken);
 
         Task<ReadOnlyMemory<byte>> ReadAsync(int file, long offset, int count, CancellationToken token)
         {
@@ -79,8 +80,7 @@ internal sealed partial class TableRestores(
         await using ITableFiles files = await groups.BuildAsync(
             catalogue.Incarnation, revision, epoch: default, backup.Pages(revision, cancellationToken).ToAsyncEnumerable(),
             cancellationToken);
-        await InstallAsync(
-            new RestoreTable { Name = name, Replace = true }, files.Manifest, files.ReadAsync, reauthorize, cancellationToken);
+        await InstallAsync(new RestoreTable { Name = name, Replace = true }, files, reauthorize, cancellationToken);
     }
 
     private static ServerError Exists(string name) => new(
@@ -110,11 +110,16 @@ internal sealed partial class TableRestores(
         return reauthorize;
     }
 
-    private async Task<long> InstallAsync(
-        RestoreTable table, SnapshotManifest manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read,
-        Action reauthorize, CancellationToken cancellationToken)
+    private Task<long> InstallAsync(RestoreTable table, ITableFiles files, Action reauthorize, CancellationToken cancellationToken) =>
+        InstallAsync(table, files, reauthorize, static plan => plan, cancellationToken);
+
+    /// <summary>Installs files as a hidden table, breaks its history, and gives it its name. The caller must be authorized.</summary>
+    /// <param name="amend">Adds the caller's own steps and checks.</param>
+    /// <returns>The table's incarnation number, or 0 for a dry run.</returns>
+    public async Task<long> InstallAsync(
+        RestoreTable table, ITableFiles files, Action reauthorize, Func<NewTable, NewTable> amend, CancellationToken cancellationToken)
     {
-        (string name, bool replaces) = (table.Name, table.Replace);
+        (string name, bool replaces, SnapshotManifest manifest) = (table.Name, table.Replace, files.Manifest);
         breaks.ThrowIfClockIsWrong(table.BumpRevision);
         long number = await hidden.CreateAsync(PlanAsync, takesOver: null, cancellationToken);
         if (!table.DryRun)
@@ -129,11 +134,11 @@ internal sealed partial class TableRestores(
                 return null;
             long first = breaks.Above(Math.Max(manifest.Applied.Revision, KnownRevision(name)), table.BumpRevision);
             Decision? backup = null;
-            return new NewTable(
+            return amend(new NewTable(
                 name, first, Import: null,
                 async (restore, group) =>
                 {
-                    await hidden.InstallFilesAsync(group, manifest, read, cancellationToken);
+                    await hidden.InstallFilesAsync(group, files, cancellationToken);
                     reauthorize();
                     using (StagedView view = new(group.Reader, manifest.Applied.Incarnation))
                         backup = view.ReadDecision();
@@ -144,12 +149,12 @@ internal sealed partial class TableRestores(
                     ? Exists(name)
                     : await staged.ObjectAsync(present, backup, cancellationToken)
                         ?? (KnownRevision(name) >= first ? HiddenTables.IsNewer : null),
-                table.DryRun);
+                table.DryRun));
         }
     }
 
     /// <summary>The highest revision that any current or former table with this name has reached, as far as this node knows.</summary>
-    private long KnownRevision(string name) => Math.Max(
+    public long KnownRevision(string name) => Math.Max(
         Math.Max(catalogue.FormerRevision(name) ?? 0, catalogue.Find(name)?.First ?? 0),
         served.Snapshot.Find(name)?.Group.Reader.Revision ?? 0);
 
@@ -171,4 +176,14 @@ internal sealed partial class TableRestores(
 
     [LoggerMessage(LogLevel.Information, "Table {Table} (group {GroupId}) was restored from a copy at revision {Revision}")]
     private partial void LogRestored(string table, long groupId, long revision);
+
+    /// <summary>The files of a backup, which the client sends on request.</summary>
+    private sealed record ClientFiles(SnapshotManifest Manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> Read)
+        : ITableFiles
+    {
+        public Task<ReadOnlyMemory<byte>> ReadAsync(int file, long offset, int count, CancellationToken cancellationToken) =>
+            Read(file, offset, count, cancellationToken);
+
+        public ValueTask DisposeAsync() => ValueTask.CompletedTask;
+    }
 }

@@ -105,9 +105,7 @@ internal sealed partial class ImportLoads(
         async Task<InstallCommand> StageAsync()
         {
             await using ITableFiles files = await groups.BuildAsync(incarnation, restore.First, epoch, pages, cancellationToken);
-            return await groups.StageAsync(
-                group.GroupId, new OfferedFiles(files.Manifest, files.ReadAsync).AnswerAsync, restore.First, copied: null,
-                cancellationToken);
+            return await groups.StageFilesAsync(group.GroupId, files, restore.First, copied: null, cancellationToken);
         }
     }
 

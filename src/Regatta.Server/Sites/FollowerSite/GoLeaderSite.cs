@@ -51,9 +51,7 @@ internal sealed class GoLeaderSite(
         try
         {
             await using ITableFiles files = await BuildAsync(Find(table, incarnation), cancellationToken);
-            return await groups.StageAsync(
-                group.GroupId, new OfferedFiles(files.Manifest, files.ReadAsync).AnswerAsync, leastRevision, copied: null,
-                cancellationToken);
+            return await groups.StageFilesAsync(group.GroupId, files, leastRevision, copied: null, cancellationToken);
         }
         catch (LeaderSiteException e)
         {

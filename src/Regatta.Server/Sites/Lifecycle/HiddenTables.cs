@@ -2,6 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 using Microsoft.Extensions.Logging;
 using Regatta.Core;
 using Regatta.Protocol.Channels;
+using Regatta.Protocol.Peer;
 using Regatta.RaftLog;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Options;
@@ -19,9 +20,10 @@ namespace Regatta.Server.Sites.Lifecycle;
 /// </remarks>
 internal sealed partial class HiddenTables(
     TableCatalogue catalogue, TableReconciler reconciler, TableAdmission admission, IGroupHost groups, ServerOptions options,
-    TableRetirement retirement, TimeProvider time, ILogger<HiddenTables> logger)
+    TableRetirement retirement, SiteRpc site, TimeProvider time, ILogger<HiddenTables> logger)
 {
     private static readonly TimeSpan GiveUpTimeout = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(5);
 
     public static readonly ServerError IsNewer = new(
         ErrorKind.Aborted,
@@ -70,6 +72,7 @@ internal sealed partial class HiddenTables(
             // Clean up abandoned restores. A restore is left behind if its own cleanup failed, or if the write that started it had an
             // unknown outcome.
             await GiveUpFormerAsync(takesOver);
+            await GiveUpOrphanAsync(table.Name, cancellationToken);
             return await admission.RunAsync(() => RunAsync(table, cancellationToken), cancellationToken);
         }
         finally
@@ -79,15 +82,13 @@ internal sealed partial class HiddenTables(
     }
 
     /// <summary>Fills a new table, which clients cannot see yet, with the files of another table.</summary>
-    public async Task InstallFilesAsync(
-        ITableGroup group, SnapshotManifest manifest, Func<int, long, int, CancellationToken, Task<ReadOnlyMemory<byte>>> read,
-        CancellationToken cancellationToken)
+    public async Task InstallFilesAsync(ITableGroup group, ITableFiles files, CancellationToken cancellationToken)
     {
         // An empty table has nothing to install.
-        if (manifest.Applied.Revision == 0)
+        if (files.Manifest.Applied.Revision == 0)
             return;
-        InstallCommand install = await groups.StageAsync(
-            group.GroupId, new OfferedFiles(manifest, read).AnswerAsync, leastRevision: 1, manifest.Applied.Incarnation, cancellationToken);
+        InstallCommand install =
+            await groups.StageFilesAsync(group.GroupId, files, leastRevision: 1, files.Manifest.Applied.Incarnation, cancellationToken);
         await ReachAsync(group, install.Revision, () => group.ProposeAsync(install, cancellationToken).AsTask(), cancellationToken);
     }
 
@@ -137,6 +138,21 @@ internal sealed partial class HiddenTables(
             restore => restore.NodeId == options.RaftNodeId || groups.Membership.Nodes.All(node => node.Id != restore.NodeId)
                 || (restore.Name == takesOver && (restore.Import is not null || StagedName.IsCompanion(restore.Name)))))
             await GiveUpAsync(restore);
+    }
+
+    /// <summary>
+    /// Cancels another node's restore of this table if that node does not answer, so that a restore can be repeated while it is down. If
+    /// the node is only slow, its restore fails and changes nothing.
+    /// </summary>
+    private async Task GiveUpOrphanAsync(string name, CancellationToken cancellationToken)
+    {
+        NodeRequest ping = new() { Arrivals = new() };
+        if (catalogue.Read().Restores.FirstOrDefault(restore => restore.Name == name && restore.NodeId != options.RaftNodeId) is { } other
+            && await site.TryAskAsync(other.NodeId, ping, AskTimeout, cancellationToken) is null)
+        {
+            cancellationToken.ThrowIfCancellationRequested();
+            await GiveUpAsync(other);
+        }
     }
 
     private async Task<long> RunAsync(NewTable table, CancellationToken cancellationToken)

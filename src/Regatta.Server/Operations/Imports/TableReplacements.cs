@@ -1,0 +1,194 @@
+using System.Runtime.CompilerServices;
+using Regatta.Core;
+using Regatta.Core.Admission;
+using Regatta.Protocol.Channels;
+using Regatta.Protocol.V1Ext;
+using Regatta.Server.Calls;
+using Regatta.Server.Catalogue;
+using Regatta.Server.Kv.Quotas;
+using Regatta.Server.Kv.Reads;
+using Regatta.Server.Operations.Backups;
+using Regatta.Server.Options;
+using Regatta.Server.Releases;
+using Regatta.Server.Sites;
+using Regatta.Server.Sites.Lifecycle;
+using Regatta.Tables.Hosting;
+using Regatta.Tables.Snapshots;
+
+namespace Regatta.Server.Operations.Imports;
+
+/// <summary>
+/// Serves <c>regatta import --replace</c>: builds a table's files from sorted records, and restores the table from them. Until the last
+/// record has come, only this node's scratch directory changes. Thread-safe.
+/// </summary>
+/// <remarks>See docs/design/decisions/0089.</remarks>
+internal sealed class TableReplacements(
+    TableImports imports, TableRestores restores, StagedRestores staged, TableCatalogue catalogue, IGroupHost groups, HistoryBreaks breaks,
+    QuotaCheck quotas, ReadScheduler scheduler, CallDeadlines deadlines, ServerOptions options, TimeProvider time)
+{
+    /// <summary>Each build holds the index and filter of one file in memory.</summary>
+    private const int MaxBuilds = 4;
+
+    private int _builds;
+
+    /// <param name="accept">Tells the client to send its records. Not called if the first request is also the last.</param>
+    /// <param name="next">Receives the client's next request.</param>
+    /// <exception cref="ServerException">In the same cases as for <see cref="TableRestores.RestoreAsync"/>.</exception>
+    /// <exception cref="IOException">The site cannot store the table now; nothing was changed.</exception>
+    public async Task<ReplaceResponse> ReplaceAsync(
+        Call call, ReplaceRequest first, Func<ReplaceResponse, Task> accept, Func<CancellationToken, Task<ReplaceRequest>> next,
+        CancellationToken cancellationToken)
+    {
+        ReplaceTable table = first.Table;
+        CatalogueTable? old = await AdmitAsync(call, table, cancellationToken);
+        MissingKeys? missing = old is null || table.MaxDeletePercent >= 100 ? null : await StartComparisonAsync(call, old);
+        Limits limits = options.LimitsOf(table.Name);
+        ReplacementRecords records = new(limits, breaks.Above(restores.KnownRevision(table.Name), bump: 0));
+        ReplaceResponse reply = new() { Incarnation = old?.Number ?? 0, MaxKeyBytes = limits.KeyBytes, MaxValueBytes = limits.ValueBytes };
+        next = imports.Admitting(call, table.Name, next);
+        if (table.DryRun)
+        {
+            await PagesAsync(cancellationToken).LastAsync(cancellationToken);
+        }
+        else
+        {
+            await using ITableFiles files = await BuildAsync(records.Revision, PagesAsync(cancellationToken), cancellationToken);
+            (reply.Incarnation, reply.Revision) = await InstallAsync(call, table.Name, old, records, files, cancellationToken);
+        }
+
+        reply.Records = records.Count;
+        if (old is null || missing is not null)
+            reply.Deleted = missing?.Count ?? 0;
+        return reply;
+
+        async IAsyncEnumerable<IReadOnlyList<LoadedRecord>> PagesAsync([EnumeratorCancellation] CancellationToken token)
+        {
+            if (!first.Last)
+                await accept(reply.Clone());
+            for (ReplaceRequest request = first; ; request = await next(token))
+            {
+                long bytesBefore = records.Bytes;
+                List<LoadedRecord> page = records.Add(request);
+                ThrowIfOutdated(table.Name, old, catalogue.Find(table.Name), records);
+                if (missing is not null)
+                    await missing.CompareAsync(page, request.Last, token);
+                // Wait for the caller's write rate. A refusal would discard the whole upload.
+                while (!table.DryRun && page.Count > 0 && quotas.TakeRate(call, records.Bytes - bytesBefore) is { Ticks: > 0 } wait)
+                    await Task.Delay(wait, time, token);
+                yield return page;
+                if (request.Last)
+                    break;
+            }
+
+            if (missing is not null && missing.Count * 100 > missing.Total * table.MaxDeletePercent)
+                throw TooManyDeletes(table, missing);
+        }
+    }
+
+    /// <returns>The table to replace, or null if there is none.</returns>
+    private async Task<CatalogueTable?> AdmitAsync(Call call, ReplaceTable table, CancellationToken cancellationToken)
+    {
+        call.AuditDetail = table.DryRun ? "dry run" : call.Message is { Length: > 0 } message ? $"message: {message}" : null;
+        if (StagedName.IsCompanion(table.Name) && TableName.Problem(StagedName.TableOf(table.Name)) is null)
+            throw Staged(StagedName.TableOf(table.Name));
+        imports.Admit(call, table.Name, isAudited: true);
+        breaks.ThrowIfClockIsWrong(bump: 0);
+        if (groups.DiskShortage is { } shortage)
+            throw new ServerException(ErrorKind.DiskFull, $"the table cannot be replaced until disk space is freed: {shortage}");
+        using (CallDeadline deadline = deadlines.Start(call))
+            await catalogue.Group.BarrierBeforeWriteAsync(deadline);
+        CatalogueTable? old = catalogue.Find(table.Name);
+        if (table.HasIncarnation && table.Incarnation != (old?.Number ?? 0))
+            throw Replaced(table.Name);
+        await ThrowIfReadOnlyAsync(old, cancellationToken);
+        return old;
+    }
+
+    private async Task<MissingKeys> StartComparisonAsync(Call call, CatalogueTable old)
+    {
+        using CallDeadline deadline = deadlines.Start(call);
+        try
+        {
+            return new MissingKeys((await imports.OpenAsync(old, deadline)).Group.Reader, scheduler);
+        }
+        catch (OperationCanceledException)
+        {
+            throw Failures.GivenUp(deadline);
+        }
+    }
+
+    private async Task<ITableFiles> BuildAsync(
+        long revision, IAsyncEnumerable<IReadOnlyList<LoadedRecord>> pages, CancellationToken cancellationToken)
+    {
+        try
+        {
+            return Interlocked.Increment(ref _builds) <= MaxBuilds
+                ? await groups.BuildAsync(catalogue.Incarnation, revision, epoch: default, pages, cancellationToken)
+                : throw new ServerException(ErrorKind.Overloaded, $"this node is replacing {MaxBuilds} tables already; wait for one");
+        }
+        finally
+        {
+            Interlocked.Decrement(ref _builds);
+        }
+    }
+
+    private async Task<(long Incarnation, long Revision)> InstallAsync(
+        Call call, string name, CatalogueTable? old, ReplacementRecords records, ITableFiles files, CancellationToken cancellationToken)
+    {
+        long revision = 0;
+        await ThrowIfReadOnlyAsync(catalogue.Find(name), cancellationToken);
+        long incarnation = await restores.InstallAsync(
+            new RestoreTable { Name = name, Replace = true }, files, () => imports.Admit(call, name, isAudited: false), Amend,
+            cancellationToken);
+        return (incarnation, revision);
+
+        NewTable Amend(NewTable plan)
+        {
+            revision = plan.First;
+            return plan with
+            {
+                ObjectAsync = async present =>
+                {
+                    await ThrowIfReadOnlyAsync(present, cancellationToken);
+                    ThrowIfOutdated(name, old, present, records);
+                    return await plan.ObjectAsync(present);
+                },
+            };
+        }
+    }
+
+    private async Task ThrowIfReadOnlyAsync(CatalogueTable? table, CancellationToken cancellationToken)
+    {
+        if (table is { IsImporting: true })
+            throw ServerError.Precondition(
+                $"cannot replace table '{table.Name}', because its migration is not finished; run `regatta migrate finish`").ToException();
+        if (await staged.FindDecisionAsync(table, cancellationToken) is { } decision)
+            throw Staged(decision.Table);
+    }
+
+    /// <summary>The checks that run for each page, and again before the switch.</summary>
+    private void ThrowIfOutdated(string name, CatalogueTable? old, CatalogueTable? present, ReplacementRecords records)
+    {
+        if (present?.Number != old?.Number)
+            throw Replaced(name);
+        // Otherwise a compare with the mod revision of an old value could match a new one.
+        if (restores.KnownRevision(name) >= records.Revision)
+            throw Aborted($"writes or a recovery have moved table '{name}' past the revision that was chosen for the new keys");
+        quotas.ThrowIfTooLarge(name, records.Bytes);
+    }
+
+    private static ServerException Replaced(string name) => Aborted($"another request has created, replaced or deleted table '{name}'");
+
+    private static ServerException Aborted(string cause) =>
+        new(ErrorKind.Aborted, $"{cause}, so nothing was replaced; check the table, then try again", WriteOutcome.NotApplied);
+
+    private static ServerException Staged(string name) => new(
+        ErrorKind.TableStaged,
+        $"a table that uses staged releases cannot be replaced, nor can its draft; import into '{StagedName.DraftOf(name)}' without "
+            + $"--replace, then run `regatta release start {name}`");
+
+    private static ServerException TooManyDeletes(ReplaceTable table, MissingKeys missing) => ServerError.Precondition(
+        $"the input lacks {missing.Count} of the {missing.Total} keys of table '{table.Name}', which is more than "
+            + $"{table.MaxDeletePercent} %; nothing was changed. Check that the input is complete; if it is, "
+            + $"add --max-delete-percent {((missing.Count * 100) + missing.Total - 1) / missing.Total}").ToException();
+}
