@@ -1,4 +1,5 @@
 using Regatta.Storage;
+using Regatta.Storage.Files;
 using Regatta.Storage.Stores;
 
 namespace Regatta.Backups;
@@ -16,6 +17,12 @@ internal sealed class BackupVerifier(IBackupStorage storage)
     public async Task<List<string>> VerifyAsync(BackedUpTable table, Action<long> onFile, CancellationToken token)
     {
         List<string> problems = [];
+        if (FreeSpace.Measure(Path.GetTempPath())?.Available < table.Bytes)
+        {
+            throw new IOException(
+                $"table {table.Name} cannot be checked: its copy needs {table.Bytes >> 20} MiB in {Path.GetTempPath()}; "
+                + "free some space there, or set TMPDIR to another directory");
+        }
         // Only this user can read the directory, which gets the plaintext of encrypted backups.
         DirectoryInfo copy = Directory.CreateTempSubdirectory("regatta-verify-");
         try

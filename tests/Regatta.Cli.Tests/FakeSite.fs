@@ -55,6 +55,8 @@ type State() =
     member val Ends: WatchEnd | null = null with get, set
     /// The nodes' answers to TableHash.
     member val Hashes: NodeHash list = [] with get, set
+    /// What a purge has left.
+    member val Remnants: Remnant list = [] with get, set
     /// The answer to a health check.
     member val Health = HealthResponse()
 
@@ -292,6 +294,17 @@ type TablesService(state: State) =
             return reply
         }
 
+type HistoryService(state: State) =
+    inherit History.HistoryBase()
+
+    override _.Purge(_, _) =
+        task {
+            do! state.Enter("Purge", ByteString.Empty)
+            let reply = PurgeResponse()
+            reply.Remnants.AddRange state.Remnants
+            return reply
+        }
+
 type ClusterService() =
     inherit Cluster.ClusterBase()
 
@@ -421,6 +434,7 @@ let start () =
 
         app.MapGrpcService<KvService>() |> ignore
         app.MapGrpcService<TablesService>() |> ignore
+        app.MapGrpcService<HistoryService>() |> ignore
         app.MapGrpcService<ClusterService>() |> ignore
         app.MapGrpcService<SiteService>() |> ignore
         do! app.StartAsync()

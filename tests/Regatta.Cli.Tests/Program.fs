@@ -40,6 +40,7 @@ let main argv =
               SecurityCommandTests.all
               ApplyTests.all
               DiffAndExportTests.all
+              LargeTableTests.tests
               SyncTests.all
               FileTreeTests.all
               FileSyntaxTests.all

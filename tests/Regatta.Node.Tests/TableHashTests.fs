@@ -102,6 +102,25 @@ let private together =
                   Expect.equal [ for node in reply.Nodes -> node.Revision ] [ 1UL; 1UL; 1UL ] "what was compared"
               }))
 
+      Nodes.test "a long call gives up on a node that lacks the revision, and waits for those that are hashing" (fun () ->
+          Nodes.using [ "tables.names", "t"; "api.default-deadline", "100ms" ] (fun node ->
+              task {
+                  let gaveUp = TaskCompletionSource()
+                  let hashes id revision = NodeHashes(id, revision, content revision, chain 1L, null)
+                  let history id revision token = if id = 3L then stopped id revision token else Task.FromResult(hashes id revision)
+
+                  let hash id revision (token: CancellationToken) =
+                      task {
+                          if id = 3L then token.Register(fun () -> gaveUp.SetResult()) |> ignore
+                          do! gaveUp.Task
+                          if token.IsCancellationRequested then return! stopped id revision token else return hashes id revision
+                      }
+
+                  let call = directUntil (DateTime.UtcNow.AddDays 7.0)
+                  let! reply = (hashing hash history node).TableHash(TableHashRequest(Table = t, Revision = 5UL), call)
+                  Expect.equal [ for node in reply.Nodes -> node.Error ] [ ""; ""; "stopped" ] "the errors"
+              }))
+
       Nodes.test "if a node has passed the requested revision, all return only the chain hash" (fun () ->
           withTable (fun node ->
               task {

@@ -97,6 +97,19 @@ let private windows =
           Expect.equal (group.Revision, window.Failure) (4L, null) "all are applied"
           add 4L |> ignore
           Expect.equal (proposed group) [ 0L, 1; 1L, 3; 4L, 1 ] "the next one goes at once again")
+      testCase "a large range delete ends its entry, and small ones do not" (fun () ->
+          let group, _, _, window = windowOf 1_000_000L
+          group.IsEager <- true
+          // Each KiB of a value counts as a key.
+          let large key : TableCommand = PutCommand(ReadOnlyMemory(key: byte array), ReadOnlyMemory(Array.zeroCreate (11 <<< 20)), false)
+          let delete key : TableCommand = DeleteRangeCommand(KeyRange.WithPrefix(ReadOnlyMemory(key: byte array)), false, false)
+
+          for commands in [ [ large "a"B; large "b"B; put ]; [ delete "k"B; delete "a"B; delete "b"B; delete "c"B; put ] ] do
+              window.AddAsync(ReplicatedBatch(incarnation, group.Revision, ImmutableArray.CreateRange commands), CancellationToken.None)
+              |> ignore
+
+          Expect.equal (proposed group) [ 0L, 3; 3L, 2; 5L, 1; 6L, 2 ] "proposed"
+          Expect.equal (group.Revision, window.Failure) (8L, null) "all are applied")
       testCase "the number of waiting commands is limited" (fun () ->
           let group, _, add, _ = windowOf (2L * size)
           let adding = [ for before in 0L .. 3L -> add before ]

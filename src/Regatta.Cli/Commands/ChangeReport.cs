@@ -6,14 +6,19 @@ namespace Regatta.Cli.Commands;
 /// <summary>Prints a list of changes as a diff. With --output, prints only each key and the kind of change.</summary>
 internal sealed class ChangeReport(Invocation run, KeyFolder folder, IReadOnlyList<Change> changes)
 {
-    public string Summary => changes.Count == 0
-        ? "no changes"
-        : $"{Count(ChangeKind.Create)} to create, {Count(ChangeKind.Update)} to update, {Count(ChangeKind.Delete)} to delete";
+    public static string[] Columns { get; } = ["change", "key"];
+
+    public string Summary => changes.Count == 0 ? "no changes" : Summarize(kind => Count(kind));
+
+    public IEnumerable<object[]> Rows =>
+        changes.Select(change => (object[])[change.Kind.ToString().ToLowerInvariant(), folder.FullKey(change.Key)]);
+
+    public static string Summarize(Func<ChangeKind, long> count) =>
+        $"{count(ChangeKind.Create)} to create, {count(ChangeKind.Update)} to update, {count(ChangeKind.Delete)} to delete";
 
     /// <summary>Prints the changes as the command's output.</summary>
     public Task PrintAsync() => run.HasFormat
-        ? run.PrintRowsAsync(
-            ["change", "key"], changes.Select(change => (object[])[change.Kind.ToString().ToLowerInvariant(), folder.FullKey(change.Key)]))
+        ? run.PrintRowsAsync(Columns, Rows)
         : run.Context.PrintAsync(output => Encoding.UTF8.GetBytes(Text(run.Context.OutputIsTerminal), output));
 
     /// <summary>Shows the changes and the plan, and asks for confirmation if <paramref name="ask"/> is set.</summary>

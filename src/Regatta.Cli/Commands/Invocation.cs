@@ -33,6 +33,9 @@ internal sealed class Invocation(ParseResult parsed, CommonOptions common, Comma
     /// <summary>Whether --output was given.</summary>
     public bool HasFormat => Get(common.Output) is not null;
 
+    /// <summary>Whether the user has set a timeout, with --timeout or its variable.</summary>
+    public bool HasTimeout => IsGiven(common.Timeout) || context.Environment.GetValueOrDefault("REGATTA_TIMEOUT") is { Length: > 0 };
+
     public bool IsGiven(Option option) => parsed.GetResult(option) is { Implicit: false };
 
     public T Get<T>(Option<T> option) => parsed.GetValue(option)!;

@@ -1,5 +1,6 @@
 using System.CommandLine;
 using System.Globalization;
+using Regatta.Cli.Bulk;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
 using Regatta.Cli.Running;
@@ -161,12 +162,19 @@ internal static class SiteNodeCommands
         bool HasLeft(IEnumerable<SiteNode> nodes) => nodes.All(known => known.NodeId != node);
     }
 
-    private static async Task<SiteNode[]> WaitAsync(Invocation run, Func<IEnumerable<SiteNode>, bool> isDone, CancellationToken token)
+    private static Task<SiteNode[]> WaitAsync(Invocation run, Func<IEnumerable<SiteNode>, bool> isDone, CancellationToken token)
     {
-        SiteNode[] nodes;
-        while (!isDone(nodes = await NodesAsync(run, token)))
-            await Task.Delay(PollInterval, run.Context.Clock, token);
-        return nodes;
+        SiteNode[] nodes = [];
+        return ProgressDisplay.RunAsync(run.Context, Describe, async () =>
+        {
+            while (!isDone(nodes = await NodesAsync(run, token)))
+                await Task.Delay(PollInterval, run.Context.Clock, token);
+            return nodes;
+        });
+
+        string Describe() => nodes.FirstOrDefault(static node => node.State != SiteNode.Types.State.Member) is { } changing
+            ? $"node {changing.NodeId} votes in {changing.Votes} of {changing.Tables} tables"
+            : "waiting for the nodes";
     }
 
     private static Task PrintAsync(Invocation run, IEnumerable<SiteNode> nodes) => run.PrintRowsAsync(Columns, nodes.Select(Row));

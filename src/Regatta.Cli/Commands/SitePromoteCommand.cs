@@ -82,8 +82,7 @@ internal static class SitePromoteCommand
             string site = await run.PinSiteAsync(token);
             if (hasPlan && !await ConfirmAsync(run, confirmation, request, site, token))
                 return ExitCode.Ok;
-            using RegattaClient client = PatientClient.Of(run, hasPlan ? PatientClient.FetchTimeout : LeastPlanTimeout);
-            PromoteResponse reply = await PromoteAsync(client, request, token);
+            PromoteResponse reply = await CallAsync(run, hasPlan, "promoting the site", client => PromoteAsync(client, request, token));
             await run.PrintRowsAsync(
                 Columns, reply.Tables.Select(static object?[] (table) => [table.Name, table.Revision, table.FormerLeaderRevision]));
             if (request.Force)
@@ -103,6 +102,14 @@ internal static class SitePromoteCommand
             // has already accepted the loss.
             return request.FromGoRegatta && lacking.Length > 0 ? ExitCode.Failed : ExitCode.Ok;
         });
+    }
+
+    private static async Task<T> CallAsync<T>(Invocation run, bool mayReadTables, string activity, Func<RegattaClient, Task<T>> call)
+    {
+        if (mayReadTables)
+            return await LongCall.RunAsync(run, activity, call, PatientClient.FetchTimeout);
+        using RegattaClient client = PatientClient.Of(run, LeastPlanTimeout);
+        return await call(client);
     }
 
     private static void WarnOfUnconfirmed(Invocation run, IEnumerable<string> addresses)
@@ -130,17 +137,16 @@ internal static class SitePromoteCommand
     private static async Task<bool> ConfirmAsync(
         Invocation run, Confirmation confirmation, PromoteRequest request, string site, CancellationToken token)
     {
-        using RegattaClient client = PatientClient.Of(run, request.FromGoRegatta ? PatientClient.FetchTimeout : LeastPlanTimeout);
-        PromotionPlan plan = await client.Site.PlanPromotionAsync(
-            new()
-            {
-                SkipSites = { request.SkipSites },
-                TrustSites = { request.TrustSites },
-                FromGoRegatta = request.FromGoRegatta,
-                BumpRevision = request.BumpRevision,
-                WithoutWitnesses = request.WithoutWitnesses,
-            },
-            token);
+        PlanPromotionRequest question = new()
+        {
+            SkipSites = { request.SkipSites },
+            TrustSites = { request.TrustSites },
+            FromGoRegatta = request.FromGoRegatta,
+            BumpRevision = request.BumpRevision,
+            WithoutWitnesses = request.WithoutWitnesses,
+        };
+        PromotionPlan plan =
+            await CallAsync(run, request.FromGoRegatta, "comparing the tables", client => client.Site.PlanPromotionAsync(question, token));
         string[] witnesses = PromotionPlanText.OfWitnesses(plan, request.WithoutWitnesses);
         if (plan.Renews)
             return await confirmation.ConfirmAsync(run, [.. PromotionPlanText.OfNewEpoch(site), .. witnesses], "promote", token);

@@ -31,7 +31,9 @@ internal static class SiteSurplusCommand
             OutputFormat format = run.Format(OutputFormat.Table);
             List<object?[]> rows = [];
             SortedSet<string> incomplete = new(StringComparer.Ordinal);
-            await foreach (SurplusResponse page in run.Client.Site.SurplusAsync(run.Get(table), token))
+            List<SurplusResponse> pages = await LongCall.RunAsync(
+                run, "reading the discarded tables", client => client.Site.SurplusAsync(run.Get(table), token).ToListAsync(token).AsTask());
+            foreach (SurplusResponse page in pages)
             {
                 rows.AddRange(page.Writes.Select(write => Row(write, format)));
                 if (page.IncompleteTable.Length > 0)

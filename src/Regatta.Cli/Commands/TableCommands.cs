@@ -100,8 +100,8 @@ internal static class TableCommands
             await run.PinSiteAsync(token);
             if (!await confirmation.ConfirmAsync(run, await AdoptPlanAsync(run, table, token), table, token))
                 return;
-            using RegattaClient client = PatientClient.Of(run, PatientClient.FetchTimeout);
-            AdoptResponse reply = await client.Site.AdoptAsync(table, token);
+            AdoptResponse reply = await LongCall.RunAsync(
+                run, $"fetching table {table}", client => client.Site.AdoptAsync(table, token), PatientClient.FetchTimeout);
             await run.PrintFieldsAsync(("adopted", table), ("given_up_revision", reply.Header.Revision));
         });
     }

@@ -22,13 +22,14 @@ internal static class TableHashCommand
             "hash",
             "Check that a table is identical on every node in the site. Prints each node's content hash and history (chain) hash at the "
                 + "same revision, even under load. Exits with code 1 if the hashes differ or a node does not respond. Each node reads the "
-                + "entire table, so increase --timeout for large tables.")
+                + "entire table, so only an explicit --timeout limits that work.")
         {
             name, revision,
         };
         return common.Runs(command, async (run, token) =>
         {
-            TableHashResponse reply = await run.Client.Site.TableHashAsync(run.Get(name), run.Get(revision), token);
+            TableHashResponse reply = await LongCall.RunAsync(
+                run, $"hashing table {run.Get(name)}", client => client.Site.TableHashAsync(run.Get(name), run.Get(revision), token));
             NodeHash[] answers = [.. reply.Nodes.Where(node => node.Error.Length == 0)];
             await run.PrintRowsAsync(Columns, answers.Select(Row));
             return Report(run, run.Get(name), reply, answers) ? ExitCode.Ok : ExitCode.Failed;

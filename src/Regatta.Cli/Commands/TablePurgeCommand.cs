@@ -1,4 +1,5 @@
 using System.CommandLine;
+using Regatta.Cli.Bulk;
 using Regatta.Cli.Input;
 using Regatta.Cli.Running;
 using Regatta.Client;
@@ -21,7 +22,8 @@ internal static class TablePurgeCommand
         ValueOption<ulong?> through = new("--through", "REVISION",
             "Last revision to purge, such as the one that deleted a secret. Not needed for a deleted table. "
                 + "0 keeps the history, and checks the sites that may no longer have the table.");
-        ValueOption<string?> timeout = new("--wait-timeout", "DURATION", "How long to wait for all sites. The default is 30s.");
+        ValueOption<string?> timeout = new("--wait-timeout", "DURATION",
+            "How long to wait for all sites. The default is 30s after the last node has rewritten its files.");
         Command command = new(
             "purge",
             "Permanently remove a table's history from the disks of all sites. Current values stay. Prints a plan and asks for "
@@ -40,7 +42,9 @@ internal static class TablePurgeCommand
             if (!await confirmation.ConfirmAsync(run, Plan(check.Table, plan), check.Table, token))
                 return;
             await run.Client.History.PurgeAsync(new PurgeRequest(check) { DryRun = false }, token);
-            PurgeResponse reply = await WaitAsync(run, check, patience, token);
+            PurgeResponse reply = await ProgressDisplay.RunAsync(
+                run.Context, () => $"purging table {check.Table}",
+                () => WaitAsync(run, check, patience, waitsForWork: run.Get(timeout) is null, token));
             if (reply.Remnants.Count > 0)
             {
                 await run.PrintRowsAsync(["site", "node", "remnant"],
@@ -75,7 +79,8 @@ internal static class TablePurgeCommand
         yield return "not checked: other tables and rings, manual backups, dumps, copies of disks, and removed nodes";
     }
 
-    private static async Task<PurgeResponse> WaitAsync(Invocation run, PurgeRequest check, TimeSpan patience, CancellationToken token)
+    private static async Task<PurgeResponse> WaitAsync(
+        Invocation run, PurgeRequest check, TimeSpan patience, bool waitsForWork, CancellationToken token)
     {
         TimeProvider clock = run.Context.Clock;
         long began = clock.GetTimestamp();
@@ -84,6 +89,8 @@ internal static class TablePurgeCommand
             while (true)
             {
                 PurgeResponse reply = await run.Client.History.PurgeAsync(check, token);
+                if (waitsForWork && reply.Remnants.Any(static one => one.IsInProgress))
+                    began = clock.GetTimestamp();
                 if (reply.Remnants.All(static one => one.NeedsOperator) || clock.GetElapsedTime(began) >= patience)
                     return reply;
                 await Task.Delay(PollInterval, clock, token);

@@ -58,7 +58,8 @@ internal static class TableRevertCommand
     {
         string table = state.Table.ToStringUtf8();
         await CheckSiteAsync(run, confirmation.IsDryRun(run), token);
-        List<CompareResponse> pages = await run.Client.History.CompareAsync(state, token).ToListAsync(token);
+        List<CompareResponse> pages = await LongCall.RunAsync(
+            run, $"comparing table {table}", client => client.History.CompareAsync(state, token).ToListAsync(token).AsTask());
         Difference[] differences = [.. pages.SelectMany(static page => page.Differences)];
         string[] plan = Plan(table, state.OtherTable, pages[0], differences);
         if (confirmation.IsDryRun(run))
@@ -73,7 +74,9 @@ internal static class TableRevertCommand
         if (state.StateCase == PastState.StateOneofCase.TimeMs)
             state.Revision = pages[0].Revision;
         state.PlannedAt = pages[0].Header.Revision;
-        RevertResponse reply = await run.Client.History.RevertAsync(state, token);
+        RevertResponse reply = await (state.StateCase == PastState.StateOneofCase.OtherTable
+            ? LongCall.RunAsync(run, $"reverting table {table}", client => client.History.RevertAsync(state, token))
+            : run.Client.History.RevertAsync(state, token));
         await run.PrintFieldsAsync(("revision", reply.Header.Revision), ("changed", reply.Changed), ("skipped", reply.Skipped),
             ("as_of_revision", reply.Revision > 0 || state.StateCase != PastState.StateOneofCase.OtherTable ? reply.Revision : null));
         if (reply.Header.Revision > state.PlannedAt + (reply.Changed > 0 ? 1UL : 0))

@@ -11,6 +11,8 @@ internal sealed class IgnoreRules(string root)
 {
     public const string FileName = ".regattaignore";
 
+    private const int MaxCachedFolders = 100_000;
+
     private static readonly Rule[] Defaults = Parse([".env", ".env.*"], "", "the default rules");
 
     /// <summary>Caches the rules by folder path, which is empty or ends with a slash. The value is null for an ignored folder.</summary>
@@ -42,6 +44,8 @@ internal sealed class IgnoreRules(string root)
     {
         if (_rules.TryGetValue(folder, out Rule[]? known))
             return known;
+        if (_rules.Count >= MaxCachedFolders)
+            _rules.Clear();
         Rule[]? inherited = folder.Length == 0 ? Defaults
             : Ignores(folder[..^1], isDirectory: true) ? null
             : RulesIn(folder[..(folder[..^1].LastIndexOf('/') + 1)]);

@@ -29,6 +29,12 @@ internal static class KeyDocument
         try
         {
             using StreamReader reader = new(UserFile.OpenRead(path), new UTF8Encoding(true, throwOnInvalidBytes: true));
+            if (reader.BaseStream is { CanSeek: true, Length: > FolderState.MaxBytes })
+            {
+                throw CommandException.Usage(
+                    $"{path} has more than {FolderState.MaxBytes >> 20} MiB, which is too much for this command",
+                    "for a file of JSON lines, use `regatta import --prune`; with --dry-run, it only counts the differences");
+            }
             return ConfigSyntax.Read(path, reader.ReadToEnd());
         }
         catch (Exception e) when (e is FormatException or DecoderFallbackException or InvalidOperationException)

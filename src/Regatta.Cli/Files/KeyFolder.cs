@@ -24,6 +24,9 @@ internal sealed record KeyFolder(ByteString Table, ByteString Prefix)
     /// <summary>Creates the error for an empty folder, so that a command with a mistyped prefix does not silently succeed.</summary>
     public CommandException HasNoKeys(string verb) => new(ExitCode.NotFound, $"{this} has no keys to {verb}", "check --prefix and --table");
 
+    /// <summary>Returns a request for all keys, with the consistency options of the template.</summary>
+    public RangeRequest Request(RangeRequest template) => new(template) { Table = Table, Key = Keys.Key, RangeEnd = Keys.RangeEnd };
+
     public CreateWatch WatchAfter(ulong revision) =>
         new() { Table = Table, Key = Keys.Key, RangeEnd = Keys.RangeEnd, StartRevision = revision + 1, Progress = true };
 

@@ -75,6 +75,13 @@ internal static class Records
         return ByteString.CopyFrom((ReadOnlySpan<byte>)[.. shown, .. "..."u8]);
     }
 
+    /// <summary>Prints one row as a JSON object, without a line break.</summary>
+    public static void WriteJsonObject(OutputSink output, string[] columns, object?[] row)
+    {
+        using Utf8JsonWriter writer = new(output, Json);
+        WriteObject(writer, columns.Zip(row));
+    }
+
     public static string TimeText(DateTimeOffset time) =>
         time.UtcDateTime.ToString("yyyy-MM-dd'T'HH:mm:ss'Z'", CultureInfo.InvariantCulture);
 

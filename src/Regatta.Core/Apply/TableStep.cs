@@ -45,10 +45,10 @@ internal sealed partial class TableStep(StepView view, int pageBytes, Guid site)
     public long Revision => view.Revision;
 
     /// <summary>
-    /// Whether the write batch has copied so many bytes of old values to the changelog that it should be written to the store before
+    /// Whether the write batch has copied so many old keys and values to the changelog that it should be written to the store before
     /// another entry is applied.
     /// </summary>
-    public bool IsFull => _changes.SavedBytes > ChangeWriter.MaxSavedBytes / 4;
+    public bool IsFull => _changes.SavedBytes + _changes.RemovedBytes > ChangeWriter.MaxSavedBytes / 4;
 
     /// <summary>The running hash of the table's history at <see cref="Revision"/>.</summary>
     public ChainHash Chain { get; private set; }

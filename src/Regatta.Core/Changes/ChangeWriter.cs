@@ -40,7 +40,10 @@ internal sealed class ChangeWriter
     /// <summary>Whether no change has been recorded for the current revision yet.</summary>
     public bool IsEmpty => _changes == 0;
 
-    public void BeginStep() => SavedBytes = 0;
+    /// <summary>About how many bytes the keys of range deletes have added to the current write batch.</summary>
+    public long RemovedBytes { get; private set; }
+
+    public void BeginStep() => SavedBytes = RemovedBytes = 0;
 
     /// <summary>Frees the record buffer if it has grown large. Called after each write batch.</summary>
     public void Trim() => _record.Reset();
@@ -111,6 +114,7 @@ internal sealed class ChangeWriter
             _removed.Varint((uint)_changes);
         }
 
+        RemovedBytes += key.Length + PageSize.RecordBytes;
         _removed.Bytes(key);
         _removed.Varint((ulong)replaced);
         if (_removed.Length >= PartBytes)

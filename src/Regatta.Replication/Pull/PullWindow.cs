@@ -1,5 +1,7 @@
+using System.Collections.Immutable;
 using System.Diagnostics;
 using Regatta.Core;
+using Regatta.Core.Admission;
 using Regatta.Core.Codecs;
 using Regatta.Tables;
 
@@ -20,6 +22,7 @@ namespace Regatta.Replication.Pull;
 internal sealed class PullWindow(ITableGroup group, long mostBytes, CancellationTokenSource failed, CancellationToken stopping)
 {
     private const int LargeBytes = 64 << 10;
+    private const int MaxDeletedKeys = 10_000;
 
     private readonly Lock _gate = new();
     private readonly List<ReplicatedBatch> _waiting = [];
@@ -105,16 +108,22 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
 
     private async Task ProposeAsync()
     {
-        while (Take() is { } batch)
+        for (ReplicatedBatch? rest = null; (rest ?? Take()) is { } batch;)
         {
             IReadOnlyList<Activity> spans = TracedWrites.Begin("replicate", batch.Incarnation, batch.Before, batch.Commands.Length);
             try
             {
-                ValueTask<ProposalOutcome> proposal = group.ProposeAsync(batch, stopping);
+                rest = null;
+                int count = CountForOneEntry(batch.Commands);
+                bool isWhole = count == batch.Commands.Length;
+                ValueTask<ProposalOutcome> proposal =
+                    group.ProposeAsync(isWhole ? batch : batch with { Commands = batch.Commands[..count] }, stopping);
                 MakeRoom();
                 ProposalOutcome outcome = await proposal.ConfigureAwait(false);
                 if (outcome.Result is not ReplicatedResult { IsApplied: true })
                     Fail(outcome.Reason ?? $"The table is at revision {outcome.Result?.Revision}, not at {batch.Before}.");
+                else if (!isWhole)
+                    rest = batch with { Before = outcome.Result.Revision, Commands = batch.Commands[count..] };
             }
             catch (Exception e)
             {
@@ -149,6 +158,26 @@ internal sealed class PullWindow(ITableGroup group, long mostBytes, Cancellation
             _waitingBytes = 0;
             return all;
         }
+    }
+
+    /// <summary>
+    /// Returns how many commands to propose together. A range delete is small to send, but applying it takes memory for each of its keys,
+    /// and an entry is applied as a whole.
+    /// </summary>
+    private int CountForOneEntry(ImmutableArray<TableCommand> commands)
+    {
+        long left = MaxDeletedKeys;
+        for (int index = 0; index < commands.Length - 1; index++)
+        {
+            if (RangeLoad.DeletedBy(commands[index]) is not [_, ..] ranges)
+                continue;
+            using ITableView view = group.Reader.OpenView();
+            using RangeLoad load = new(view, ranges, left);
+            load.Advance(long.MaxValue);
+            if ((left -= load.Keys) < 0)
+                return index + 1;
+        }
+        return commands.Length;
     }
 
     private void MakeRoom()

@@ -83,12 +83,12 @@ internal sealed class CallDeadline : IDisposable
             _timer.Dispose();
     }
 
-    internal void Start(Call call, DateTime now, TimeSpan defaultDeadline)
+    internal void Start(Call call, DateTime until, DateTime now, TimeSpan defaultDeadline)
     {
         CancellationToken caller = call.IsCleaningUp ? default : call.Cancellation;
         if (caller.CanBeCanceled)
             _caller = caller.UnsafeRegister(static state => ((CallDeadline)state!).OnCallerGone(), this);
-        TimeSpan allowed = call.IsCleaningUp || call.Deadline == DateTime.MaxValue ? defaultDeadline : LessMargin(call.Deadline - now);
+        TimeSpan allowed = call.IsCleaningUp || until == DateTime.MaxValue ? defaultDeadline : LessMargin(until - now);
         (Until, _started) = (now + allowed, (_pool.Time.GetTimestamp(), allowed));
         if (allowed <= TimeSpan.Zero)
             _source.Cancel();

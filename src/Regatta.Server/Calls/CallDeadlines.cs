@@ -11,6 +11,8 @@ internal sealed class CallDeadlines(TimeSpan defaultDeadline, TimeProvider time)
     // Maximum pool size, chosen above the usual number of concurrent calls. Extra deadlines are left to the garbage collector.
     private const int Kept = 1024;
 
+    private static readonly TimeSpan MinLongCall = TimeSpan.FromDays(6);
+
     private readonly ConcurrentQueue<CallDeadline> _free = new();
     private int _count;
 
@@ -21,17 +23,15 @@ internal sealed class CallDeadlines(TimeSpan defaultDeadline, TimeProvider time)
 
     public CallDeadline Start(Call call) => Start(call, defaultDeadline);
 
+    /// <summary>Whether the deadline is so far away that the caller allows any time for the work. See decision 0092.</summary>
+    public bool IsLong(Call call) => call.Deadline != DateTime.MaxValue && call.Deadline - time.GetUtcNow().UtcDateTime > MinLongCall;
+
+    /// <summary>Starts the deadline for waiting, as for a leader or a revision. A long call waits only for the node's default.</summary>
+    public CallDeadline StartWait(Call call) => Start(call, IsLong(call) ? DateTime.MaxValue : call.Deadline, defaultDeadline);
+
     /// <summary>Takes a deadline from the pool and starts it for the call.</summary>
     /// <param name="byDefault">The timeout to use if the client set no deadline.</param>
-    public CallDeadline Start(Call call, TimeSpan byDefault)
-    {
-        if (_free.TryDequeue(out CallDeadline? deadline))
-            Interlocked.Decrement(ref _count);
-        else
-            deadline = new CallDeadline(this);
-        deadline.Start(call, time.GetUtcNow().UtcDateTime, byDefault);
-        return deadline;
-    }
+    public CallDeadline Start(Call call, TimeSpan byDefault) => Start(call, call.Deadline, byDefault);
 
     /// <summary>
     /// Creates a deadline for the node's own background work. It has no time limit, and is cancelled when the node stops.
@@ -51,5 +51,15 @@ internal sealed class CallDeadlines(TimeSpan defaultDeadline, TimeProvider time)
         else
             Interlocked.Decrement(ref _count);
         return isKept;
+    }
+
+    private CallDeadline Start(Call call, DateTime until, TimeSpan byDefault)
+    {
+        if (_free.TryDequeue(out CallDeadline? deadline))
+            Interlocked.Decrement(ref _count);
+        else
+            deadline = new CallDeadline(this);
+        deadline.Start(call, until, time.GetUtcNow().UtcDateTime, byDefault);
+        return deadline;
     }
 }

@@ -46,6 +46,12 @@ public record ServerOptions
     /// </summary>
     public long HeapBytes { get; init; } = 8L << 30;
 
+    /// <summary>How many keys the range deletes of one request may remove. A node holds their changelog records in memory.</summary>
+    public long MaxDeletedKeys => Math.Min(1_000_000, HeapBytes / 1024);
+
+    /// <summary>How many keys a table may have when its releases become staged. Not configurable.</summary>
+    public long MaxStagedKeys { get; init; } = 2_000_000;
+
     /// <summary>
     /// The maximum total size of replicated changes in flight to this node, across all tables. It is a small fraction of the heap, because
     /// up to eight copies of a change can be in memory at once.

@@ -1,6 +1,8 @@
+using Regatta.Core;
 using Regatta.Protocol.V1Ext;
 using Regatta.Server.Calls;
 using Regatta.Server.Catalogue;
+using Regatta.Server.Kv.Reads;
 using Regatta.Server.Options;
 using Regatta.Server.Releases.Guards;
 using Regatta.Server.Releases.Webhooks;
@@ -15,7 +17,8 @@ namespace Regatta.Server.Releases;
 /// space is low or a ring has no sites. Thread-safe.
 /// </summary>
 internal sealed class ReleaseAdmission(
-    ServedTables served, TableAdmission tables, SiteReports reports, IGroupHost groups, ServerOptions options, TimeProvider time)
+    ServedTables served, TableAdmission tables, SiteReports reports, IGroupHost groups, TxnCost cost, ServerOptions options,
+    TimeProvider time)
 {
     // How long to wait for a site's first report before rejecting a plan that needs the site. A newly started site reports within about two
     // seconds.
@@ -29,6 +32,14 @@ internal sealed class ReleaseAdmission(
     public async Task AdmitPlanAsync(string table, ReleasePlan plan, CallDeadline deadline)
     {
         ThrowIfDiskIsLow();
+        if (served.Snapshot.Find(table)?.Group.Reader is { Staging.IsStaged: false } reader
+            && await cost.ExceedsAsync(reader, [KeyRange.From(default)], options.MaxStagedKeys, deadline))
+        {
+            throw ServerError.Precondition(
+                $"table '{table}' is too large for staged releases, which copy it for each ring and read it for each release: the limit "
+                + $"is {options.MaxStagedKeys} keys, and fewer if they are large. Load each version into a table of its own, "
+                + "and stage a small table that names the current one").ToException();
+        }
         if (plan.Webhook is not null)
             await WebhookSecrets.ReadAsync(options, table, deadline.Token);
         // Count how many additional tables the plan needs. Existing draft and ring tables all reduce that number, because each is either

@@ -75,6 +75,18 @@ internal sealed unsafe class FamilyIterator : IDisposable
         return records.MoveNext() ? records.Key.ToArray() : null;
     }
 
+    /// <summary>
+    /// Stays on the current record, but adds no more blocks to the block cache. Requires a snapshot, because it opens a new iterator.
+    /// </summary>
+    internal void StopCaching(Family family)
+    {
+        rocksdb_readoptions_set_fill_cache(_options, 0);
+        nint uncached = _database.NewIterator(family, _options);
+        fixed (byte* key = Key) rocksdb_iter_seek(uncached, key, (nuint)Key.Length);
+        rocksdb_iter_destroy(_iterator);
+        _iterator = uncached;
+    }
+
     public void Dispose()
     {
         if (_iterator == 0) return;

@@ -9,17 +9,22 @@ namespace Regatta.Storage.Stores;
 /// </summary>
 internal sealed unsafe class RangeCursor : ITableCursor
 {
+    /// <summary>A scan stops filling the block cache after this many bytes, so that it does not evict what other reads need.</summary>
+    private const long MaxCachedBytes = 8 << 20;
+
     private readonly TableView _view;
     private readonly TableDatabase _database;
     private readonly FamilyIterator _records;
     private byte* _value;
     private int _valueLength;
+    private long _cacheBytesLeft;
     private bool _onRecord;
     private bool _closed;
 
     internal RangeCursor(TableView view, TableDatabase database, ReadOnlySpan<byte> start, ReadOnlySpan<byte> end, bool bounded)
     {
         _view = view;
+        _cacheBytesLeft = view.Snapshot == 0 ? long.MaxValue : MaxCachedBytes;
         _database = database;
         _records = new FamilyIterator(database, Family.Data, view.Snapshot, start, end, bounded);
     }
@@ -34,8 +39,15 @@ internal sealed unsafe class RangeCursor : ITableCursor
     {
         _onRecord = false;
         _database.ThrowIfEnding();
+        if (_cacheBytesLeft < 0 && !_closed)
+        {
+            _cacheBytesLeft = long.MaxValue;
+            _records.StopCaching(Family.Data);
+        }
         if (!_records.MoveNext()) return false;
-        Header = ValueRecord.Decode(_records.Value, _records.Key, _database.Directory, out ReadOnlySpan<byte> value);
+        ReadOnlySpan<byte> key = _records.Key, record = _records.Value;
+        _cacheBytesLeft -= key.Length + record.Length;
+        Header = ValueRecord.Decode(record, key, _database.Directory, out ReadOnlySpan<byte> value);
         // Keeping the pointer is safe: the value is in native memory, which stays valid until the iterator moves.
         fixed (byte* start = value) _value = start;
         _valueLength = value.Length;

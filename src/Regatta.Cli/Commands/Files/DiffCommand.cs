@@ -6,6 +6,7 @@ using Regatta.Cli.Running;
 using Regatta.Cli.SignIn;
 using Regatta.Client;
 using Regatta.Protocol.V1;
+using KeyValue = Regatta.Protocol.Mvcc.KeyValue;
 
 namespace Regatta.Cli.Commands.Files;
 
@@ -61,57 +62,77 @@ internal sealed class DiffCommand
 
     private async Task<int> RunAsync(Invocation run, KeyFolder folder, ReadOptions reading, CancellationToken token)
     {
-        (Change[] changes, string compared) = run.Get(_path) is { } path
-            ? await CompareFilesAsync(run, folder, path, reading.Request(run, Consistency.Global), token)
-            : await CompareStatesAsync(run, folder, reading.Request(run, Consistency.Site), token);
-        ChangeReport report = new(run, folder, changes);
-        await report.PrintAsync();
-        if (changes.Length == 0)
+        DiffPrinter printer = new(run, folder);
+        string compared = run.Get(_path) is { } path
+            ? await CompareFilesAsync(run, folder, path, reading.Request(run, Consistency.Global), printer, token)
+            : await CompareStatesAsync(run, folder, reading.Request(run, Consistency.Site), printer, token);
+        if (!printer.HasChanges)
             return ExitCode.Ok;
-        await run.Context.Error.WriteLineAsync($"{compared}: {report.Summary}");
+        await run.Context.Error.WriteLineAsync($"{compared}: {printer.Summary}");
         return ExitCode.Failed;
     }
 
-    private async Task<(Change[], string)> CompareFilesAsync(
-        Invocation run, KeyFolder folder, string path, RangeRequest read, CancellationToken token)
+    private async Task<string> CompareFilesAsync(
+        Invocation run, KeyFolder folder, string path, RangeRequest read, DiffPrinter printer, CancellationToken token)
     {
-        FilePlan plan = await FilePlan.CreateAsync(run.Client, path, folder, run.Get(_prune), read, token);
-        foreach (string note in plan.Notes)
+        List<string> notes = [];
+        (Dictionary<ByteString, ByteString> source, Func<ByteString, bool> ignores) = FilePlan.ReadFiles(path, folder, notes, token);
+        IAsyncEnumerable<KeyValue> files = source.OrderBy(static file => file.Key, Change.KeyOrder)
+            .Select(file => new KeyValue { Key = folder.FullKey(file.Key), Value = file.Value }).ToAsyncEnumerable();
+        SkippedKeys skipped = new(folder, ignores) { Source = run.Get(_prune) ? null : (path, source.ContainsKey) };
+        await using FolderReader stored = new(run.Connection, folder, token);
+        await stored.OpenAsync(read);
+        await printer.PrintAsync(
+            FolderComparison.MergeAsync(folder, stored.ReadAsync().Where(skipped.Admit), files, token), () => stored.Count, token);
+        foreach (string note in notes.Concat(skipped.Notes()))
             run.Warn(note);
-        return (plan.Changes, $"from {plan.Seen} to {path}");
+        return $"from {stored} to {path}";
     }
 
-    private async Task<(Change[], string)> CompareStatesAsync(Invocation run, KeyFolder folder, RangeRequest read, CancellationToken token)
+    private async Task<string> CompareStatesAsync(
+        Invocation run, KeyFolder folder, RangeRequest read, DiffPrinter printer, CancellationToken token)
     {
+        ClientOptions connection = run.Connection with { Session = run.Connection.Session ?? Session.Begin() };
         // Read the --to-endpoints site in a separate session. In a shared session, it would wait to catch up with the first site instead of
         // returning its current data.
-        using RegattaClient? other = run.Get(_toEndpoints) is { } endpoints ? new(OtherConnection(run, endpoints)) : null;
+        ClientOptions other = run.Get(_toEndpoints) is { } endpoints ? OtherConnection(run, endpoints) : connection;
         KeyFolder otherFolder = folder with { Table = ByteString.CopyFromUtf8(run.Get(_toTable) ?? run.Table) };
-        FolderState from = await ReadAsync(run, run.Client, folder, read, run.Get(_fromRevision), token);
         // Revisions are per table, so --min-revision does not apply to another table.
         RangeRequest otherRead = otherFolder == folder ? read : new(read) { MinRevision = 0 };
-        FolderState to = await ReadAsync(run, other ?? run.Client, otherFolder, otherRead, run.Get(_toRevision), token);
-        if (!folder.Prefix.IsEmpty && from.Pairs.Count == 0 && to.Pairs.Count == 0)
+        RangeRequest pastRead = new() { Consistency = Consistency.Site };
+        (ulong? fromRevision, ulong? toRevision) = (run.Get(_fromRevision), run.Get(_toRevision));
+        await using FolderReader from = new(connection, folder, token);
+        await using FolderReader to = new(other, otherFolder, token);
+        await from.OpenAsync(fromRevision is null ? read : pastRead);
+        await to.OpenAsync(toRevision is null ? otherRead : pastRead);
+        await RewindAsync(run, from, fromRevision);
+        await RewindAsync(run, to, toRevision);
+        if (!folder.Prefix.IsEmpty && !from.HasKeys && !to.HasKeys)
             throw folder.HasNoKeys("compare");
-        return (Change.Between(from.UnleasedValues(), to.UnleasedValues(), prune: true), $"from {from} to {to}");
+
+        bool isOneTable = run.Get(_toEndpoints) is null && otherFolder == folder;
+        if (isOneTable && fromRevision is null)
+            from.Advance(to.Latest);
+        if (isOneTable && toRevision is null)
+            to.Advance(from.Latest);
+        IAsyncEnumerable<Change> changes = isOneTable && from.Latest == to.Latest
+            ? FolderComparison.OfRevisions(folder, from, to).ToAsyncEnumerable()
+            : FolderComparison.MergeAsync(folder, from.ReadAsync(), to.ReadAsync(), token);
+        await printer.PrintAsync(changes, () => Math.Max(from.Count, to.Count), token);
+        return $"from {from} to {to}";
     }
 
-    private static async Task<FolderState> ReadAsync(
-        Invocation run, RegattaClient client, KeyFolder folder, RangeRequest read, ulong? revision, CancellationToken token)
+    private static async Task RewindAsync(Invocation run, FolderReader reader, ulong? revision)
     {
-        if (revision is null)
-            return await FolderState.ReadAsync(client, folder, read, token);
-        (FolderState state, ulong skipped) = await FolderState.ReadPastAsync(client, folder, revision.Value, token);
-        if (skipped > 0)
+        if (revision is not null && await reader.RewindAsync(revision.Value) is > 0 and var skipped)
             run.Warn($"ignoring the history of {KeyCount.Of((long)skipped)} with a lease, now or at revision {revision}");
-        return state;
     }
 
     private static ClientOptions OtherConnection(Invocation run, string endpoints)
     {
         try
         {
-            ClientOptions other = run.Connection with { Endpoints = ClientOptions.Of(endpoints).Endpoints, Session = null };
+            ClientOptions other = run.Connection with { Endpoints = ClientOptions.Of(endpoints).Endpoints, Session = Session.Begin() };
             return run.TokenSource is null
                 || new SignInFile(run.Context).Read().Exists(saved => saved.Covers(run.Connection) && saved.Covers(other))
                 ? other

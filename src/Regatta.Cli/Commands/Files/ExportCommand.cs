@@ -59,7 +59,7 @@ internal static class ExportCommand
     {
         FileTree tree = FileTree.Read(root, token);
         List<string> notes = [];
-        Dictionary<ByteString, ByteString> values = FilePlan.ManagedValues(state, tree.Ignores, notes);
+        Dictionary<ByteString, ByteString> values = new SkippedKeys(state.Folder, tree.Ignores).Filter(state, notes);
         Dictionary<ByteString, string> layout = Layout(state.Folder, [.. values.Keys]);
 
         // Never delete the file of a key that still exists. Leased keys are not exported, so --prune would otherwise remove their files.

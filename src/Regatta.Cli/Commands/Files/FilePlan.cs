@@ -8,14 +8,13 @@ using Regatta.Protocol.V1;
 namespace Regatta.Cli.Commands.Files;
 
 /// <summary>
-/// The changes needed to make the keys under a prefix match a directory, or a YAML or JSON file. <c>diff</c> prints the plan, and
-/// <c>apply</c> executes it.
+/// The changes needed to make the keys under a prefix match a directory, or a YAML or JSON file. <c>apply</c> executes it.
 /// </summary>
 /// <param name="SourceKeys">All keys that the files define.</param>
 /// <param name="Notes">Messages that tell the user which keys and files the plan ignores.</param>
 internal sealed record FilePlan(FolderState Seen, IReadOnlyCollection<ByteString> SourceKeys, Change[] Changes, List<string> Notes)
 {
-    private const int ListedNames = 3;
+    public const int ListedNames = 3;
 
     /// <summary>
     /// Tests whether a key, given without the folder's prefix, matches the ignore rules. --prune does not delete such keys.
@@ -26,6 +25,16 @@ internal sealed record FilePlan(FolderState Seen, IReadOnlyCollection<ByteString
         RegattaClient client, string path, KeyFolder folder, bool prune, RangeRequest read, CancellationToken token)
     {
         List<string> notes = [];
+        (Dictionary<ByteString, ByteString> source, Func<ByteString, bool> ignores) = ReadFiles(path, folder, notes, token);
+        FolderState seen = await FolderState.ReadAsync(client, folder, read, token);
+        SkippedKeys skipped = new(folder, ignores) { Source = prune ? null : (path, source.ContainsKey) };
+        return new FilePlan(seen, source.Keys, Change.Between(skipped.Filter(seen, notes), source, prune), notes) { Ignores = ignores };
+    }
+
+    /// <summary>Reads the keys that a path defines, without the folder's prefix, and its ignore rules.</summary>
+    public static (Dictionary<ByteString, ByteString> Values, Func<ByteString, bool> Ignores) ReadFiles(
+        string path, KeyFolder folder, List<string> notes, CancellationToken token)
+    {
         (Dictionary<ByteString, ByteString> source, Func<ByteString, bool> ignores) = ReadSource(path, notes, token);
         // Reject a source that has no files, or only empty placeholders such as .gitkeep. With --prune, it would delete every key.
         if (source.All(static file => file.Key.Span is [(byte)'.', ..] && file.Value.IsEmpty))
@@ -37,31 +46,14 @@ internal sealed record FilePlan(FolderState Seen, IReadOnlyCollection<ByteString
 
         if (folder.Prefix.IsEmpty && source.ContainsKey(ByteString.Empty))
             throw CommandException.Usage($"{path} has an entry with an empty key", "remove the entry, or add a --prefix to use as its key");
-
-        FolderState seen = await FolderState.ReadAsync(client, folder, read, token);
-        Dictionary<ByteString, ByteString> stored = ManagedValues(seen, ignores, notes);
-        if (!prune && stored.Keys.Count(key => !source.ContainsKey(key)) is > 0 and int extra)
-            notes.Add($"ignoring {KeyCount.Of(extra)} not in {path}; --prune includes such keys as deletions");
-        return new FilePlan(seen, source.Keys, Change.Between(stored, source, prune), notes) { Ignores = ignores };
-    }
-
-    /// <summary>Returns the values of the keys that are neither leased nor ignored, and adds notes about the skipped keys.</summary>
-    public static Dictionary<ByteString, ByteString> ManagedValues(FolderState state, Func<ByteString, bool> ignores, List<string> notes)
-    {
-        Dictionary<ByteString, ByteString> values = state.UnleasedValues();
-        if (state.Pairs.Count > values.Count)
-            notes.Add($"ignoring {KeyCount.Of(state.Pairs.Count - values.Count)} with a lease");
-        ByteString[] ignored = [.. values.Keys.Where(ignores)];
-        if (ignored.Length > 0)
-            notes.Add("ignoring keys that match the ignore rules: " + ListSome([.. ignored.Select(state.Folder.Describe)]));
-        foreach (ByteString key in ignored)
-            values.Remove(key);
-        return values;
+        return (source, ignores);
     }
 
     /// <summary>Formats a shortened list, such as "a, b, c and 4 more".</summary>
-    public static string ListSome(IReadOnlyCollection<string> names) =>
-        string.Join(", ", names.Take(ListedNames)) + (names.Count > ListedNames ? $" and {names.Count - ListedNames} more" : "");
+    public static string ListSome(IReadOnlyCollection<string> names) => ListSome(names, names.Count);
+
+    public static string ListSome(IEnumerable<string> firstNames, long count) =>
+        string.Join(", ", firstNames.Take(ListedNames)) + (count > ListedNames ? $" and {count - ListedNames} more" : "");
 
     private static (Dictionary<ByteString, ByteString> Values, Func<ByteString, bool> Ignores) ReadSource(
         string path, List<string> notes, CancellationToken token)

@@ -16,7 +16,12 @@ internal static class RecordExport
     public static async Task RunAsync(Invocation run, RangeRequest request, string path, CancellationToken token)
     {
         Dump dump = new(run.Client, request);
-        await (path == "-" ? dump.WriteAsync(run.Context.Output, token) : ToFileAsync(dump, path, run.Context, token));
+        if (path != "-")
+            await ToFileAsync(dump, path, run.Context, token);
+        else if (run.Context.OutputIsTerminal)
+            await dump.WriteAsync(run.Context.Output, token);
+        else
+            await WriteWithProgressAsync(dump, run.Context.Output, run.Context, token);
         if (dump.Leased > 0)
             run.Warn($"ignoring {KeyCount.Of(dump.Leased)} with a lease");
         await run.Context.Error.WriteLineAsync(string.Create(CultureInfo.InvariantCulture,
@@ -26,13 +31,16 @@ internal static class RecordExport
     private static async Task ToFileAsync(Dump dump, string path, CommandContext context, CancellationToken token)
     {
         using AtomicFile target = AtomicFile.Create(path);
-        await ProgressDisplay.RunAsync(context, total: null, () => (0, dump.Records), async () =>
-        {
-            await dump.WriteAsync(target.Stream, token);
-            return true;
-        });
+        await WriteWithProgressAsync(dump, target.Stream, context, token);
         target.Commit();
     }
+
+    private static Task<bool> WriteWithProgressAsync(Dump dump, Stream target, CommandContext context, CancellationToken token) =>
+        ProgressDisplay.RunAsync(context, total: null, () => (0, dump.Records), async () =>
+        {
+            await dump.WriteAsync(target, token);
+            return true;
+        });
 
     /// <summary>One run of the export: writes the pairs to a stream and counts them.</summary>
     private sealed class Dump(RegattaClient client, RangeRequest request)

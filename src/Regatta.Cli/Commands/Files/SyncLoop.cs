@@ -201,6 +201,11 @@ internal sealed class SyncLoop : IDisposable
             _problems.Remove(consequence);
             return true;
         }
+        // The first sync most likely has the wrong table or prefix. Later ones keep the files, and wait for the keys to become fewer.
+        catch (FolderTooLargeException) when (_directory.LoadState() is null)
+        {
+            throw;
+        }
         // Let a failed fsync (SyncFailedException) end the process. A retry could report success even though the data was lost.
         catch (Exception e) when (e is (RegattaException or CommandException or IOException or UnauthorizedAccessException)
             and not (SyncFailedException or ClosedPipeException))

@@ -1,6 +1,7 @@
 using System.CommandLine;
 using Regatta.Cli.Input;
 using Regatta.Cli.Output;
+using Regatta.Client;
 using Regatta.Protocol.V1;
 
 namespace Regatta.Cli.Commands.Kv;
@@ -14,7 +15,7 @@ internal static class KvDelCommand
         Flag count = new("--count", "Print how many keys were deleted, even for a single key.");
         Command command = new("del",
             "Delete a key or a range of keys. Succeeds even if there is nothing to delete. For a range, shows a plan and asks for "
-                + "confirmation first.")
+                + "confirmation first. A range with too many keys for one revision is deleted in parts, after a second confirmation.")
         {
             previous, count, common.Message, common.Session,
         };
@@ -41,10 +42,30 @@ internal static class KvDelCommand
                 // it, or if we were allowed to count the keys for the confirmation prompt.
                 Count = run.Get(count) || planned is { IsDenied: false },
             };
-            DeleteRangeResponse reply = await run.Client.Kv.DeleteRangeAsync(request, token);
+            DeleteRangeResponse reply = await DeleteAsync(run, request, confirmation, token);
             WriteReply reported = new(reply.Header, request.Count || request.PrevKv ? reply.Deleted : null, reply.PrevKvs);
             await run.Context.PrintAsync(output => reported.Write(output, run.Format()));
             await sites.WaitAsync(run, reply.Header, token);
         });
+    }
+
+    private static async Task<DeleteRangeResponse> DeleteAsync(
+        Invocation run, DeleteRangeRequest request, Confirmation confirmation, CancellationToken token)
+    {
+        try
+        {
+            return await run.Client.Kv.DeleteRangeAsync(request, token);
+        }
+        // Finding the parts needs the right to read, as counting does.
+        catch (RegattaException e) when (RangeDeletion.IsTooLarge(e) && request is { Count: true, PrevKv: false })
+        {
+            string[] plan =
+            [
+                "these keys are too many for one revision, so delete them in parts, in key order",
+                "this is not atomic: readers see a partly deleted range, and only a backup brings the keys back",
+            ];
+            await confirmation.ConfirmAsync(run, plan, run.Table, token);
+            return await new RangeDeletion(run, request).RunAsync(token);
+        }
     }
 }

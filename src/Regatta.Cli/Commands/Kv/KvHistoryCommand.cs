@@ -28,9 +28,9 @@ internal static class KvHistoryCommand
                 Table = run.TableBytes,
                 Key = BytesArgument.Parse(run.Get(key), "KEY", run.Get(escaped)),
             };
-            List<object?[]> rows = [];
-            await foreach (KeyHistoryResponse page in run.Client.History.KeyAsync(request, token))
-                rows.AddRange(page.Changes.Select(change => Row(change, format)));
+            List<object?[]> rows = await LongCall.RunAsync(run, "searching the changelog", async client =>
+                await client.History.KeyAsync(request, token)
+                    .SelectMany(page => page.Changes.Select(change => Row(change, format))).ToListAsync(token));
             await run.PrintRowsAsync(["revision", "time", "author", "change", "value", "message"], rows);
             return rows.Count > 0 ? ExitCode.Ok : ExitCode.NotFound;
         });

@@ -23,6 +23,33 @@ internal sealed class TxnCost(ReadScheduler scheduler, SortedReads sorted, Serve
     /// <summary>Whether the transaction has so many comparisons and operations that it is expensive even if it reads little data.</summary>
     public static bool HasManyParts(TxnCommand txn) => txn.Compares.Length + txn.Success.Length + txn.Failure.Length > ManyParts;
 
+    /// <summary>Refuses a command whose range deletes would remove too many keys for one revision.</summary>
+    public async ValueTask ThrowIfDeletesTooMuchAsync(ITableReader table, TableCommand command, CallDeadline deadline)
+    {
+        if (RangeLoad.DeletedBy(command) is not [_, ..] ranges || !await ExceedsAsync(table, ranges, options.MaxDeletedKeys, deadline))
+            return;
+        // Not ErrorKind.TooLarge, whose text the etcd API replaces.
+        throw ServerError.Precondition(
+            $"one request can delete at most {options.MaxDeletedKeys} keys, and fewer if they are large; nothing was written. "
+            + "Delete smaller ranges; `regatta kv del` does that if you may read the keys").With("part", "deletes").ToException();
+    }
+
+    /// <summary>Whether the ranges have more keys than the limit, as <see cref="RangeLoad"/> counts them.</summary>
+    public async ValueTask<bool> ExceedsAsync(ITableReader table, IReadOnlyList<KeyRange> ranges, long maxKeys, CallDeadline deadline)
+    {
+        using ITableView view = table.OpenView();
+        using RangeLoad load = new(view, ranges, maxKeys);
+        try
+        {
+            await scheduler.RunAsync(load.Advance, isLarge: false, deadline.Token);
+            return load.IsTooLarge;
+        }
+        catch (OperationCanceledException) when (deadline.Token.IsCancellationRequested)
+        {
+            throw Failures.GivenUp(deadline);
+        }
+    }
+
     public async ValueTask ThrowIfTooLargeAsync(ITableReader table, TxnCommand txn, CallDeadline deadline)
     {
         long most = sorted.MostAnswerBytes;

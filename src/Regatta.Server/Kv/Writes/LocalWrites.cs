@@ -49,6 +49,8 @@ internal sealed class LocalWrites(
         if (command is TxnCommand { IsEtcd: true } etcd)
             await replies.ForEtcdAsync(call, name, etcd);
 
+        if (command is not PutCommand)
+            await cost.ThrowIfDeletesTooMuchAsync(reader, command, deadline);
         using IDisposable? room = await quotas.AdmitAsync(call, table, command, deadline);
         ProposalOutcome outcome =
             await leadership.ConfirmAsync(table.Group.ProposeAsync(origins.Sign(command, call), deadline.Token), deadline);

@@ -89,9 +89,10 @@ internal sealed class TableMaintenance(
         if (revision > long.MaxValue)
             throw ServerError.Invalid("revision must be at most 2^63-1").ToException();
         using CallDeadline deadline = deadlines.Start(call);
+        using CallDeadline? wait = deadlines.IsLong(call) ? deadlines.StartWait(call) : null;
         NodeHashes[] nodes = revision == 0
-            ? await comparison.AtNewestAsync(table, deadline)
-            : await comparison.AtAsync(table, (long)revision, deadline.Token);
+            ? await comparison.AtNewestAsync(table, wait, deadline)
+            : await comparison.AtAsync(table, (long)revision, wait, deadline.Token);
         if (deadline.CallerIsGone)
             throw deadline.Expired("the table could not be hashed completely in time");
         // If no node answered, there is nothing to compare: report the first node's reason.

@@ -39,6 +39,8 @@ internal sealed partial class NodeRemnants(
         PurgeReport report = new() { Order = CommandMessages.Id(latest.Id) };
         foreach (PurgeOrder order in orders)
             Add(order, purger.Unfinished(order, state), needsOperator: false);
+        foreach (Remnant unfinished in report.Remnants)
+            unfinished.IsInProgress = purger.IsRewriting;
 
         // List the backups again whenever the purge makes progress. A backup taken after the last listing, but before a table was purged,
         // still contains that table's history.

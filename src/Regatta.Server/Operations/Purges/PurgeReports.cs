@@ -30,6 +30,7 @@ internal static class PurgeReports
     {
         if (site.Purges is not { } report || report.Order != order)
             return [new() { What = $"the site has not confirmed the purge{(Diagnosis.IsSilent(site) ? ": it is down or cut off" : "")}" }];
-        return report.Remnants.Where(one => one.Table.Length == 0 || one.Table == table);
+        return report.Remnants.Where(one => one.Table.Length == 0 || one.Table == table)
+            .Select(one => new Remnant(one) { IsInProgress = one.IsInProgress && !Diagnosis.IsSilent(site) });
     }
 }

@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using Microsoft.Extensions.Logging;
 using Regatta.Server.Catalogue;
 using Regatta.Server.Sites;
@@ -24,6 +25,12 @@ internal sealed partial class TablePurger(
 
     /// <summary>The reason why the last pass could not purge a table, keyed by Raft group id.</summary>
     private volatile Dictionary<long, string> _obstacles = [];
+
+    /// <summary>The timestamp at which the running attempt to purge a table began, or null if there is none.</summary>
+    private volatile StrongBox<long>? _attempt;
+
+    /// <summary>Whether a table is being rewritten. The short attempts that meet an obstacle do not count.</summary>
+    public bool IsRewriting => _attempt is { } began && time.GetElapsedTime(began.Value) > RecheckInterval;
 
     /// <summary>Runs purge passes until cancelled.</summary>
     public Task RunAsync(CancellationToken stopping) => WorkLoop.RunAsync(PassAsync, [reconciler.Passed], time, logger, stopping);
@@ -123,10 +130,18 @@ internal sealed partial class TablePurger(
     {
         if (IsPurged(table, through))
             return null;
-        string? obstacle = await host.Purges.PurgeAsync(table.Group.GroupId, through, stopping);
-        if (obstacle is null && through > 0)
-            LogPurged(table.Name, through);
-        return obstacle;
+        _attempt = new(time.GetTimestamp());
+        try
+        {
+            string? obstacle = await host.Purges.PurgeAsync(table.Group.GroupId, through, stopping);
+            if (obstacle is null && through > 0)
+                LogPurged(table.Name, through);
+            return obstacle;
+        }
+        finally
+        {
+            _attempt = null;
+        }
     }
 
     [LoggerMessage(LogLevel.Information, "Table {Table} purged through revision {Revision}")]

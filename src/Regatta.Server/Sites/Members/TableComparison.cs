@@ -8,6 +8,7 @@ namespace Regatta.Server.Sites.Members;
 /// Compares a table's replicas by having every node hash the table at the same revision. Writes can continue meanwhile. If a node fails,
 /// its result carries the error. Thread-safe. See decision 0009.
 /// </summary>
+/// <remarks>The methods' <c>wait</c>, unless null, is an earlier deadline by which each node must reach the revision.</remarks>
 internal sealed class TableComparison(ISiteCalls site, TimeProvider time)
 {
     private const int MostTries = 8;
@@ -20,19 +21,19 @@ internal sealed class TableComparison(ISiteCalls site, TimeProvider time)
     /// slightly later one.
     /// </summary>
     /// <exception cref="ServerException">The table has no leader, or some node was past the target revision on every attempt.</exception>
-    public async Task<NodeHashes[]> AtNewestAsync(ServedTable table, CallDeadline deadline)
+    public async Task<NodeHashes[]> AtNewestAsync(ServedTable table, CallDeadline? wait, CallDeadline deadline)
     {
         long before = 0;
         bool isPast = false;
         for (int tries = 0; tries < MostTries; tries++)
         {
-            await table.Group.BarrierAsync(deadline);
+            await table.Group.BarrierAsync(wait ?? deadline);
             long newest = table.Group.Reader.Revision;
             // If a node was already past the revision that we last asked for, ask for a future one. Aim ahead by the number of revisions
             // written since that attempt, multiplied by 2^tries.
             long margin = isPast ? Math.Max(1, newest - before) << tries : 0;
             before = newest;
-            (NodeHashes[] nodes, bool isLate) = await AskAsync(table, newest + margin, Patience, deadline.Token);
+            (NodeHashes[] nodes, bool isLate) = await AskAsync(table, newest + margin, Patience, wait, deadline.Token);
             isPast = nodes.Any(node => node.IsPast);
             if (!isPast && !isLate)
                 return nodes;
@@ -49,16 +50,16 @@ internal sealed class TableComparison(ISiteCalls site, TimeProvider time)
     /// <paramref name="revision"/>. If any node is already past that entry, it is too late to compare the content. All nodes then return
     /// only the history hash at exactly <paramref name="revision"/>.
     /// </summary>
-    public async Task<NodeHashes[]> AtAsync(ServedTable table, long revision, CancellationToken deadline)
+    public async Task<NodeHashes[]> AtAsync(ServedTable table, long revision, CallDeadline? wait, CancellationToken deadline)
     {
         if (revision >= table.Group.Reader.Revision)
         {
-            (NodeHashes[] nodes, _) = await AskAsync(table, revision, Timeout.InfiniteTimeSpan, deadline);
+            (NodeHashes[] nodes, _) = await AskAsync(table, revision, Timeout.InfiniteTimeSpan, wait, deadline);
             if (!nodes.Any(node => node.IsPast))
                 return nodes;
         }
 
-        return await Task.WhenAll(site.Members.Select(node => site.ChainAsync(node, table, revision, deadline)));
+        return await Task.WhenAll(site.Members.Select(node => site.ChainAsync(node, table, revision, wait?.Token ?? deadline)));
     }
 
     /// <summary>
@@ -66,10 +67,10 @@ internal sealed class TableComparison(ISiteCalls site, TimeProvider time)
     /// hashes could not be compared.
     /// </summary>
     private async Task<(NodeHashes[] Nodes, bool IsLate)> AskAsync(
-        ServedTable table, long revision, TimeSpan patience, CancellationToken deadline)
+        ServedTable table, long revision, TimeSpan patience, CallDeadline? wait, CancellationToken deadline)
     {
         using CancellationTokenSource stop = CancellationTokenSource.CreateLinkedTokenSource(deadline);
-        Task<NodeHashes>[] answers = [.. site.Members.Select(node => site.HashAsync(node, table, revision, stop.Token))];
+        Task<NodeHashes>[] answers = [.. site.Members.Select(node => HashAsync(node, table, revision, wait, stop.Token))];
         Task<bool> lateness = StopIfLateAsync(table.Group, revision, patience, stop);
         await foreach (Task<NodeHashes> answer in Task.WhenEach(answers))
         {
@@ -79,6 +80,19 @@ internal sealed class TableComparison(ISiteCalls site, TimeProvider time)
 
         await stop.CancelAsync();
         return (await Task.WhenAll(answers), await lateness);
+    }
+
+    private async Task<NodeHashes> HashAsync(long node, ServedTable table, long revision, CallDeadline? wait, CancellationToken stop)
+    {
+        if (wait is null)
+            return await site.HashAsync(node, table, revision, stop);
+        using CancellationTokenSource working = CancellationTokenSource.CreateLinkedTokenSource(stop);
+        using CancellationTokenSource waiting = CancellationTokenSource.CreateLinkedTokenSource(stop, wait.Token);
+        Task<NodeHashes> hash = site.HashAsync(node, table, revision, working.Token);
+        // A node returns its chain hash as soon as it has the revision. That tells a node that works from one that is stuck.
+        if (await site.ChainAsync(node, table, revision, waiting.Token) is { Failure.Kind: ErrorKind.Unavailable })
+            await working.CancelAsync();
+        return await hash;
     }
 
     private async Task<bool> StopIfLateAsync(ITableGroup group, long revision, TimeSpan patience, CancellationTokenSource stop)

@@ -1,0 +1,28 @@
+using Regatta.Cli.Bulk;
+using Regatta.Client;
+
+namespace Regatta.Cli.Commands;
+
+/// <summary>
+/// Runs calls whose duration grows with a table's size, and shows their progress. Only a timeout that the user has set ends them. The
+/// connection's pings detect a node that has gone silent. See decision 0092.
+/// </summary>
+internal static class LongCall
+{
+    // A call without any deadline would get the node's default of a few seconds.
+    private static readonly TimeSpan Unlimited = TimeSpan.FromDays(7);
+
+    /// <param name="run">Provides the connection options.</param>
+    /// <param name="activity">What the user waits for, such as "hashing table t".</param>
+    /// <param name="call">Makes the call with the given client.</param>
+    /// <param name="minTimeout">The lower bound for a timeout that the user has set.</param>
+    public static async Task<T> RunAsync<T>(
+        Invocation run, string activity, Func<RegattaClient, Task<T>> call, TimeSpan minTimeout = default)
+    {
+        using RegattaClient client = run.HasTimeout ? PatientClient.Of(run, minTimeout) : new(WithoutTimeout(run.Connection));
+        return await ProgressDisplay.RunAsync(run.Context, () => activity, () => call(client));
+    }
+
+    private static ClientOptions WithoutTimeout(ClientOptions usual) =>
+        usual with { Timeout = Unlimited, ConnectTimeout = usual.Timeout / (usual.Endpoints.Count + 1) };
+}
