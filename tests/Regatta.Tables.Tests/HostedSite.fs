@@ -51,7 +51,6 @@ type HostedNode(directory: NodeDirectory, host: GroupHost) =
 /// A site of several nodes, three unless it is said. Nodes are started and stopped one by one; a group is started on each by itself, as the catalogue does it. At its end all
 /// that its nodes did is held against the specification.
 type HostedSite(root: string, count: int64, engine: ConsensusEngine) =
-    let groups = quickOn engine (TimeSpan.FromSeconds 20.)
     let ids = [ 1L .. count ]
     // Nodes restart at the same address, so keep their ports reserved.
     let ports = ids |> List.map (fun _ -> Ports.Take())
@@ -67,6 +66,7 @@ type HostedSite(root: string, count: int64, engine: ConsensusEngine) =
     new(root, count) = new HostedSite(root, count, ConsensusEngine.Raft)
     new(root) = new HostedSite(root, 3L)
     member _.Ids = ids
+    member val Groups = quickOn engine (TimeSpan.FromSeconds 20.) with get, set
 
     /// Faults that the specification does not allow, so that traces are not checked.
     member val Breaks: RaftTraceCheck.Reason option = None with get, set
@@ -90,7 +90,7 @@ type HostedSite(root: string, count: int64, engine: ConsensusEngine) =
                 soonResult (
                     GroupHost.OpenAsync(
                         directory,
-                        hostOptions groups others progress[id] traces (site.LowWaterBytes id),
+                        hostOptions site.Groups others progress[id] traces (site.LowWaterBytes id),
                         NullLoggerFactory.Instance,
                         TimeProvider.System
                     )

@@ -31,6 +31,7 @@ let main argv =
               TableGroupLifecycleTests.tests
               HostedGroupTests.tests
               LowDiskTests.tests
+              Tier.medium LogRetentionTests.tests
               TableGroupFailureTests.tests
               TableGroupFlushTests.tests
               TableGroupReadTests.tests

@@ -252,6 +252,9 @@ internal sealed partial class TableGroup : ITableGroup
     /// <summary>Flushes the table now to free memory, then compacts its log.</summary>
     public Task FlushAsync() => MaintainAsync(flush: true);
 
+    /// <inheritdoc cref="GroupFlusher.RecordSnapshotRequest"/>
+    public void RecordSnapshotRequest() => _flusher.RecordSnapshotRequest();
+
     /// <summary>
     /// Flushes the table to disk, then deletes all applied entries from the Raft log. A node that lacks them will need a snapshot.
     /// </summary>
@@ -283,8 +286,10 @@ internal sealed partial class TableGroup : ITableGroup
             retainsLog &= !_context.Members.IsAlone;
             // Retained entries take space twice when the log's files are compacted. Only a leader sends them to others.
             int divisor = _context.Disk.Level == DiskLevel.Normal ? 1 : Leads() ? 4 : 16;
+            long forPeer = _context.Disk.Level == DiskLevel.Normal ? _flusher.RetainedForSnapshot : 0;
             if (_state.HasRoomToFlush)
-                await _flusher.RunAsync(flush, (flushed, retain) => _consensus.CompactAsync(flushed, retainsLog ? retain / divisor : 0))
+                await _flusher.RunAsync(
+                    flush, (flushed, retain) => _consensus.CompactAsync(flushed, retainsLog ? Math.Max(forPeer, retain / divisor) : 0))
                     .ConfigureAwait(false);
             if (_state.CompactChangelog())
                 _context.Changed(GroupId);

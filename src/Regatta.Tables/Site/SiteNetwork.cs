@@ -212,6 +212,7 @@ internal sealed class SiteNetwork : IPeerHandler, ISiteLink, IAsyncDisposable
                     ? await answer(request, cancellationToken).ConfigureAwait(false)
                     : throw new IOException("the node is starting");
             case PeerMethod.SnapshotOpen or PeerMethod.SnapshotRead or PeerMethod.SnapshotClose when _source is { } source:
+                Volatile.Read(ref _groups).Find(group)?.RecordSnapshotRequest();
                 return await source.HandleAsync(fromNode, group, method, request, cancellationToken).ConfigureAwait(false);
             case PeerMethod.Stage:
                 bool isHere = Volatile.Read(ref _groups).Stage(fromNode, group, BinaryPrimitives.ReadUInt128LittleEndian(request.Span));

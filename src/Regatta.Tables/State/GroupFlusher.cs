@@ -18,6 +18,11 @@ internal sealed class GroupFlusher(EntryLog log, IGroupState state, GroupOptions
     /// </summary>
     private const int LeastPart = 256;
 
+    /// <summary>The time that a peer gets after its last request to verify and install a snapshot, and to catch up.</summary>
+    private static readonly TimeSpan CatchUpTime = TimeSpan.FromMinutes(5);
+
+    private volatile StrongBox<long>? _snapshotRequestedAt;
+
     private volatile StrongBox<AppliedState> _flushed = new(state.Flushed);
 
     /// <summary>The timestamp at which RunAsync first saw unflushed entries, or 0 if it has seen none since the last flush.</summary>
@@ -35,6 +40,16 @@ internal sealed class GroupFlusher(EntryLog log, IGroupState state, GroupOptions
     /// <summary>The approximate age of the oldest unflushed entry, counted from when <see cref="RunAsync"/> first saw it.</summary>
     public TimeSpan UnflushedFor =>
         Volatile.Read(ref _unflushedSince) is var since && since != 0 ? time.GetElapsedTime(since) : TimeSpan.Zero;
+
+    /// <summary>
+    /// How many bytes of log to retain for a peer that fetches a snapshot. It needs all entries that are written during the transfer, whose
+    /// duration grows with the table.
+    /// </summary>
+    public long RetainedForSnapshot =>
+        options.RetainedLogBytes > 0 && _snapshotRequestedAt is { } at && time.GetElapsedTime(at.Value) < CatchUpTime ? state.Bytes / 4 : 0;
+
+    /// <summary>Records that a peer is fetching a snapshot. Thread-safe.</summary>
+    public void RecordSnapshotRequest() => _snapshotRequestedAt = new(time.GetTimestamp());
 
     /// <summary>Flushes the table if a flush is due, then compacts its Raft log.</summary>
     /// <param name="now">Whether to flush even if no flush is due.</param>
