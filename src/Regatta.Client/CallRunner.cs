@@ -113,7 +113,7 @@ internal sealed partial class CallRunner(ClientOptions options) : IDisposable
         return new DuplexCall<TRequest, TReply>(call(attempt.Invoker, settings), isWrite, (e, mayHaveWritten, cancelled) =>
         {
             if (e.StatusCode == StatusCode.Cancelled && cancelled.IsCancellationRequested)
-                return new OperationCanceledException(e.Message, e, cancelled);
+                return new OperationCanceledException(e.Message, mayHaveWritten ? FailureOf(attempt, e, isWrite: true) : e, cancelled);
             // If this node has damaged files, another one may have good ones.
             if (Failure.IsUnavailable(e) || (e.StatusCode == StatusCode.DataLoss && !mayHaveWritten))
                 Leave(attempt, e);

@@ -42,12 +42,16 @@ let reach (count: int) (version: int) (nodes: Node list) =
             do! eventually $"a node has version {version}" ((=) version) (fun () -> versionAt count V1.Consistency.Local node)
     }
 
+let private isStaging (node: Node) =
+    let snapshots = Path.Combine(node.Data, "snapshots")
+    Directory.Exists snapshots && Directory.GetDirectories(snapshots, "*.staged").Length > 0
+
 let isBuilding (node: Node) = Directory.GetDirectories(Path.Combine(node.Data, "scratch"), "build*").Length > 0
 
 /// Waits until the node has only the files of the catalogue and one table.
 let isTidy (node: Node) =
     until "the node has deleted its other files" (fun () ->
-        Task.FromResult(not (isBuilding node) && Directory.GetDirectories(Path.Combine(node.Data, "tables")).Length = 2))
+        Task.FromResult(not (isBuilding node || isStaging node) && Directory.GetDirectories(Path.Combine(node.Data, "tables")).Length = 2))
 
 /// Begins to replace the table `default`. The result sends the keys, and returns the call's status.
 let beginReplace (node: Node) (headers: Grpc.Core.Metadata) =
