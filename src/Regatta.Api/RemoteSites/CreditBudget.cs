@@ -78,7 +78,7 @@ internal sealed class CreditBudget(long bytes)
         /// <summary>
         /// Deducts a processed update from the table's credit, and tops the credit up to the table's flow-control window.
         /// </summary>
-        /// <param name="used">The size in bytes of the update that was just processed, or 0 for the initial grant.</param>
+        /// <param name="used">The uncompressed size of the update that was just processed, or 0 for the initial grant.</param>
         /// <param name="lags">True if the sender has more changes waiting for this table.</param>
         /// <returns>
         /// The additional credit to grant to the sender, in bytes. Zero if less than a quarter of the window has been used.

@@ -5,6 +5,7 @@ using Grpc.Core;
 using Regatta.Protocol.Channels;
 using Regatta.Protocol.Replication;
 using Regatta.Replication.Pull;
+using Regatta.Server.Sites.Feed;
 
 namespace Regatta.Api.RemoteSites;
 
@@ -33,7 +34,7 @@ internal sealed partial class FollowCall : IDisposable
     public FollowCall(ChannelSet upstream, ChannelRoute route, TimeSpan delay, UpdateBacklog backlog, TimeProvider time)
     {
         (_upstream, _route, _backlog, _time) = (upstream, route, backlog, time);
-        Send(new FollowRequest { MaxMessageBytes = (uint)(upstream.MaxReceiveBytes ?? 0), Acknowledged = 0 });
+        Send(new FollowRequest { MaxMessageBytes = (uint)(upstream.MaxReceiveBytes ?? 0), Acknowledged = 0, AcceptsZstd = true });
         Running = Task.Run(() => RunAsync(delay));
     }
 
@@ -45,6 +46,8 @@ internal sealed partial class FollowCall : IDisposable
 
     /// <summary>Completes soon after the call has ended, and never fails.</summary>
     public Task Running { get; }
+
+    private int MaxMessageBytes => _upstream.MaxReceiveBytes ?? Array.MaxLength;
 
     /// <inheritdoc cref="FollowClient.PullAsync"/>
     public async IAsyncEnumerable<PulledItem> PullAsync(
@@ -65,8 +68,8 @@ internal sealed partial class FollowCall : IDisposable
             {
                 if (update.Failure is { } failure)
                     throw Failed(failure);
-                size += update.CalculateSize();
-                if (!partial.Join(update, _upstream.MaxReceiveBytes ?? Array.MaxLength))
+                size += (int)LinkCompression.UncompressedSize(update);
+                if (!partial.Join(update, MaxMessageBytes))
                 {
                     // Report the table's state, so that the table does not count as cut off while its batch arrives.
                     yield return PullMessages.Item(update);
@@ -75,10 +78,15 @@ internal sealed partial class FollowCall : IDisposable
 
                 // A semaphore limits how many large updates are processed at once. The catalogue is exempt to avoid a deadlock: other
                 // tables can hold the semaphore while they wait for a catalogue update.
-                bool takesTurn =
-                    update.Commands.Length >= CreditBudget.LargeBytes && from.Table.ToStringUtf8() != LeaderSiteTables.Catalogue;
+                bool takesTurn = Math.Max(update.Commands.Length, update.UncompressedBytes) >= CreditBudget.LargeBytes
+                    && from.Table.ToStringUtf8() != LeaderSiteTables.Catalogue;
                 using (takesTurn ? await budget.TakeTurnAsync(_time, cancellationToken) : null)
+                {
+                    if (update.UncompressedBytes > 0)
+                        update.Commands = LinkCompression.Decompress(update.Commands, update.UncompressedBytes, MaxMessageBytes);
                     yield return PullMessages.Item(update);
+                }
+
                 if (update.State.ErrorResponse is not null)
                     yield break;
                 if (credit.Refill(size, lags: update.State.BehindBytes > 0) is > 0 and var bytes)
@@ -142,6 +150,8 @@ internal sealed partial class FollowCall : IDisposable
 
     private void Deliver(FollowResponse message)
     {
+        if (message.Updates.Sum(LinkCompression.SavedBytes) is > 0 and var saved && message.CalculateSize() + saved > MaxMessageBytes)
+            throw Broken($"the node has sent a message of more than {MaxMessageBytes} bytes after decompression");
         if (message.Sequence > 0)
             Send(new FollowRequest { Acknowledged = message.Sequence });
         foreach (TableUpdate update in message.Updates)

@@ -11,6 +11,7 @@ using Regatta.Security;
 using Regatta.Server.Calls;
 using Regatta.Server.Options;
 using Regatta.Server.Sites;
+using Regatta.Server.Sites.Feed;
 using Metadata = Regatta.Protocol.Replication.Metadata;
 
 namespace Regatta.Api.RemoteSites;
@@ -133,11 +134,12 @@ internal sealed partial class GrpcRemoteSites(
 
     public IRemoteSites SourceAt(Uri node) => Source(node);
 
-    public async Task<ReadOnlyMemory<byte>> FilesAsync(FilesRequest request, CancellationToken cancellationToken) => (await CallAsync(
-        endpoints, node => new Snapshot.SnapshotClient(node).FilesAsync(
-            new FilesRequest(request) { ForPromotion = IsForPromotion }, cancellationToken: cancellationToken),
-        static e => e.StatusCode is StatusCode.Unavailable or StatusCode.DataLoss or StatusCode.Internal || BrokenCall.Broke(e),
-        cancellationToken)).Reply.Memory;
+    public async Task<ReadOnlyMemory<byte>> FilesAsync(FilesRequest request, CancellationToken cancellationToken) =>
+        SnapshotCompression.Decode(await CallAsync(
+            endpoints, node => new Snapshot.SnapshotClient(node).FilesAsync(
+                new FilesRequest(request) { ForPromotion = IsForPromotion, AcceptsZstd = true }, cancellationToken: cancellationToken),
+            static e => e.StatusCode is StatusCode.Unavailable or StatusCode.DataLoss or StatusCode.Internal || BrokenCall.Broke(e),
+            cancellationToken));
 
     public void Dispose()
     {

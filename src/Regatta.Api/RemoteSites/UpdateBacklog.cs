@@ -1,11 +1,12 @@
 using System.Threading.Channels;
 using Regatta.Protocol.Replication;
+using Regatta.Server.Sites.Feed;
 
 namespace Regatta.Api.RemoteSites;
 
 /// <summary>
 /// Limits the bytes that a replication stream has received, and its tables have not applied yet. Credit does not: each table can get a
-/// whole revision beyond it. Thread-safe.
+/// whole revision beyond it. Compressed updates count with their uncompressed size. Thread-safe.
 /// </summary>
 internal sealed class UpdateBacklog(long limit, TimeProvider time)
 {
@@ -58,7 +59,7 @@ internal sealed class UpdateBacklog(long limit, TimeProvider time)
 
         public void Add(TableUpdate update)
         {
-            long bytes = UpdateBytes + update.CalculateSize();
+            long bytes = UpdateBytes + LinkCompression.UncompressedSize(update);
             lock (backlog._gate)
                 Count(_updates.Writer.TryWrite(update) ? bytes : 0);
         }
@@ -68,7 +69,7 @@ internal sealed class UpdateBacklog(long limit, TimeProvider time)
         {
             if (!await _updates.Reader.WaitToReadAsync(cancellationToken) || !_updates.Reader.TryRead(out TableUpdate? update))
                 return null;
-            _taken += UpdateBytes + update.CalculateSize();
+            _taken += UpdateBytes + LinkCompression.UncompressedSize(update);
             return update;
         }
 

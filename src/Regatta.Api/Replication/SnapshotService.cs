@@ -13,7 +13,7 @@ namespace Regatta.Api.Replication;
 /// Implements the gRPC service replication.v1.Snapshot, which sends a table's snapshot to a follower site: as files, or as a stream of its
 /// content for followers that run Go Regatta (jamf/regatta).
 /// </summary>
-internal sealed class SnapshotService(TableFeeds feeds, OpenStreams streams) : Snapshot.SnapshotBase
+internal sealed class SnapshotService(TableFeeds feeds, SnapshotCompression compression, OpenStreams streams) : Snapshot.SnapshotBase
 {
     public override Task Stream(SnapshotRequest request, IServerStreamWriter<SnapshotChunk> responseStream, ServerCallContext context)
     {
@@ -43,6 +43,7 @@ internal sealed class SnapshotService(TableFeeds feeds, OpenStreams streams) : S
         await streams.RunAsync(context, async token => reply.Reply = WireBytes.Bytes(await feeds.FilesAsync(
             GrpcCall.Of(context), request.Table, asked, CommandMessages.Id(request.Fetch), method, request.Request.Memory,
             request.ForPromotion, FeedMessages.Epoch(request.FollowedEpoch), token)));
+        await compression.CompressAsync(request, reply, context.CancellationToken);
         return reply;
     }
 }

@@ -91,7 +91,7 @@ internal static class ServerServices
         .Add<EpochGossip>().Add<TableEpochs>().Add<SiteFollower>().Add<SiteFollowing>().Add<LeaderSiteSnapshots>()
         .Add<TableFeeds>().Add<FollowerRequests>().Add<HistoryBreaks>().Add<TableArrivals>().Add<RevokingSnapshots>()
         .Add<PeerProbe>().Add<LeaderSiteProbe>().Add<WatermarkCollector>().Add<FreshnessProbes>()
-        .Add<FollowerStreams>().Add<SharedFeeds>().Add<WatermarkRounds>()
+        .Add<FollowerStreams>().Add<SharedFeeds>().Add<SnapshotCompression>().Add<WatermarkRounds>()
         .Add<GoLeaderSite>().Add<GoCatalogue>().Add<RoundTrips>().Add<StartCheck>().Add<StoredRefusals>()
         .AddSingleton(static parts => parts.Create<ProbeMessages>(parts.Get<TableCatalogue>().History))
         .AddSingleton(static parts =>

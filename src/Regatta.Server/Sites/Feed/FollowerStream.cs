@@ -37,6 +37,7 @@ internal sealed class FollowerStream(
     private ReceivedProbe? _probe;
     private (AccessPolicy? Policy, long Generation) _checked;
     private volatile uint _maxMessageBytes = uint.MaxValue;
+    private bool _acceptsZstd;
 
     // Null if the follower sends no acknowledgements, as in version 1.0.0-rc.1.
     private volatile StreamPacer? _pacer;
@@ -53,6 +54,7 @@ internal sealed class FollowerStream(
     {
         if (request.MaxMessageBytes > 0)
             _maxMessageBytes = request.MaxMessageBytes;
+        _acceptsZstd |= request.AcceptsZstd;
         if (request.HasAcknowledged)
         {
             (_pacer ??= new StreamPacer(call.Memory, time)).Acknowledge(request.Acknowledged);
@@ -61,7 +63,7 @@ internal sealed class FollowerStream(
 
         foreach (Subscribe wanted in request.Subscribe)
         {
-            Subscription added = new(wanted.Id, wanted.Credit, _pacer, MarkDue);
+            Subscription added = new(wanted.Id, wanted.Credit, _pacer, _acceptsZstd, MarkDue);
             if (_subscriptions.ContainsKey(wanted.Id))
                 throw ServerError.Invalid(
                     $"cannot add subscription {wanted.Id}: that id is already in use on this stream").ToException();
@@ -123,12 +125,15 @@ internal sealed class FollowerStream(
     {
         int bytes = message.CalculateSize();
         int fullBytes = Math.Min(FullBytes, bytes + (_pacer?.Window.ChunkBytes ?? FullBytes));
-        for (int left = _due.Count; left > 0 && bytes < fullBytes && TakeDue() is { } subscription; left--)
+        // The follower's message limit counts uncompressed bytes, and the pacer those on the link.
+        long saved = 0;
+        for (int left = _due.Count; left > 0 && bytes + saved < fullBytes && TakeDue() is { } subscription; left--)
         {
             if (subscription.Next(mostBytes: _maxMessageBytes - (2L * FullBytes)) is not { } update)
                 continue;
             message.Updates.Add(update);
             bytes += update.CalculateSize();
+            saved += LinkCompression.SavedBytes(update);
             if (update.State is not { ErrorResponse: null })
                 Remove(update.Id);
         }

@@ -9,11 +9,20 @@ namespace Regatta.Server.Sites.Feed;
 /// </summary>
 /// <param name="Item">The result of reading the changelog, without the changes themselves. Those are encoded in <c>Commands</c>.</param>
 /// <param name="Next">The next revision to read. Together with <paramref name="Chain"/>, it is the position after these changes.</param>
-internal sealed record EncodedChanges(FeedItem Item, ByteString Commands, long Next, ChainHash? Chain);
+internal sealed record EncodedChanges(FeedItem Item, ByteString Commands, long Next, ChainHash? Chain)
+{
+    /// <summary>The length of <see cref="Commands"/> before any compression.</summary>
+    public int UncompressedBytes { get; } = Commands.Length;
+
+    public bool IsCompressed => Commands.Length < UncompressedBytes;
+
+    /// <summary>Returns the batch in compressed form, or as it is if that does not pay.</summary>
+    public EncodedChanges Compress() => LinkCompression.TryCompress(Commands.Span) is { } frames ? this with { Commands = frames } : this;
+}
 
 /// <summary>
 /// Caches recently encoded batches of changes for all tables, keyed by start position. Followers at the same position need the same batch,
-/// so it is read from the changelog only once. Thread-safe.
+/// so it is read from the changelog and compressed only once. Thread-safe.
 /// </summary>
 internal sealed class RecentChanges
 {
@@ -22,32 +31,35 @@ internal sealed class RecentChanges
     /// <summary>The overhead charged for each cache entry in addition to its changes. It also limits the number of entries.</summary>
     private const int EntryBytes = 2 << 10;
 
-    private readonly Dictionary<FeedPosition, EncodedChanges> _byPosition = [];
-    private readonly Queue<(FeedPosition Position, int Bytes)> _byAge = [];
+    private readonly Dictionary<BatchKey, EncodedChanges> _byPosition = [];
+    private readonly Queue<(BatchKey Key, int Bytes)> _byAge = [];
     private long _bytes;
 
-    public EncodedChanges? Find(FeedPosition position)
+    public EncodedChanges? Find(FeedPosition position, bool mayCompress)
     {
         lock (_byAge)
-            return _byPosition.GetValueOrDefault(Key(position));
+            return _byPosition.GetValueOrDefault(Key(position, mayCompress));
     }
 
-    public void Add(FeedPosition position, EncodedChanges changes)
+    public void Add(FeedPosition position, bool mayCompress, EncodedChanges changes)
     {
         lock (_byAge)
         {
             int bytes = changes.Commands.Length + EntryBytes;
             _bytes += bytes;
-            while (_bytes > MostBytes && _byAge.TryDequeue(out (FeedPosition Position, int Bytes) oldest))
+            while (_bytes > MostBytes && _byAge.TryDequeue(out (BatchKey Key, int Bytes) oldest))
             {
-                _byPosition.Remove(oldest.Position);
+                _byPosition.Remove(oldest.Key);
                 _bytes -= oldest.Bytes;
             }
 
-            _byPosition[Key(position)] = changes;
-            _byAge.Enqueue((Key(position), bytes));
+            _byPosition[Key(position, mayCompress)] = changes;
+            _byAge.Enqueue((Key(position, mayCompress), bytes));
         }
     }
 
-    private static FeedPosition Key(FeedPosition position) => new(position.Next, position.Incarnation, position.Chain);
+    private static BatchKey Key(FeedPosition position, bool mayCompress) =>
+        new(new FeedPosition(position.Next, position.Incarnation, position.Chain), mayCompress);
+
+    private readonly record struct BatchKey(FeedPosition Position, bool MayCompress);
 }

@@ -73,14 +73,16 @@ internal sealed partial class SharedFeed(ServedTable table, RecentChanges recent
     /// <summary>Reads a batch of changes from the given position, encoded for sending to a follower.</summary>
     /// <param name="isFirst">Whether this is the subscription's first read. If so, the position is validated against the table.</param>
     /// <param name="wantedBytes">The follower's limit on the batch size. At least one revision is returned, even if it is larger.</param>
-    public EncodedChanges Read(FeedPosition position, bool isFirst, long wantedBytes)
+    public EncodedChanges Read(FeedPosition position, bool isFirst, long wantedBytes, bool acceptsZstd)
     {
+        bool mayCompress = acceptsZstd && !TableFeeds.HoldsCredentials(_name);
         int bytes = (int)Math.Clamp(wantedBytes, 1, batchBytes);
         if (isFirst && _changes.Refusal(position) is { } refusal)
             return new EncodedChanges(refusal, ByteString.Empty, position.Next, position.Chain);
         lock (_reading)
         {
-            if (recent.Find(position) is { } known && (bytes == batchBytes || known.Commands.Length <= bytes) && IsInHistory(known))
+            if (recent.Find(position, mayCompress) is { } known && (bytes == batchBytes || known.UncompressedBytes <= bytes)
+                && IsInHistory(known))
                 return known;
             FeedPosition after = position;
             FeedItem item = _changes.TryRead(ref after, bytes) ?? throw ServerError.TableClosed.ToException();
@@ -88,8 +90,10 @@ internal sealed partial class SharedFeed(ServedTable table, RecentChanges recent
                 return new EncodedChanges(item, ByteString.Empty, after.Next, after.Chain);
             ByteString encoded = FeedMessages.Commands(_name, table.Incarnation, commands, hasHistory: true).ToByteString();
             EncodedChanges read = new(commands with { Items = [] }, encoded, after.Next, after.Chain);
+            if (mayCompress)
+                read = read.Compress();
             if (_subscriptions.Count > 1 && (bytes == batchBytes || commands.BytesBehind == 0))
-                recent.Add(position, read);
+                recent.Add(position, mayCompress, read);
             return read;
         }
     }

@@ -11,7 +11,7 @@ namespace Regatta.Server.Sites.Feed;
 /// </summary>
 /// <param name="pacer">Null if the follower does not accept batches in parts.</param>
 /// <param name="markDue">Makes the stream's sender call <see cref="Next"/>.</param>
-internal sealed class Subscription(ulong id, long credit, StreamPacer? pacer, Action<Subscription> markDue)
+internal sealed class Subscription(ulong id, long credit, StreamPacer? pacer, bool acceptsZstd, Action<Subscription> markDue)
 {
     private const long NotTold = -1;
     private const int MaxNameBytes = 2 * TableName.MaxLength;
@@ -134,22 +134,24 @@ internal sealed class Subscription(ulong id, long credit, StreamPacer? pacer, Ac
 
     private TableUpdate? Read(SharedFeed feed, long mostBytes)
     {
-        EncodedChanges read = _split?.Batch ?? feed.Read(_position, isFirst: _toldCompacted == NotTold, BatchBytes());
+        EncodedChanges read = _split?.Batch ?? feed.Read(_position, isFirst: _toldCompacted == NotTold, BatchBytes(), acceptsZstd);
         _check!(read.Item);
         if (read.Item is FeedItem.End && feed.Table.Group.Reader.Compacted == _toldCompacted && pacer?.Sender != this)
             return null;
-        if (read.Commands.Length > mostBytes)
+        if (read.UncompressedBytes > mostBytes)
         {
             throw new ServerException(
                 ErrorKind.ResourceExhausted,
-                $"revision {_position.Next} is too large to replicate ({read.Commands.Length} bytes; the limit is {mostBytes}); "
+                $"revision {_position.Next} is too large to replicate ({read.UncompressedBytes} bytes; the limit is {mostBytes}); "
                     + "raise replication.max-recv-message-size-bytes at the follower site");
         }
 
         TableUpdate update = new() { Id = id, State = FeedMessages.State(TableFeeds.WithState(read.Item, feed.Table), hasHistory: true) };
         _toldCompacted = (long)update.State.Compacted;
         bool isSent = AddChanges(update, read);
-        Interlocked.Add(ref _credit, -update.CalculateSize());
+        if (isSent && read.IsCompressed)
+            update.UncompressedBytes = (uint)read.UncompressedBytes;
+        Interlocked.Add(ref _credit, -LinkCompression.UncompressedSize(update));
         if (!isSent)
         {
             Wake();

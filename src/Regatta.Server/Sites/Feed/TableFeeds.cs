@@ -39,6 +39,12 @@ internal sealed class TableFeeds(
     /// </summary>
     public ViewLimit Snapshots { get; } = new((int)options.ReplicationMaxSnapshots, "Snapshot.Stream");
 
+    /// <summary>
+    /// Whether a table must not be compressed. The catalogue has secrets beside text that other sites choose, so its compressed size could
+    /// reveal them.
+    /// </summary>
+    public static bool HoldsCredentials(ByteString name) => name == CatalogueName;
+
     /// <summary>Streams a table's changes, starting at the given position.</summary>
     /// <param name="follows">Whether to wait for new changes after catching up, instead of ending the stream.</param>
     /// <param name="isForPromotion">Whether the calling site is catching up in preparation for its forced promotion.</param>

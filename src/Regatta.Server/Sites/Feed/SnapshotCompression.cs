@@ -1,0 +1,62 @@
+using Regatta.Protocol.Replication;
+using Regatta.Server.Options;
+
+namespace Regatta.Server.Sites.Feed;
+
+/// <summary>
+/// Compresses the replies of <c>Snapshot.Files</c> one by one, so offsets and hashes still refer to the files. Thread-safe.
+/// </summary>
+internal sealed class SnapshotCompression(ServerOptions options) : IDisposable
+{
+    // Room for the largest read. Only a manifest can be larger.
+    private const int MaxBytes = 2 << 20;
+
+    // A follower sizes its reads by how fast earlier ones arrived. After a run of zeros it would ask a thin link for megabytes, which
+    // block it for minutes if they do not compress. Padding limits that error to this factor.
+    private const int MaxRatio = 8;
+
+    // Many followers that fetch at once leave half of the cores to clients.
+    private readonly SemaphoreSlim _turns = new(Math.Max(1, Environment.ProcessorCount / 2));
+
+    private long _waitingBytes;
+
+    /// <summary>Limits the replies that wait for a turn. Further ones are sent as they are.</summary>
+    private long MaxWaitingBytes => options.HeapBytes / 16;
+
+    /// <exception cref="InvalidDataException">The compressed reply is damaged or too large.</exception>
+    public static ReadOnlyMemory<byte> Decode(FilesResponse response) => response.UncompressedBytes == 0
+        ? response.Reply.Memory
+        : LinkCompression.Decompress(response.Reply, response.UncompressedBytes, MaxBytes).Memory;
+
+    /// <summary>Compresses the reply in place, if the follower accepts that and it pays.</summary>
+    public async Task CompressAsync(FilesRequest request, FilesResponse response, CancellationToken cancellationToken)
+    {
+        int length = response.Reply.Length;
+        if (!request.AcceptsZstd || TableFeeds.HoldsCredentials(request.Table) || length is < LinkCompression.MinBytes or > MaxBytes)
+            return;
+        try
+        {
+            if (Interlocked.Add(ref _waitingBytes, length) > MaxWaitingBytes)
+                return;
+            await _turns.WaitAsync(cancellationToken);
+        }
+        finally
+        {
+            Interlocked.Add(ref _waitingBytes, -length);
+        }
+
+        try
+        {
+            if (LinkCompression.TryCompress(response.Reply.Span) is not { } frames)
+                return;
+            (response.Reply, response.UncompressedBytes) = (frames, (uint)length);
+            response.Padding = WireBytes.Bytes(new byte[Math.Max(0, (length / MaxRatio) - frames.Length)]);
+        }
+        finally
+        {
+            _turns.Release();
+        }
+    }
+
+    public void Dispose() => _turns.Dispose();
+}
