@@ -15,7 +15,8 @@ public static class ConsoleFiles
 
     /// <summary>Adds a route for each file of the web console.</summary>
     /// <param name="tokenEndpoint">Returns the URL from which the console gets ID tokens, or an empty string if sign-in is off.</param>
-    public static void Map(IEndpointRouteBuilder routes, Func<string> tokenEndpoint)
+    /// <param name="sendBody">Sends a file's content, and may compress it.</param>
+    public static void Map(IEndpointRouteBuilder routes, Func<string> tokenEndpoint, Func<HttpContext, ReadOnlyMemory<byte>, Task> sendBody)
     {
         Assembly assembly = typeof(ConsoleFiles).Assembly;
         foreach (string resource in assembly.GetManifestResourceNames()
@@ -25,7 +26,8 @@ public static class ConsoleFiles
             // Load each file on first request, because the console is never opened on most nodes.
             Lazy<ConsoleFile> file = new(() => ConsoleFile.Read(assembly, resource));
             routes.MapGet(
-                name == "index.html" ? "/" : "/" + resource, (RequestDelegate)(http => file.Value.SendAsync(http, tokenEndpoint())));
+                name == "index.html" ? "/" : "/" + resource,
+                (RequestDelegate)(http => file.Value.SendAsync(http, tokenEndpoint(), sendBody)));
         }
     }
 
@@ -57,23 +59,23 @@ public static class ConsoleFiles
             return new ConsoleFile(content, type, $"\"{Convert.ToHexStringLower(SHA256.HashData(content).AsSpan(0, 8))}\"");
         }
 
-        public Task SendAsync(HttpContext http, string tokenEndpoint)
+        public Task SendAsync(HttpContext http, string tokenEndpoint, Func<HttpContext, ReadOnlyMemory<byte>, Task> sendBody)
         {
             http.Response.Headers.ContentSecurityPolicy = Policy(tokenEndpoint);
             http.Response.Headers.XContentTypeOptions = "nosniff";
             // Make browsers revalidate, because the files can change when the node is upgraded.
             http.Response.Headers.CacheControl = "no-cache";
-            http.Response.Headers.ETag = Tag;
-            // Accept weak ETags too, because a proxy that compresses the file marks its ETag as weak.
+            // The ETag is weak, because it names the file in every encoding.
+            http.Response.Headers.ETag = "W/" + Tag;
             if (http.Request.GetTypedHeaders().IfNoneMatch.Any(known => known.Tag == Tag))
             {
                 http.Response.StatusCode = StatusCodes.Status304NotModified;
+                http.Response.Headers.Vary = "Accept-Encoding";
                 return Task.CompletedTask;
             }
 
             http.Response.ContentType = Type;
-            http.Response.ContentLength = Content.Length;
-            return http.Response.Body.WriteAsync(Content, http.RequestAborted).AsTask();
+            return sendBody(http, Content);
         }
     }
 }

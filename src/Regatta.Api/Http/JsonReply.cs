@@ -14,6 +14,7 @@ internal sealed class JsonReply : SequentialStream
 {
     private readonly Queue<ReadOnlyMemory<byte>> _chunks = [];
     private readonly bool _isCompact;
+    private readonly bool _mayCompress;
     private bool _isInString;
     private bool _isEscaped;
 
@@ -21,6 +22,7 @@ internal sealed class JsonReply : SequentialStream
     public JsonReply(IMessage reply, JsonFormatter formatter, bool isCompact)
     {
         _isCompact = isCompact;
+        _mayCompress = MayCompress(reply);
         using StreamWriter text = new(this, new UTF8Encoding(false), bufferSize: 512, leaveOpen: true);
         formatter.Format(reply, text);
     }
@@ -55,7 +57,9 @@ internal sealed class JsonReply : SequentialStream
         if (http.RequestAborted.IsCancellationRequested)
             return Task.CompletedTask;
         (http.Response.ContentType, http.Response.ContentLength) = (HttpBodies.Json, Bytes);
-        return WriteAsync(http, [], [], http.RequestAborted);
+        return _mayCompress && HttpCompression.Negotiate(http, Bytes)
+            ? HttpCompression.CompressAsync(http, _chunks, Drain)
+            : WriteAsync(http, [], [], http.RequestAborted);
     }
 
     /// <summary>Sends the reply as one part of a streamed response.</summary>
@@ -64,6 +68,17 @@ internal sealed class JsonReply : SequentialStream
         if (!http.Response.HasStarted)
             HttpBodies.SetStreamHeaders(http, contentType);
         return WriteAsync(http, before, after, cancellationToken);
+    }
+
+    // Lists the replies that get large and never carry a credential. A new kind of reply is therefore safe by default.
+    private static bool MayCompress(IMessage reply) => reply
+        is Protocol.V1.RangeResponse or Protocol.V1.TxnResponse or Protocol.Etcd.RangeResponse or Protocol.Etcd.TxnResponse
+        or Protocol.V1Ext.SitesResponse or Protocol.V1Ext.RecentMetricsResponse or Protocol.V1Ext.TableLogResponse;
+
+    private static void Drain(Stream target, Queue<ReadOnlyMemory<byte>> chunks)
+    {
+        while (chunks.TryDequeue(out ReadOnlyMemory<byte> chunk))
+            target.Write(chunk.Span);
     }
 
     private async Task WriteAsync(HttpContext http, byte[] before, byte[] after, CancellationToken cancellationToken)

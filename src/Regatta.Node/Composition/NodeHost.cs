@@ -192,7 +192,7 @@ internal sealed partial class NodeHost(NodeOptions options, NodeEnvironment envi
     private void MapRoutes(WebApplication application)
     {
         KvApi.Map(application, () => _started?.Kv);
-        ConsoleFiles.Map(application, () => _started?.TokenEndpoint() ?? options.Oidc.Issuer);
+        ConsoleFiles.Map(application, () => _started?.TokenEndpoint() ?? options.Oidc.Issuer, HttpCompression.SendAsync);
     }
 
     private RestHandlers Handlers(IServiceProvider parts, NodeCertificates certificates)

@@ -2,6 +2,7 @@ using System.Diagnostics.Metrics;
 using System.Text;
 using System.Text.RegularExpressions;
 using Microsoft.AspNetCore.Http;
+using Regatta.Api.Http;
 using Regatta.Api.Transport;
 using Regatta.Server.Catalogue;
 
@@ -41,9 +42,7 @@ internal sealed partial class MetricsEndpoint(
             return;
         }
         http.Response.ContentType = "text/plain; version=0.0.4; charset=utf-8";
-        byte[] body = Encoding.UTF8.GetBytes(text);
-        http.Response.ContentLength = body.Length;
-        await http.Response.Body.WriteAsync(body, http.RequestAborted);
+        await HttpCompression.SendAsync(http, Encoding.UTF8.GetBytes(text));
     }
 
     /// <summary>Returns the text of /metrics, or null if an exporter fails.</summary>

@@ -1,5 +1,6 @@
 using System.ComponentModel;
 using System.Net.Mime;
+using System.Text;
 using System.Text.Json;
 using System.Text.Json.Nodes;
 using System.Text.Json.Serialization.Metadata;
@@ -14,7 +15,11 @@ internal sealed class OpenApiDocument
 
     private readonly JsonObject _schemas = [];
 
-    public static Task SendAsync(HttpContext http) => HttpBodies.WriteAsync(http, StatusCodes.Status200OK, HttpBodies.Json, Text.Value);
+    public static Task SendAsync(HttpContext http)
+    {
+        http.Response.ContentType = HttpBodies.Json;
+        return HttpCompression.SendAsync(http, Encoding.UTF8.GetBytes(Text.Value));
+    }
 
     private static JsonObject Map(params IEnumerable<(string Name, JsonNode? Value)> members) =>
         new(from member in members where member.Value is not null select KeyValuePair.Create(member.Name, member.Value));

@@ -45,21 +45,35 @@ internal sealed record Reply(int Status, object? Body, long Bytes = 0) : IPlainR
             response.Headers.WWWAuthenticate = "Bearer";
         if (Status is StatusCodes.Status429TooManyRequests or StatusCodes.Status503ServiceUnavailable)
             response.Headers.RetryAfter = "1";
+        if (Status == StatusCodes.Status304NotModified)
+            HttpCompression.SetNotModifiedHeaders(http);
 
         bool sendsBody = !HttpMethods.IsHead(http.Request.Method);
         if (Body is ReadOnlyMemory<byte> value)
         {
             response.ContentType = ContentType ?? (Utf8Text.Of(value) is null ? MediaTypeNames.Application.Octet : HttpBodies.Text);
             response.ContentLength = value.Length;
-            if (sendsBody)
+            // Binary values are often compressed already.
+            if (response.ContentType == HttpBodies.Text && HttpCompression.Negotiate(http, value.Length))
+                await HttpCompression.CompressAsync(http, value, static (gzip, text) => gzip.Write(text.Span));
+            else if (sendsBody)
                 await response.BodyWriter.WriteAsync(value, http.RequestAborted);
         }
         else if (Body is not null)
         {
             response.ContentType = Body is Problem ? MediaTypeNames.Application.ProblemJson : HttpBodies.Json;
-            if (sendsBody)
+            if (HttpCompression.Negotiate(http, Bytes))
+                await HttpCompression.CompressAsync(http, Body, WriteJson);
+            else if (sendsBody)
                 await WriteJsonAsync(response, Body, http.RequestAborted);
         }
+    }
+
+    private static void WriteJson(Stream target, object body)
+    {
+        using (Utf8JsonWriter json = new(new WriteThroughBuffer(target), new() { Encoder = KvJson.Readable.Options.Encoder }))
+            JsonSerializer.Serialize(json, body, body.GetType(), KvJson.Readable);
+        target.Write("\n"u8);
     }
 
     private static async Task WriteJsonAsync(HttpResponse response, object body, CancellationToken cancellationToken)
@@ -68,5 +82,17 @@ internal sealed record Reply(int Status, object? Body, long Bytes = 0) : IPlainR
         await response.StartAsync(cancellationToken);
         await JsonSerializer.SerializeAsync(response.BodyWriter, body, body.GetType(), KvJson.Readable, cancellationToken);
         response.BodyWriter.Write("\n"u8);
+    }
+
+    /// <summary>Passes JSON on as it is written. Given a stream, the serializer would collect each large value first.</summary>
+    private sealed class WriteThroughBuffer(Stream target) : IBufferWriter<byte>
+    {
+        private byte[] _buffer = new byte[8 << 10];
+
+        public void Advance(int count) => target.Write(_buffer, 0, count);
+
+        public Memory<byte> GetMemory(int sizeHint = 0) => sizeHint <= _buffer.Length ? _buffer : _buffer = new byte[sizeHint];
+
+        public Span<byte> GetSpan(int sizeHint = 0) => GetMemory(sizeHint).Span;
     }
 }
