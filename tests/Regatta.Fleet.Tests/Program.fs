@@ -9,6 +9,8 @@ let private stream: Test list =
       Regatta.Fleet.Tests.TransferTests.tests
       Regatta.Fleet.Tests.ReplaceTests.tests
       Regatta.Fleet.Tests.ReplaceKillTests.tests
+      Regatta.Fleet.Tests.CompressionTests.tests
+      Regatta.Fleet.Tests.HttpCompressionTests.tests
       Regatta.Fleet.Tests.TableRepairTests.tests
       Regatta.Fleet.Tests.SmallNodeTests.tests
       Regatta.Fleet.Tests.StreamTests.tests

@@ -11,6 +11,7 @@ open Regatta.Api.RemoteSites
 open Regatta.Protocol
 open Regatta.Protocol.Replication
 open Regatta.Replication.Feed
+open Regatta.Testing
 open Regatta.Testing.Sites
 
 /// A leader site with the tables `default`, `t1`, `t2` and so on.
@@ -22,9 +23,9 @@ let leaderWith (tables: int) (fleet: Fleet) =
         return node
     }
 
+/// Writes a value that cannot be compressed.
 let putBytes (node: Node) (table: string) (size: int) : Task =
-    let request =
-        V1.PutRequest(Table = bytes table, Key = bytes "key", Value = ByteString.CopyFrom(Array.zeroCreate<byte> size))
+    let request = V1.PutRequest(Table = bytes table, Key = bytes "key", Value = ByteString.CopyFrom(Noise.bytes 1 size))
 
     V1.KV.KVClient(node.V1).PutAsync(request, patiently ()).ResponseAsync
 
@@ -72,6 +73,16 @@ type RawStream(node: Node) =
         member _.Dispose() =
             call.Dispose()
             port.Dispose()
+
+/// Waits until a follower at this position of the table `default` needs a snapshot, or until it does not.
+let untilNeedsSnapshot (isNeeded: bool) (node: Node) (position: FeedPosition) =
+    until "the changelog is as the test needs it" (fun () ->
+        task {
+            use stream = new RawStream(node)
+            do! stream.Subscribe(1UL, "default", position, 1u)
+            let! update = stream.Update()
+            return isNull update.Failure && update.Commands.IsEmpty = isNeeded
+        })
 
 /// Reads a table up to a revision, and returns the revisions that came.
 let pullUpTo (client: FollowClient) (table: string) (position: FeedPosition) (last: int64) : Task<int64 list> =

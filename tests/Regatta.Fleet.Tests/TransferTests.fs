@@ -13,10 +13,7 @@ open Regatta.Server.Sites.Feed
 open Regatta.Testing
 open Regatta.Testing.Sites
 
-let private noise (seed: int) (size: int) =
-    let data = Array.zeroCreate<byte> size
-    Random(seed).NextBytes data
-    ByteString.CopyFrom data
+let private noise (seed: int) (size: int) = ByteString.CopyFrom(Noise.bytes seed size)
 
 let private putNoise (node: Node) (size: int) : Task =
     V1.KV
@@ -99,13 +96,14 @@ let private invalidParts =
 
 let private cutOften (relay: Relay) = relay.CutAfter(Some(fun () -> 200_000))
 
-/// A new follower site gets a value of 1 MB, although each connection breaks after 200 kB and the next one goes to another node.
+/// A new follower site gets a value that compresses to 1 MB, although each connection breaks after 200 kB, and the node changes.
 let private acrossResets name isSnapshot =
     drill name (fun fleet ->
         task {
             let leaders = fleet.LeaderSite(3, (if isSnapshot then [ "--changelog.max-count"; "10" ] else []))
             do! Fleet.Start leaders
-            do! putNoise leaders.Head 1_000_000
+            let value = Noise.text 1 1_000_000
+            let! _ = leaders.Head.Put("large", value)
 
             for _ in 1..30 do
                 do! putBytes leaders.Head "default" 1
@@ -114,15 +112,7 @@ let private acrossResets name isSnapshot =
 
             for leader in leaders do
                 cutOften leader.Link.Relay
-
-                do!
-                    until "the changelog is as the test needs it" (fun () ->
-                        task {
-                            use stream = new RawStream(leader)
-                            do! stream.Subscribe(1UL, "default", first["default"], 1u)
-                            let! update = stream.Update()
-                            return isNull update.Failure && update.Commands.IsEmpty = isSnapshot
-                        })
+                do! untilNeedsSnapshot isSnapshot leader first["default"]
 
             let follower = fleet.FollowerSite(leaders, 1, []).Head
             do! follower.Start()
@@ -131,7 +121,7 @@ let private acrossResets name isSnapshot =
             let! read =
                 V1.KV.KVClient(follower.V1).RangeAsync(V1.RangeRequest(Table = bytes "default", Key = bytes "large"), patiently ())
 
-            Expect.isTrue (read.Kvs[0].Value = noise 1 1_000_000) "the value is intact"
+            Expect.isTrue (read.Kvs[0].Value = bytes value) "the value is intact"
         })
 
 let private backup =

@@ -13,11 +13,10 @@ open Regatta.Testing.Sites
 
 let private patience = TimeSpan.FromMinutes 5.0
 
-/// 384 KiB that do not compress, half a MiB as text.
-let private value (draw: Random) =
-    let bytes = Array.zeroCreate<byte>(3 * 128 * 1024)
-    draw.NextBytes bytes
-    Convert.ToBase64String bytes
+/// A put of half a MiB that does not compress.
+let private put (key: string) (draw: Random) =
+    let value = Google.Protobuf.ByteString.CopyFrom(Noise.bytes (draw.Next()) (512 <<< 10))
+    Regatta.Protocol.V1.PutRequest(Table = bytes Launch.table, Key = bytes key, Value = value)
 
 let private begun (relay: Relay) =
     task {
@@ -42,8 +41,8 @@ let private wholeState =
             let mutable revision = 0L
 
             for number in 0 .. (2 * megabytes) - 1 do
-                let! reached = writer.Put($"big{number:d5}", value draw)
-                revision <- reached
+                let! reply = writer.Kv.PutAsync(put $"big{number:d5}" draw, patiently ())
+                revision <- int64 reply.Header.Revision
 
             let oldest () =
                 task {

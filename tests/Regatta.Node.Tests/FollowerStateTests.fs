@@ -23,7 +23,7 @@ let private farAhead (body: RunningNode -> Relay -> RunningNode -> Task<unit>) =
             relay.Close()
 
             for number in 1..50 do
-                let! _ = leader.Put("t", $"k{number}", String('v', 2000))
+                let! _ = leader.Put("t", $"k{number}", Noise.text number 2000)
                 ()
 
             let! _ = leader.Clients.Kv.DeleteRangeAsync(DeleteRangeRequest(Table = t, Key = Bytes.text "first"))

@@ -125,7 +125,7 @@ let private pulling =
                   let mutable revision = 0UL
 
                   for number in 1..400 do
-                      let! reached = leader.Put("t", $"k{draw.Next 50}", String('v', draw.Next 500))
+                      let! reached = leader.Put("t", $"k{draw.Next 50}", Regatta.Testing.Noise.text number (draw.Next 500))
                       revision <- reached
 
                       if number % 40 = 0 then relay.Break()

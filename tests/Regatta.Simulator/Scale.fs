@@ -22,7 +22,9 @@ let private failRelays (world: World) (sites: Site array) (put: string -> Task<i
             site.Nodes[0].Tables |> Seq.exists (fun (struct (name, store)) -> name = "default" && store.Revision >= revision)
 
         do! Task.WhenAll(relays |> Array.map _.KillAsync())
-        let! backlog = put (String('x', 64 <<< 10))
+        let noise = Array.zeroCreate<byte>(64 <<< 10)
+        Random(1).NextBytes noise
+        let! backlog = put (Convert.ToBase64String noise)
         let totals () = edges |> Seq.filter (has backlog) |> Seq.length, leader.ServedCalls, leader.ServedBytes
         let samples = ResizeArray [ totals () ]
         let mutable latest = backlog
